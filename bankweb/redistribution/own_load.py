@@ -18,11 +18,11 @@ from consensus.client.bank import BankClient
 from consensus.client.results import REFUSED, UNKNOWN
 
 NAME: Final = "the redistribution's own transfers"
-CLIENTS: Final = 64
+CLIENTS: Final = 100
 """Each sends its next transfer when it has an answer, so throughput rises as fewer cross clusters."""
 TRADERS_MAX: Final = 12_000
 """In a larger bank only so many accounts trade, or a plan would have to wait for millions of transfers."""
-TRANSFERS_PER_TRADER: Final = 3.5
+TRANSFERS_PER_TRADER: Final = 3.25
 """What a plan waits for. With two, the least that it accepts, 13 % still cross clusters, in place of 7 %."""
 TRANSFERS_MIN: Final = 3_000
 COMMUNITY_SEED: Final = 1

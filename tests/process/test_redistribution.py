@@ -131,3 +131,62 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         dry_run = json.loads(process.stdout)
         assert (dry_run["status"], dry_run["observed"]) == ("planned", None)
         assert len(dry_run["moves"]) > 50 and {len(move) for move in dry_run["moves"]} == {3}
+
+
+def owners_on_the_shard_map(bank: RunningBank) -> list[int]:
+    ranges = bank.rest("GET", "shard-map/")[1]["ranges"]
+    return [cluster for first, last, cluster in ranges for _ in range(first, last + 1)]
+
+
+def owners_of_the_dots(bank: RunningBank, key: str) -> list[int] | None:
+    """As the map finds them, from the picture and the batches. None while a batch is under way."""
+    owners: list[int] = bank.rest("GET", f"redistributions/{key}/picture/")[1]["owners"]
+    batches = bank.rest("GET", f"redistributions/{key}/batches/")[1]["batches"]
+    for batch in batches:
+        for dot in batch["dots"] if batch["phase"] == "flipped" else ():
+            owners[dot] = batch["to"]
+    return None if any(batch["phase"] == "moving" for batch in batches) else owners
+
+
+def redistribute(bank: RunningBank, *options: str) -> Any:
+    command = [sys.executable, "manage.py", "redistribute", "--site", bank.url, "--json", *options]
+    return json.loads(subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout or "null")
+
+
+@pytest.mark.timeout(300)
+def test_dots_follow_the_shard_map_through_kills_and_an_uploaded_partition(tmp_path: Path) -> None:
+    accounts = 900
+    with runbank(tmp_path / "bank", "--accounts", str(accounts), "--balance", str(BALANCE)) as bank:
+        until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "every cluster has a leader")
+        plan = redistribute(bank, "--traffic", "auto", "--dry-run")
+        assert (plan["status"], plan["own_traffic"]) == ("planned", True)
+        key, url = plan["plan"], f"redistributions/{plan['plan']}/"
+        redistribute(bank, "--export", str(tmp_path / "traffic.hgr"))
+        assert (tmp_path / "traffic.hgr").read_text().split()[1:3] == [str(accounts), "1"]
+
+        def detail() -> Any:
+            try:
+                return bank.rest("GET", url)[1]
+            except OSError:  # the site is restarting
+                return {}
+
+        leader = bank.rest("GET", "clusters/")[1]["results"][0]["leader"]
+        bank.rest("POST", f"{url}apply/")
+        until(lambda: bank.rest("GET", f"{url}batches/")[1]["batches"], "the first batch begins")
+        bank.rest("POST", f"nodes/{leader}/kill/")
+        bank.rest("POST", f"{url}pause/")
+        until(lambda: owners_of_the_dots(bank, key) == owners_on_the_shard_map(bank), "dots and map agree")
+        bank.rest("POST", f"{url}resume/")
+        os.kill(until(bank.site_pid, "the site runs"), signal.SIGKILL)
+        until(lambda: detail().get("status") == "done", "the restarted site finishes it")
+        assert detail()["observed"]["cross_shard_pct"] < 15
+        targets = bank.rest("GET", f"{url}picture/")[1]["targets"]
+        assert owners_of_the_dots(bank, key) == owners_on_the_shard_map(bank) == targets
+        until(lambda: not bank.rest("GET", "map/now/")[1]["ties"], "no load is left")
+
+        (tmp_path / "ranges.part").write_text("".join(f"{3 * n // accounts}\n" for n in range(accounts)))
+        theirs = redistribute(bank, "--partition", str(tmp_path / "ranges.part"))
+        assert theirs["ours"]["cross_shard_pct"] < 15 < 55 < theirs["predicted"]["cross_shard_pct"]
+        assert theirs["observed"]["cross_shard_pct"] > 55
+        assert len(bank.rest("GET", "shard-map/")[1]["ranges"]) == 3
+        assert bank.rest("GET", "audit/?totals=1")[1]["total"] == accounts * BALANCE
