@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
-from bankweb.redistribution.own_load import OwnLoad
+from bankweb.redistribution.own_load import TRANSFERS_PER_TRADER, OwnLoad
 from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms
 
 if TYPE_CHECKING:
@@ -158,6 +158,8 @@ class Observing:
         if not load.is_running:
             is_soon = estimate.eta_s is not None and estimate.eta_s <= PATIENCE_S
             is_young = current_load() is not None and now_ms() - loads().flowing_ms < 2_000 * RATE_SPAN_S
+            if estimate.enough and estimate.rate and current_load() is not None:
+                self.outlook = _outlook_for_a_good_plan(estimate)
             if is_soon or is_young or is_load_starting():
                 return False
             load.start()
@@ -181,6 +183,16 @@ class Observing:
             "needed": self.outlook.needed,
             "eta_s": self.outlook.eta_s,
         }
+
+
+def _outlook_for_a_good_plan(estimate: Outlook) -> Outlook:
+    """The least traffic that the planner accepts makes a poor plan. Wait for more, if it comes soon."""
+    from consensus.redistribution.partitioner.request import TRANSFERS_PER_ACCOUNT_MIN  # it needs NumPy
+
+    needed = round(estimate.needed * TRANSFERS_PER_TRADER / TRANSFERS_PER_ACCOUNT_MIN)
+    eta_s = (needed - estimate.transactions) / estimate.rate
+    is_worth_waiting = 0 < eta_s <= PATIENCE_S and needed < estimate.rate * HALF_LIVES_S[0]
+    return estimate._replace(needed=needed, eta_s=round(eta_s, 1), enough=False) if is_worth_waiting else estimate
 
 
 def current_load() -> Benchmark | None:

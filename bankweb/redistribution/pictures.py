@@ -13,7 +13,7 @@ from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.service import redistributions
-from bankweb.redistribution.traffic import coverage_of, gatherer, now_ms, without_ambient
+from bankweb.redistribution.traffic import coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId
 
@@ -128,7 +128,8 @@ async def now() -> dict[str, Any]:
     traffic, service = gatherer(), redistributions()
     await traffic.gather()
     placement = traffic.placement
-    for span_s in SPANS_S:
+    ended_ago_s = (now_ms() - loads().ended_ms) / 1_000
+    for span_s in SPANS_S if ended_ago_s > SPANS_S[-1] else SPANS_S[:1]:  # a load that is over is not "now"
         sample = traffic.traffic.since(now_ms(), span_s)
         if sample.count >= SPAN_TRANSACTIONS_MIN:
             break
@@ -140,6 +141,8 @@ async def now() -> dict[str, Any]:
         source = "own"
     elif current_load() is not None:
         source = "load"
+    elif ended_ago_s < span_s:
+        source = "own" if loads().is_own else "load"
     else:
         source = "other" if without_ambient(sample).count else "ambient" if sample.count else "none"
     few = None if source in ("own", "load") else traffic.few_transfers()

@@ -68,6 +68,14 @@ def test_random_traffic_is_refused() -> None:
     assert plan(draw(Traffic("uniform", ACCOUNTS, seed=1))).status == "refused"
 
 
+def test_plan_for_hubs_only_evens_out_the_load_and_promises_no_more() -> None:
+    traffic = Traffic("zipf", ACCOUNTS, seed=1)
+    made = plan(draw(traffic, 12_000))
+    assert made.predicted.load_imbalance_pct < 3.1 < 10 < made.before.load_imbalance_pct
+    later_pct = draw(traffic, 30_000).cross_shard_pct(placement_after(made))
+    assert len(made.moves) < ACCOUNTS / 5 and abs(later_pct - made.predicted.cross_shard_pct) < 2
+
+
 def test_search_log_ends_at_the_cut_of_the_plan_for_both_partitioners() -> None:
     sample = draw(Traffic("planted", ACCOUNTS, seed=1))
     for is_quick in (True, False):

@@ -16,6 +16,7 @@ little, or the window has too few transactions, the plan is refused and nothing 
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
@@ -183,17 +184,24 @@ class Trial(NamedTuple):
     """These two, and ``figures``, are measured on the held-out transactions."""
     figures: Figures
 
+    @property
+    def min_gain_points(self) -> float:
+        cross_share = self.pct_before / 100
+        # The standard error of a difference of two proportions, in percentage points.
+        standard_error = 100 * math.sqrt(2 * cross_share * (1 - cross_share) / max(self.figures.window, 1))
+        return max(GAIN_MIN_POINTS, STANDARD_ERRORS_MIN * standard_error)
+
+    @property
+    def lowers_share(self) -> bool:
+        return self.pct_before - self.pct_after >= self.min_gain_points
+
     def refusal(self, before: Figures, options: Options) -> Plan | None:
         """The refused plan, if the trial has gained too little."""
         load_gain_points = before.load_imbalance_pct - self.figures.load_imbalance_pct
         improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
-        cross_share = self.pct_before / 100
-        # The standard error of a difference of two proportions, in percentage points.
-        standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(self.figures.window, 1)) ** 0.5
-        min_gain_points = max(GAIN_MIN_POINTS, STANDARD_ERRORS_MIN * standard_error)
-        if self.pct_before - self.pct_after >= min_gain_points or improves_load:
+        if self.lowers_share or improves_load:
             return None
-        reason = _too_little_gain_reason(self.pct_before, self.pct_after, min_gain_points)
+        reason = _too_little_gain_reason(self.pct_before, self.pct_after, self.min_gain_points)
         return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
 
     def prediction(self, on_window: Figures) -> Figures:

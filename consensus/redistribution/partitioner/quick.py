@@ -7,6 +7,7 @@ each of the others, and it moves no idle account.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from heapq import heapify, heappop, heappush
 from typing import Any, Final
 
@@ -25,6 +26,8 @@ METHOD: Final = "label propagation + FM"
 PASSES_MAX: Final = 8
 STALL_MOVES: Final = 200
 """A pass ends after this many moves without a new best."""
+BALANCE_PRICE: Final = 1e6
+"""A price that no move earns, so that only those are made which the limits require."""
 LOCKED_PULL: Final = 1 << 40
 
 
@@ -50,7 +53,7 @@ class Refinement:
         self._start: list[int] = np.searchsorted(graph.tails, np.arange(size + 1)).tolist()
         self._edges = list(zip(graph.heads.tolist(), (SCALE * graph.weights).tolist(), strict=True))
 
-    def _excess(self, block: int, accounts: int = 0, load: int = 0) -> float:
+    def _excess(self, block: int, accounts: float = 0, load: float = 0) -> float:
         """How far ``block`` would be over its limits with so many more accounts and so much more load."""
         free_accounts, free_load = self._free[block]
         return max(0, accounts - free_accounts) / self._units[0] + max(0, load - free_load) / self._units[1]
@@ -104,7 +107,9 @@ class Refinement:
                     if not is_locked[v] and loss == worth[v][part[v]] - worth[v][target]:
                         if self._fits(v, target, rebalances):
                             offers.append((loss, v, target))
-                        break
+                            break
+                        if self._excess(target, *self._units):  # full: wait until a vertex leaves
+                            break
                     heappop(heap)
             if not offers:  # give up the moves that block the heaps
                 for heap in filter(None, heaps):
@@ -230,6 +235,9 @@ def plan(
     )
     if refusal := trial.refusal(before, options):
         return refusal
+    if not trial.lowers_share and options.price != BALANCE_PRICE:
+        # It only evens out the load. Its other moves would fit the noise of the window.
+        return plan(sample, current, replace(options, price=BALANCE_PRICE, flat_only=True), locked, observer)
     search = _Search(sample, current, options, locked, observer)
     order, target = moves_of(search, sample, search.best(earlier=trial_placement))
     predicted = trial.prediction(Figures(**sample.figures(target, k)))
