@@ -26,8 +26,9 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
+from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError
-from bankweb.tasks import finish, start
+from bankweb.tasks import finish
 from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, TxResult
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, ClusterId, NodeId
@@ -52,6 +53,7 @@ OTHER_TRAFFIC_MAX_TPS: Final = 100.0
 """Ambient traffic pauses while other traffic exceeds this rate."""
 RATE_WINDOW_S: Final = 3.0
 """The time over which other traffic is counted."""
+_PACER: Final = "pacer"
 SWITCH_NAME: Final = "ambient"
 SWITCH_POLL_S: Final = 1.0
 """Polling interval after the database has failed to confirm a change of the switch."""
@@ -124,8 +126,7 @@ class Ambient:
         """The last balance that the bank returned for each account."""
         self._skipped_until: dict[ClusterId, float] = {}
         self._all_traffic, self._own_traffic = Rate(), Rate()
-        self._in_flight: set[asyncio.Task[None]] = set()
-        self._task: asyncio.Task[None] | None = None
+        self._jobs = Jobs("ambient traffic")
 
     # --- the switch --------------------------------------------------------------------
 
@@ -153,9 +154,7 @@ class Ambient:
         except StoreError:
             # The write may have committed before the connection broke. So read the value back in the
             # background, and report the error only if the new value is not confirmed in time.
-            polling_task = start(self._apply_if_stored(on))
-            self._in_flight.add(polling_task)
-            polling_task.add_done_callback(self._in_flight.discard)
+            polling_task = self._jobs.start(self._apply_if_stored(on))
             await asyncio.wait((polling_task,), timeout=SWITCH_POLL_S)
             if self.switched_on is not on:
                 raise
@@ -177,22 +176,14 @@ class Ambient:
     def _set_switch(self, on: bool) -> None:
         self.switched_on = on
         if not on:
-            self._stop()
+            self._jobs.cancel(_PACER)
             self._announce_mode(OFF)
-        elif self._task is None or self._task.done():
-            self._task = asyncio.ensure_future(self._run())
-
-    def _stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
+        elif _PACER not in self._jobs:
+            self._jobs.start(self._run(), key=_PACER)
 
     async def close(self) -> None:
         """Stop, without waiting for transfers in flight."""
-        self._stop()
-        tasks = [*self._in_flight, *([self._task] if self._task is not None else [])]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._jobs.close()
 
     def row(self) -> dict[str, Any]:
         """The current status, for REST and pages."""
@@ -215,10 +206,8 @@ class Ambient:
             next_send_at = max(next_send_at + self._rng.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
             await asyncio.sleep(next_send_at - time.monotonic())
             self._announce_mode(*self._current_mode())
-            if self.mode == ON and len(self._in_flight) < IN_FLIGHT_MAX:
-                task = asyncio.ensure_future(self._transfer(*self._pick_accounts()))
-                self._in_flight.add(task)
-                task.add_done_callback(self._in_flight.discard)
+            if self.mode == ON and len(self._jobs) <= IN_FLIGHT_MAX:
+                self._jobs.start(self._transfer(*self._pick_accounts()))
 
     def _current_mode(self) -> tuple[str, str]:
         """The mode that applies now, and the reason if that mode is a pause."""
@@ -284,7 +273,6 @@ class Ambient:
     def _announce_mode(self, mode: str, why: str = "") -> None:
         if (mode, why) != (self.mode, self.why):
             self.mode, self.why = mode, why
-            # A trace event: "k" is its kind, and "n" its node (0 for none).
             event = {"k": "ambient", "n": 0, "mode": mode, "rate": RATE_TPS, "why": why}
             connections().on_event({name: value for name, value in event.items() if value != ""})
 

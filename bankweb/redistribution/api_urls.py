@@ -1,7 +1,4 @@
-"""Routes under ``/api/`` for redistributions, partitions of uploaded hypergraphs, the shard map and traffic.
-
-``open_to_viewers`` lets viewers only read. A method that changes something still needs an operator.
-"""
+"""Routes under ``/api/`` for redistributions, the map, the traffic and partitions."""
 
 from __future__ import annotations
 

@@ -15,14 +15,6 @@ from bankweb.redistribution.traffic import RECENT_S, gatherer
 
 CELLS_MAX: Final = 20_000
 """The most cells that a client may request from :func:`shard_map`."""
-METHODS: Final = {
-    "flat": "Tries to move one account at a time, starting with the move that saves the most.",
-    "multilevel": "Merges accounts that trade a lot into groups and places the groups. Then it splits them"
-    " again level by level, moving smaller groups and finally single accounts.",
-    "v-cycle": "Begins with the best placement so far, merges accounts within their clusters, and improves it"
-    " level by level.",
-}
-"""What the partitioner's methods do (:mod:`consensus.redistribution.partitioner.portfolio`)."""
 
 
 def summary(row: Redistribution) -> dict[str, Any]:
@@ -98,49 +90,6 @@ def moves(row: Redistribution) -> list[dict[str, Any]]:
     plan = records.unpacked(row.plan)
     field_names = ("account", "from", "to", "saved", "partners_here", "partners_there", "load")
     return [dict(zip(field_names, move, strict=True)) for move in plan["moves"]] if plan else []
-
-
-def search(row: Redistribution) -> list[dict[str, Any]]:
-    """The partitioner's search as one row per method and level, coarsest level first.
-
-    Level 0 has the individual accounts, and each higher level merges them into larger groups. In each row:
-
-    * ``trial`` marks the trial plan, which is computed from a part of the traffic and evaluated on the rest.
-    * ``means`` describes the method.
-    * ``vertices`` is the number of accounts or groups at that level.
-    * ``moves`` is the number of moves, and ``saved`` is the cross-cluster traffic that they remove. Both
-      cover only the moves that the partitioner reported in events, and it reports only a limited number.
-    """
-    plan = records.unpacked(row.plan)
-    if not plan or "scale" not in plan:
-        return []
-    # Keyed by (trial, method, level).
-    vertex_counts: dict[tuple[bool, str, int], int] = {}
-    # Maps (trial, method), and then the level, to [number of moves, sum of their gains].
-    counts_by_method: dict[tuple[bool, str], dict[int, list[int]]] = {}
-    for event in records.unpacked(row.events) or []:
-        is_trial = event.get("trial", False)
-        method, level = event.get("method", ""), event.get("level", 0)
-        if event["k"] == "hg.level":  # "k" is the kind of event, and "hg" stands for hypergraph
-            vertex_counts[is_trial, method, level] = event["vertices"]
-        elif event["k"] == "hg.moves":
-            counts = counts_by_method.setdefault((is_trial, method), {}).setdefault(level, [0, 0])
-            counts[0] += len(event["moves"])
-            counts[1] += sum(move[3] for move in event["moves"])  # move[3] is the move's gain
-    account_count = gatherer().placement.accounts
-    return [
-        {
-            "trial": is_trial,
-            "method": method,
-            "means": METHODS.get(method, ""),
-            "level": level,
-            "vertices": vertex_counts.get((is_trial, method, level), account_count),
-            "moves": move_count,
-            "saved": gain // plan["scale"],  # a gain of `scale` equals one transaction
-        }
-        for (is_trial, method), levels in counts_by_method.items()
-        for level, (move_count, gain) in sorted(levels.items(), reverse=True)
-    ]
 
 
 async def shard_map(cells: int) -> dict[str, Any]:

@@ -1,7 +1,4 @@
-"""Database tables for redistributions, which move accounts between clusters, and for partitioning jobs.
-
-These tables do not record which cluster owns an account now. Only the bank's nodes store that.
-"""
+"""Tables of redistributions and partitioning jobs. Only the nodes store who owns an account now."""
 
 from __future__ import annotations
 

@@ -20,11 +20,8 @@ WAIT_MAX_S: Final = 80.0
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 POLL_S: Final = 0.5
-"""The polling interval while waiting for traffic."""
 PATIENCE_S: Final = 20.0
 """If enough traffic is further off than this, a plan that may bring its own does."""
-SHOW_MINUTES_FROM_S: Final = 100.0
-"""Durations of at least this many seconds are shown in minutes."""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
 """The mean time for which a transaction stays in the window, under the longest half-life."""
 
@@ -33,35 +30,13 @@ class Outlook(NamedTuple):
     """How full the window is, and when it is expected to be large enough for a plan."""
 
     transactions: int
-    """The number of transactions in the window now."""
     needed: int
     """The number of transactions that a plan needs. It grows until all active accounts have been seen."""
     eta_s: float | None
     """Seconds until ``needed`` is reached at the current rate; None if it never will be."""
     enough: bool
-    """Whether the window is large enough for a plan."""
     rate: float = 0.0
     """The present number of transactions per second."""
-
-    @property
-    def missing(self) -> int:
-        """The number of transactions that are still missing."""
-        return max(0, self.needed - self.transactions)
-
-    @property
-    def left(self) -> str:
-        """The remaining time, :attr:`eta_s`, in words; "" if that is None."""
-        return "" if self.eta_s is None else in_words(self.eta_s)
-
-
-def in_words(seconds: float) -> str:
-    """A duration in words: 40 s, 3 min, 2 h 10 min."""
-    minutes = round(seconds / 60)
-    if seconds < SHOW_MINUTES_FROM_S:
-        return f"{max(1, round(seconds))} s"
-    if minutes < 60:
-        return f"{minutes} min"
-    return f"{minutes // 60} h {minutes % 60} min"
 
 
 def outlook(sample: Sample, rate: float) -> Outlook:
@@ -126,7 +101,6 @@ class Observing:
         return self._stop_requested.is_set()
 
     def stop(self) -> None:
-        """End the wait early."""
         self._stop_requested.set()
 
     async def wait(self) -> Sample:
@@ -192,7 +166,11 @@ def _outlook_for_a_good_plan(estimate: Outlook) -> Outlook:
     needed = round(estimate.needed * TRANSFERS_PER_TRADER / TRANSFERS_PER_ACCOUNT_MIN)
     eta_s = (needed - estimate.transactions) / estimate.rate
     is_worth_waiting = 0 < eta_s <= PATIENCE_S and needed < estimate.rate * HALF_LIVES_S[0]
-    return estimate._replace(needed=needed, eta_s=round(eta_s, 1), enough=False) if is_worth_waiting else estimate
+    return (
+        estimate._replace(needed=needed, eta_s=round(eta_s, 1), enough=False)
+        if is_worth_waiting
+        else estimate
+    )
 
 
 def current_load() -> Benchmark | None:

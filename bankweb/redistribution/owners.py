@@ -1,20 +1,12 @@
 """Keeps the live feed up to date on which cluster owns each account.
 
-The *live feed* is the stream of events that the site sends to browsers, with the state built from them.
-When an account moves to another cluster, nodes report that in the events ``mig.flip`` and ``map.epoch``.
-The site can miss those events, for example if it was not running at the time.
-
-So, shortly after the last move, the site reads the shard map from the clusters. It then emits ``map.moved``
-events for the moves that the live state lacks. In a bank where no account has ever moved, it reads nothing.
-
-An account's *epoch* is the number of times that it has moved. An *incarnation* is the period between two
-resets of the bank.
+The site can miss the events ``mig.flip`` and ``map.epoch``, for example while it is down. So, shortly after
+the last move, it reads the shard map and emits ``map.moved`` for the moves that the live state lacks.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from functools import cache
 from typing import Any, Final
@@ -23,10 +15,9 @@ from bankweb.observatory.live import live_feed
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.fields import INT64_MAX
+from bankweb.runs.jobs import Jobs
 from consensus.protocol.types import NodeId
 from consensus.trace.fold_moves import OWNERS_MAX
-
-_log = logging.getLogger(__name__)
 
 QUIET_S: Final = 1.5
 """How long to wait after a move. Nodes report more often than this, so the move's events arrive in time."""
@@ -53,7 +44,7 @@ class OwnersWatch:
         self._last_reported: dict[NodeId, tuple[int, int]] = {}
         """The incarnation and the epoch (a count of moves) in each node's last report."""
         self._last_move_seen_at = 0.0
-        self._task: asyncio.Task[None] | None = None
+        self.jobs = Jobs("adding the shard map to the trace")
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
@@ -65,8 +56,8 @@ class OwnersWatch:
         if epoch == 0:  # no account has moved
             return
         self._last_move_seen_at = time.monotonic()
-        if self._task is None or self._task.done():
-            self._task = asyncio.get_running_loop().create_task(self._sync_shard_map(), name="owners")
+        if not self.jobs:
+            self.jobs.start(self._sync_shard_map())
 
     def on_connect(self, node: NodeId) -> None:
         """Nothing to do: the node's first report shows whether accounts have moved."""
@@ -81,22 +72,15 @@ class OwnersWatch:
         for _ in range(TRIES_MAX):
             while (wait_s := self._last_move_seen_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
-            try:
-                all_answered = await gatherer().refresh_placement()  # reads the shard map
-                add_missing_moves()
-            except Exception:
-                _log.exception("the shard map was not added to the trace")
-                return
+            all_answered = await gatherer().refresh_placement()
+            add_missing_moves()
             if all_answered and time.monotonic() - self._last_move_seen_at >= QUIET_S:
                 return
             if not all_answered:
                 await asyncio.sleep(QUIET_S)
 
     async def close(self) -> None:
-        """Cancel the background task."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await self.jobs.close()
 
 
 def add_missing_moves() -> None:
@@ -115,13 +99,11 @@ def add_missing_moves() -> None:
     ]
     for start in range(0, len(missing_moves), ROWS_MAX):
         flat_rows = [value for row in missing_moves[start : start + ROWS_MAX] for value in row]
-        # "k" is the kind of event, and "n" is its node. Node 0 stands for the site.
         connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": flat_rows})
 
 
 @cache
 def watch() -> OwnersWatch:
-    """The process-wide :class:`OwnersWatch`."""
     listener = OwnersWatch()
     connections().listeners.append(listener)
     return listener

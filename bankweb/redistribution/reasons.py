@@ -1,11 +1,4 @@
-"""Explains why a redistribution plan moves an account to another cluster, or why it does not.
-
-The explanation uses the account's *load*, which is its number of accesses, and its *partners*, which are the
-accounts that it has had transactions with.
-
-The bank numbers accounts from 1, but a sample of traffic numbers them from 0. That is the reason for each
-``account - 1`` and ``partner + 1`` below.
-"""
+"""Explains why a plan moves an account, or why it does not. A sample numbers the accounts from 0."""
 
 from __future__ import annotations
 

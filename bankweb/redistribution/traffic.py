@@ -345,5 +345,4 @@ def now_ms() -> float:
 
 @cache
 def gatherer() -> Gatherer:
-    """The gatherer of this process."""
     return Gatherer()

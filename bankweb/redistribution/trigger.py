@@ -25,6 +25,7 @@ from bankweb.redistribution.records import PLANNED
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem
+from bankweb.runs.jobs import Jobs
 
 _log = logging.getLogger(__name__)
 
@@ -45,7 +46,7 @@ class AutomaticTrigger:
         """The number of successive windows in which a metric was too high."""
         self.decision = "off"
         self._cooldown_ends_at = 0.0
-        self._task: asyncio.Task[None] | None = None
+        self._jobs = Jobs("automatic trigger")
 
     async def start_if_enabled(self) -> None:
         """Start the checks when the site starts, if the trigger is switched on.
@@ -77,13 +78,11 @@ class AutomaticTrigger:
 
     def start(self) -> None:
         """Start the checks on the event loop, unless they are already running."""
-        if self._task is None or self._task.done():
-            self._task = asyncio.ensure_future(self._run())
+        if not self._jobs:
+            self._jobs.start(self._run())
 
     async def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await self._jobs.close()
 
     async def _run(self) -> None:
         while True:
@@ -130,7 +129,7 @@ class AutomaticTrigger:
         ):
             return
         service = redistributions()
-        if service.execution is not None or service.planning is not None:
+        if service.active is not None:
             return
         # Wait if any activity other than a benchmark has reserved the bank.
         blocker = next((holder for holder in experiments().holders if holder.what != BENCHMARK), None)
@@ -152,5 +151,4 @@ class AutomaticTrigger:
 
 @cache
 def trigger() -> AutomaticTrigger:
-    """The trigger of this process."""
     return AutomaticTrigger()

@@ -8,9 +8,6 @@ fewer accounts.
 Run it as ``python -m consensus.redistribution.exact_partition``. It reads one
 :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes one line of
 JSON to stdout.
-
-In the partitioner's terms, an account is a *vertex*, and each of the k clusters is a *block*. Both are
-numbered from 0. A transaction is a *net* (hyperedge), and its accounts are the net's *pins*.
 """
 
 from __future__ import annotations

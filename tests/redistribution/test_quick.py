@@ -82,7 +82,7 @@ def test_search_log_ends_at_the_cut_of_the_plan_for_both_partitioners() -> None:
         document = planning.answer(request_of(sample, RANGES, 3, quick=is_quick), lambda event: None)
         final_cuts = [run["cuts"][-1][1] for run in document["search"] if not run["trial"]]
         assert min(final_cuts) == pytest.approx(document["table"][-1]["cross_shard_pct"], abs=0.3)
-        run = next(run for run in document["search"] if run["method"] == "multilevel")
+        run = next(run for run in document["search"] if run["method"] != "flat")
         sizes = [level["vertices"] for level in run["levels"]]
         assert sizes == sorted(sizes, reverse=True) and len(sizes) > 1
 

@@ -15,7 +15,7 @@ import numpy as np
 import pytest
 
 from bankweb.redistribution import observing
-from bankweb.redistribution.observing import Outlook, in_words, outlook, outlook_now
+from bankweb.redistribution.observing import Outlook, outlook, outlook_now
 from bankweb.redistribution.traffic import coverage_of, gatherer
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import TOO_THIN
@@ -82,14 +82,6 @@ def test_outlook_and_planner_agree_on_what_is_enough(transactions: int) -> None:
     planner_lacks_traffic = plan_result.reason.startswith(TOO_THIN)
     assert estimate.enough is not planner_lacks_traffic
     assert (estimate.eta_s == 0.0) is estimate.enough
-
-
-@pytest.mark.parametrize(
-    ("seconds", "words"),
-    [(0.4, "1 s"), (99, "99 s"), (101, "2 min"), (3_599, "1 h 0 min"), (7_800, "2 h 10 min")],
-)
-def test_duration_is_formatted_in_seconds_minutes_or_hours(seconds: float, words: str) -> None:
-    assert in_words(seconds) == words
 
 
 async def test_window_excludes_transactions_from_before_a_load(site: Site) -> None:

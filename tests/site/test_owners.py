@@ -63,7 +63,7 @@ async def test_earlier_moves_are_emitted_only_once(
 
     sequence_before = live_feed().state["q"]
     watch.on_report(1, {"incarnation": 1, "epoch": 0}, events=[], dropped=0)
-    assert watch._task is None, "nothing has ever moved"
+    assert not watch.jobs, "nothing has ever moved"
     monkeypatch.setattr(owners, "ROWS_MAX", 2)
     shard_map_rows.extend([[7, 2, 1], [8, 2, 3], [11, 1, 2]])
     _update_all_statuses(**STATUS_AFTER_MOVES)
@@ -71,9 +71,9 @@ async def test_earlier_moves_are_emitted_only_once(
     watch.on_report(4, STATUS_AFTER_MOVES, events=[], dropped=0)
     await until(lambda: live_feed().state["owners"] == {"7": [2, 1], "8": [2, 3], "11": [1, 2]})
     assert live_feed().state["q"] == sequence_before + 2, "three moves need two events of ROWS_MAX rows"
-    await until(lambda: watch._task is not None and watch._task.done())
+    await until(lambda: not watch.jobs)
     watch.on_report(1, STATUS_AFTER_MOVES, events=[], dropped=0)
-    assert watch._task is not None and watch._task.done(), "nothing has moved since"
+    assert not watch.jobs, "nothing has moved since"
     owners.add_missing_moves()
     assert live_feed().state["q"] == sequence_before + 2
 
@@ -122,6 +122,6 @@ async def test_shard_map_from_before_a_reset_is_not_emitted(
     shard_map_rows.append([7, 2, 1])
     _update_all_statuses(**STATUS_AFTER_MOVES)
     watch.on_report(1, STATUS_AFTER_MOVES, events=[], dropped=0)
-    await until(lambda: watch._task is not None and watch._task.done())
+    await until(lambda: not watch.jobs)
     assert owners.gatherer().placement.owner(7) == 2
     assert live_feed().state["owners"] == {}

@@ -32,7 +32,7 @@ class FakeService:
     """A redistribution service that records its calls. Every plan gets the given ``status``."""
 
     def __init__(self, status: str) -> None:
-        self.execution = self.planning = None
+        self.active = None
         self.status = status
         self.locked_per_plan: list[set[int]] = []
         """For each requested plan, the accounts that it was not allowed to move."""
@@ -125,10 +125,10 @@ async def test_load_imbalance_fires_and_a_refused_plan_starts_the_cooldown(
 
 async def test_waits_while_another_plan_is_in_progress(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
     service, auto_trigger = install_service(monkeypatch, records.PLANNED), trigger.AutomaticTrigger()
-    service.planning = object()  # type: ignore[assignment]
+    service.active = object()  # type: ignore[assignment]
     await check_windows(auto_trigger, *[window(40)] * 4)
     assert service.locked_per_plan == []
-    service.planning = None
+    service.active = None
     await check_windows(auto_trigger, window(40))
     assert service.applied_count == 1
 

@@ -1,9 +1,5 @@
 """Makes a redistribution plan: which accounts move to which cluster, in which order, and what that saves.
 
-The input is a *window*, a sample of recent transactions. From it, the planner computes a new *placement* (a
-partition): an array with the cluster of each account. The aim is to lower the *cross-shard share*, the
-percentage of transactions that touch more than one cluster.
-
 A placement overfits the traffic that it was made from. For example, with uniform random traffic, it lowers
 the cross-shard share of its window from 66.7 % to 40.9 %, yet saves nothing on new traffic.
 

@@ -155,7 +155,7 @@ class _Search:
         """The best of: groups placed from scratch, ``earlier`` refined, and the current placement refined."""
         levels = [] if self._options.flat_only else coarsen(self._graph, self._rng())
         self.groups[self._active] = self._active[labels_of(len(self._active), levels)]
-        results = [self._refined(levels, None, "multilevel")]
+        results = [self._refined(levels, None, METHOD)]
         if earlier is not None:
             results.append(self._refined([], earlier, "flat"))
         elif levels and results[0][1] > SCALE * SETTLED_PCT / 100 * self._graph.weights.sum():
