@@ -100,7 +100,7 @@ async def test_plan_kills_background_compilation_instead_of_waiting(
     zeros = np.zeros(9, dtype=np.int64)
     empty_sample = Sample(9, np.zeros(1, dtype=np.int64), np.zeros(0, dtype=np.int32), zeros)
     with pytest.raises(ConnectionError):
-        await plans.make_plan(empty_sample, plans.Placement(topology_of(3, 1, 9, 1)), {})
+        await plans.make_plan(empty_sample, plans.Placement(topology_of(3, 1, 9, 1)), {"quick": False})
     await warming
     assert compiler.returncode == -9
 

@@ -9,13 +9,14 @@ import pytest
 
 from consensus.benchmark.communities import Traffic
 from consensus.redistribution import picture
-from consensus.redistribution.partitioner import planning, quick
+from consensus.redistribution.partitioner import planner, planning, quick
 from consensus.redistribution.partitioner.groups import find_groups
 from consensus.redistribution.partitioner.hgr import parse, text_of
 from consensus.redistribution.partitioner.move_list import km1
 from consensus.redistribution.partitioner.planner import Options, Plan
 from consensus.redistribution.partitioner.request import request_of
 from consensus.redistribution.partitioner.traffic import Sample
+from consensus.redistribution.partitioner.window import window
 from consensus.redistribution.picture import Picture
 
 ACCOUNTS = 1_800
@@ -68,9 +69,12 @@ def test_random_traffic_is_refused() -> None:
     assert plan(draw(Traffic("uniform", ACCOUNTS, seed=1))).status == "refused"
 
 
-def test_plan_for_hubs_only_evens_out_the_load_and_promises_no_more() -> None:
+@pytest.mark.parametrize("is_quick", [True, False])
+def test_plan_for_hubs_only_evens_out_the_load_and_promises_no_more(is_quick: bool) -> None:
     traffic = Traffic("zipf", ACCOUNTS, seed=1)
-    made = plan(draw(traffic, 12_000))
+    sample = draw(traffic, 12_000)
+    seen = window(ACCOUNTS, sample.start, sample.accounts)
+    made = plan(sample) if is_quick else planner.plan(seen, RANGES, Options(3))
     assert made.predicted.load_imbalance_pct < 3.1 < 10 < made.before.load_imbalance_pct
     later_pct = draw(traffic, 30_000).cross_shard_pct(placement_after(made))
     assert len(made.moves) < ACCOUNTS / 5 and abs(later_pct - made.predicted.cross_shard_pct) < 2

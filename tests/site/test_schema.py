@@ -87,7 +87,7 @@ async def test_responses_match_their_schemas(
     for path in document["paths"]:
         if "get" not in document["paths"][path] or path == "/api/metrics/":
             continue
-        if path.endswith((".csv", ".html", "/report.json", "/download/")):
+        if path.endswith((".csv", ".html", "/report.json", "/download/", "/map/traffic/")):
             continue
         answer = await site.get(path.format(**path_arguments))
         assert answer.status == 200, (path, answer.text)

@@ -65,6 +65,8 @@ The final plan uses the whole window, so it overfits less than the trial. The es
 overfitting times this power of the fraction of the window that the trial used.
 The exponent was measured (ADR 52).
 """
+BALANCE_PRICE: Final = 1e6
+"""A price that no move earns, so that only those are made which the limits require."""
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
 
@@ -200,6 +202,12 @@ class Trial(NamedTuple):
         reason = _too_little_gain_reason(self.pct_before, self.pct_after, self.min_gain_points)
         return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
 
+    def balance_only(self, options: Options) -> Options | None:
+        """The options for a new plan, if the trial only evens out the load: its other moves fit noise."""
+        if self.lowers_share or options.price == BALANCE_PRICE:
+            return None
+        return replace(options, price=BALANCE_PRICE, flat_only=True)
+
     def prediction(self, on_window: Figures) -> Figures:
         """The figures of the final plan, corrected for overfitting."""
         overfitting_points = self.pct_after - self.training_pct
@@ -268,6 +276,9 @@ def plan(
     )
     if refusal := trial.refusal(figures_before, options):
         return refusal
+    if for_balance := trial.balance_only(options):
+        priced = observer and (lambda event: observer({**event, "price": for_balance.price_in_scale}))
+        return plan(seen, current, for_balance, locked=locked, observer=priced)
     # The trial used at least half of the window, so its placement is a good start for the final search.
     # The exception is a result of the *flat* method, which only improves the current placement.
     start = None if trial_method == FLAT else trial_placement

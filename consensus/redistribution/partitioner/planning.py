@@ -67,15 +67,15 @@ class SearchLog:
             self._events.setdefault(key, []).append({**event, "moves": [], "gain": self._gain(event)})
         elif not event["final"] and key in self._events:
             self._end_run(key, event["km1"], event.get("weight", SCALE * self._transactions))
-        return {name: value for name, value in event.items() if name not in ("weight", "cut")}
+        return {name: value for name, value in event.items() if name not in ("weight", "cut", "price")}
 
     def _gain(self, event: dict[str, Any]) -> int:
         """By how much the moves lower the cut. The flat method has taken their price off their gains."""
         vertex, source, target, gain = np.array(event["moves"], dtype=np.int64).reshape(-1, 4).T
         if event["method"] != "flat":
             return int(gain.sum())
-        home = self._current[vertex]
-        return int(gain.sum() + self._price * ((source == home).sum() - (target == home).sum()))
+        home, price = self._current[vertex], event.get("price", self._price)
+        return int(gain.sum() + price * ((source == home).sum() - (target == home).sum()))
 
     def _end_run(self, key: tuple[bool, str], cut: int, weight: int) -> None:
         levels = [{"level": 0, "vertices": self._vertices, "nets": self._transactions}]

@@ -7,7 +7,6 @@ each of the others, and it moves no idle account.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from heapq import heapify, heappop, heappush
 from typing import Any, Final
 
@@ -26,8 +25,6 @@ METHOD: Final = "label propagation + FM"
 PASSES_MAX: Final = 8
 STALL_MOVES: Final = 200
 """A pass ends after this many moves without a new best."""
-BALANCE_PRICE: Final = 1e6
-"""A price that no move earns, so that only those are made which the limits require."""
 LOCKED_PULL: Final = 1 << 40
 
 
@@ -235,9 +232,8 @@ def plan(
     )
     if refusal := trial.refusal(before, options):
         return refusal
-    if not trial.lowers_share and options.price != BALANCE_PRICE:
-        # It only evens out the load. Its other moves would fit the noise of the window.
-        return plan(sample, current, replace(options, price=BALANCE_PRICE, flat_only=True), locked, observer)
+    if for_balance := trial.balance_only(options):
+        return plan(sample, current, for_balance, locked, observer)
     search = _Search(sample, current, options, locked, observer)
     order, target = moves_of(search, sample, search.best(earlier=trial_placement))
     predicted = trial.prediction(Figures(**sample.figures(target, k)))
