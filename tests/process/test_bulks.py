@@ -27,6 +27,16 @@ from tests.process.test_migration import move_accounts
 Columns = tuple[list[int], list[int], list[int]]
 
 
+@pytest.fixture
+async def bank(bank: LocalBank) -> LocalBank:
+    """A new bank takes bulks only once its leaders have heard from all nodes. These transfers all abort."""
+    async with BankClient(bank.topology, bank.secret) as client, asyncio.timeout(SETTLE_S):
+        while True:
+            result = await client.transfer_many([1, 21, 41], [2, 22, 42], [AMOUNT_MAX] * 3)
+            if result.complete and all(run.is_bulk for run in result.runs):
+                return bank
+
+
 class Books:
     """The balances that follow from the statuses."""
 

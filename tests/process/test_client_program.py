@@ -92,8 +92,7 @@ def test_every_example_of_the_guide(
     assert len(CALLS) == 7
     *fragments, save_and_pay, recover = FRAGMENTS
     for fragment in (*CALLS, *fragments):
-        if not (by_url and "transfer_many" in fragment):
-            run(as_program(fragment))
+        run(as_program(fragment))
     run(as_program(save_and_pay))
     assert run(as_program(recover)) == "committed"
     run(as_program(save_and_pay.replace("await bank.transfer", "# killed before")))
