@@ -22,7 +22,7 @@ from tests.browser.stage import (
     start_transfer,
     step_to,
 )
-from tests.browser.test_consensus import api_get, force_election
+from tests.browser.test_consensus import api_get, api_post, current_leader, force_election
 from tests.browser.test_recordings import wait_for_replay
 
 Visit = Callable[..., Visitor]
@@ -140,12 +140,18 @@ def test_beats_play_pause_and_step_and_are_saved_as_a_file(visit: Visit, axe: st
 
 
 def test_abort_at_the_payer_shows_the_undo_at_the_payee(visit: Visit) -> None:
-    page = visit().open_live_page()
+    visitor = visit()
+    page = visitor.open_live_page()
+    # The payer's round is slowed, or its abort could reach the payee's cluster before that has locked.
+    leader = current_leader(visitor, 1)
+    for follower in {1, 2, 3} - {leader}:
+        api_post(visitor, "/api/links/", **{"from": follower, "to": leader, "delay_ms": 150})
     start_transfer(page, "853", "3853", "500")
     card = page.locator("[data-account='3853']")
     amounts = [card.locator(".amount").text_content() for _ in beats(page)]
     assert [amount for amount, _ in groupby(amounts)] == ["10", "510", "510 → 10"]
     expect(page.locator("[data-outcome-shown=aborted]")).to_be_visible()
+    visitor.heal()
 
 
 def test_kill_plays_the_election_and_restart_the_catching_up(visit: Visit) -> None:
