@@ -17,7 +17,7 @@ Visit = Callable[..., Visitor]
 CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 PAGES_BY_SECTION = {
     "Bank": ("Stage", "Consensus", "Transactions", "Recordings"),
-    "Shards": ("Map", "Redistribution"),
+    "Shards": ("Map", "Redistribution", "Partitioner by hand"),
     "Learn": ("Lab", "Break Paxos", "Help"),
     "Measure": ("Benchmarks", "Compare", "Verify"),
     "Course": ("Test sets", "Report"),

@@ -123,6 +123,7 @@ def test_verification_uses_the_values_of_its_form_and_can_be_cancelled(visit: Vi
     fault_checkboxes = form.get_by_role("checkbox")
     fault_kinds = [str(checkbox.get_attribute("value")) for checkbox in fault_checkboxes.all()]
     for checkbox in fault_checkboxes.all():
+        checkbox.check()
         checkbox.uncheck()
     form.get_by_label(fault_kinds[-1], exact=True).check()
     form.get_by_role("button", name="Start").click()
