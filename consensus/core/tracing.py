@@ -265,7 +265,8 @@ class Tracer:
             if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
                 yield from (item.legs for item in self._included_items(entry.session, entry.items))
             elif isinstance(entry, Bulk) and entry.senders and self.includes(entry.session, entry.number):
-                yield (entry.senders[0], 0, entry.receivers[0], 0)
+                named = dict.fromkeys(entry.senders[:ACCOUNTS_MAX] + entry.receivers[:ACCOUNTS_MAX])
+                yield from ((account, 0) for account in named)
             elif isinstance(entry, entries.PartPrepare):
                 yield from (row.legs for row in self.included_rows(entry.rows))
             elif isinstance(entry, (entries.Decide, entries.PartDecide)):

@@ -73,7 +73,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     use_stage_controls(page, tmp_path)
     first_set.get_by_role("button", name="(31)").click()
     expect(page.locator("[data-picture]")).to_contain_text("linearizable read")
-    assert "confirm" in list(beats(page))
+    assert list(beats(page)) == ["request", "reply"], "a cluster of one node has nobody to ask"
     expect(page.locator("[data-account='31']")).to_contain_text("13")
     first_set.get_by_role("button", name="Play").click()
     expect(page.locator("[data-phase]")).to_have_text("Start")

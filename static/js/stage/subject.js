@@ -204,10 +204,10 @@ function move(trace, { move: id }) {
 function transferMeeting({ events, led, clusterAt }, accounts, clusters, from, to) {
   const requests = events.filter((event) => event.k === "tx.submit" && !event.bulk && accountsOf(event).some((id) => accounts.includes(id)));
   const refused = events.filter((event) => isRefusal(event) && event.why === "migrating" && event.ts >= from && event.ts <= to && clusters.includes(clusterAt(event)));
-  const met = requests.filter((request) => request.ts >= from && refused.some(({ tx }) => tx === request.tx));
-  const { tx } = met.find(({ keep }) => keep) ?? met[0] ?? {};
-  if (!tx) return { own: [], isOver: true };
-  const all = events.filter((event) => event.tx === tx && event.ts >= from && (event.k === "tx.submit" || event.k === "tx.reply"));
+  const met = requests.filter((request) => request.ts >= from && refused.some(({ tx, ts }) => tx === request.tx && ts >= request.ts));
+  const first = met.find(({ keep }) => keep) ?? met[0];
+  if (!first) return { own: [], isOver: true };
+  const all = events.slice(events.indexOf(first)).filter((event) => event.tx === first.tx && (event.k === "tx.submit" || event.k === "tx.reply"));
   const answer = all.find((event) => event.k === "tx.reply" && !isRefusal(event));
   const { repeated } = attemptsOf(all, led);
   const own = all.filter((event) => !repeated.has(event) && clusters.includes(clusterAt(event)) && event.ts <= (answer?.ts ?? Infinity));
