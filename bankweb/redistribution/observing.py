@@ -112,7 +112,8 @@ class Observing:
         deadline = now() + self._wait_s
         while True:
             self.outlook, sample = await outlook_unless_load_starting(self._seed)
-            has_own_load = self._bring_own_traffic()
+            # The own load gets nowhere if a cluster is down. After a while, its rate must tell.
+            has_own_load = self._bring_own_traffic() and now_ms() - loads().flowing_ms < 1_000 * PATIENCE_S
             eta_s = self.outlook.eta_s
             is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()
             is_more_expected = has_own_load or current_load() is not None or is_reachable_in_time

@@ -155,6 +155,16 @@ async def test_user_decides_while_the_plan_is_shown(
     assert not nodes.loads_running and not experiments().holders
 
 
+async def test_click_ends_if_its_transfers_get_nowhere(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(nodes, "record_groups", lambda: None)
+    monkeypatch.setattr("bankweb.redistribution.observing.PATIENCE_S", 0.05)
+    ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
+    assert (ended["cause"], ended["own_traffic"], nodes.loads_running) == ("too_little", True, 0)
+    assert not experiments().holders
+
+
 async def test_click_beside_another_experiment_is_refused_before_any_load(site: Site, nodes: Nodes) -> None:
     experiments().reserve_or_refuse(OTHER_EXPERIMENT)
     assert (await site.post(URL, CLICK)).status == 409
