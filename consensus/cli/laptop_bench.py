@@ -392,7 +392,7 @@ async def _measure_one_click(seconds: float) -> list[Figure]:
         async with served_bank(_nine_node_topology(), ambient=True) as bank:
             ask = partial(RestApi(bank.url).ask, timeout_s=PAGE_TIMEOUT_S)
             processes, began_s = Processes.from_process_tree(bank.pid), time.monotonic()
-            cpu_before_s = processes.nodes().seconds + processes.others().seconds
+            cpu_before_s = processes.nodes().seconds
             click = {"dry_run": False, "traffic": "auto", "background": True}
             answer = await ask("POST", "redistributions/", click)
             if answer.status != 200:
@@ -405,7 +405,7 @@ async def _measure_one_click(seconds: float) -> list[Figure]:
                     reached_s.setdefault(f"{now['redistribution']['state']} at s", time.monotonic() - began_s)
                 await asyncio.sleep(CLICK_POLL_S)
             took_s = time.monotonic() - began_s
-            reached_s["processor s"] = processes.nodes().seconds + processes.others().seconds - cpu_before_s
+            reached_s["processor s of the nodes"] = processes.nodes().seconds - cpu_before_s
             result = (await ask("GET", f"redistributions/{answer.body['id']}/")).body
     if result["status"] != "done" or not result["observed"]:
         raise StartError(f"the redistribution is {result['status']}: {result['reason']}")
