@@ -10,7 +10,9 @@ const TURN = 2 * Math.PI;
 const RATIO_MAX = 2;
 
 /** The point at `t` from 0 to 1 on the way from `a` to `b` with the control point `c`. */
-export const along = (a, c, b, t) => (1 - t) * (1 - t) * a + 2 * t * (1 - t) * c + t * t * b;
+export const along = (a, c, b, t) => blossom(a, c, b, t, t);
+/** The control point of that way's part from `s` to `t`. */
+const blossom = (a, c, b, s, t) => (1 - s) * (1 - t) * a + (s + t - 2 * s * t) * c + s * t * b;
 
 export class Paint {
   constructor(root) {
@@ -60,20 +62,33 @@ export class Paint {
   /** The part from `start` to `end` (0 to 1) of the way from `a` to `b`. */
   way(a, c, b, { stroke, alpha, width, start = 0, end = 1 }) {
     const { air } = this;
-    const blossom = (axis, s, t) => (1 - s) * (1 - t) * a[axis] + (s + t - 2 * s * t) * c[axis] + s * t * b[axis];
-    Object.assign(air, { strokeStyle: stroke, globalAlpha: alpha, lineWidth: width });
+    air.strokeStyle = stroke;
+    air.globalAlpha = alpha;
+    air.lineWidth = width;
     air.beginPath();
-    air.moveTo(blossom("x", start, start), blossom("y", start, start));
-    air.quadraticCurveTo(blossom("x", start, end), blossom("y", start, end), blossom("x", end, end), blossom("y", end, end));
+    air.moveTo(along(a.x, c.x, b.x, start), along(a.y, c.y, b.y, start));
+    air.quadraticCurveTo(blossom(a.x, c.x, b.x, start, end), blossom(a.y, c.y, b.y, start, end), along(a.x, c.x, b.x, end), along(a.y, c.y, b.y, end));
     air.stroke();
   }
 
   /** A number that fits into a circle. */
   number(value, { x, y, r }) {
     const label = String(value);
-    const size = Math.min(r, (2.85 * r) / label.length);
-    Object.assign(this.air, { globalAlpha: 1, fillStyle: this.colours.surface, textAlign: "center", textBaseline: "middle", font: `650 ${size.toFixed(0)}px ${this.font}` });
+    const size = Math.min(r, (2.75 * r) / label.length);
+    Object.assign(this.air, { globalAlpha: 1, fillStyle: this.colours.surface, textAlign: "center", textBaseline: "middle", font: `650 ${Math.floor(size)}px ${this.font}` });
     this.air.fillText(label, x, y + 0.05 * size);
+  }
+
+  /** Circles of one colour. */
+  flock(circles, cluster) {
+    const { air } = this;
+    air.fillStyle = this.hue(cluster);
+    air.globalAlpha = 1;
+    for (const { x, y, r } of circles) {
+      air.beginPath();
+      air.arc(x, y, r, 0, TURN);
+      air.fill();
+    }
   }
 
   beginDots() {

@@ -31,6 +31,8 @@ const NUMBERED_PX = 9;
 const DIMMED = 0.45;
 /** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
 const TIES_FRAME_MS = 30;
+/** While batches fly, the dots that stand are painted only this often. */
+const DOTS_FRAME_MS = 140;
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 const clamp = (share) => Math.max(0, Math.min(1, share));
@@ -47,6 +49,7 @@ export class MapPicture extends EventTarget {
     this.marks = [];
     /** `{ends: [dot, dot], born}`, oldest first. */
     this.ties = [];
+    this.airborne = [];
     /** `{dot, partners}`: these stand out. */
     this.focus = null;
     this.surface = make("canvas", { class: "map-surface", role: "img", tabindex: "0", width: "1", height: "1" });
@@ -124,7 +127,7 @@ export class MapPicture extends EventTarget {
     const { marks } = this;
     this.marks = picture.dots.map((account) => {
       const dot = before && dotNear(before, account);
-      return before?.dots[dot] === account && marks[dot] ? marks[dot] : {};
+      return before?.dots[dot] === account && marks[dot] ? marks[dot] : { x: 0.5, y: 0.5, r: 0.5, alpha: 0.5, owner: 0, seat: null, trip: null };
     });
     const hubs = hubsOf(picture);
     this.hubSizes = new Map(hubs.map((dot) => [dot, Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]])]));
@@ -208,11 +211,12 @@ export class MapPicture extends EventTarget {
     if (this.zoom) this.camera = mix(this.zoom.from, this.zoom.to, easeCubicInOut(zoomed));
     const changed = this.change ? clamp((now - this.change.began) / duration(REGROUP_MS)) : 1;
     if (this.isGroundStale) this.#drawGround(easeCubicInOut(changed));
-    const isTravelling = this.areDotsStale && this.#drawDots(now);
+    const { flies, regroups } = this.areDotsStale ? this.#travel(now) : {};
+    if (this.areDotsStale && (this.isGroundStale || regroups || !flies || now - this.dotsDrawnAt > DOTS_FRAME_MS)) this.#drawDots(now);
     const isGrowing = this.#drawAir(now, changed);
     const isCameraMoving = zoomed < 1 && (this.zoom.from.r !== this.zoom.to.r || this.zoom.from.x !== this.zoom.to.x);
     this.isGroundStale = isCameraMoving || changed < 1;
-    this.areDotsStale = isCameraMoving || isTravelling;
+    this.areDotsStale = isCameraMoving || Boolean(flies || regroups);
     if (changed === 1) this.change = null;
     if (this.isGroundStale || this.areDotsStale || isGrowing) this.#wake();
   }
@@ -246,31 +250,39 @@ export class MapPicture extends EventTarget {
     });
   }
 
-  /** Returns whether any dot is still on its way. */
+  /** Move the dots along their trips. Returns whether any still flies, and whether any regroups. */
+  #travel(now) {
+    let [flies, regroups] = [false, false];
+    for (const mark of this.marks) {
+      const { trip, seat } = mark;
+      if (!trip) continue;
+      const share = clamp((now - trip.began) / trip.ms);
+      const t = (trip.flies ? easeSinInOut : easeCubicInOut)(share);
+      mark.x = along(trip.from.x, trip.via.x, seat.x, t);
+      mark.y = along(trip.from.y, trip.via.y, seat.y, t);
+      mark.r = trip.from.r + (seat.r - trip.from.r) * t + (trip.flies && share < 1 ? 1.4 * Math.sin(Math.PI * t) : 0);
+      mark.alpha = trip.from.alpha + ((seat.alpha ?? 1) - trip.from.alpha) * t;
+      trip.t = t;
+      if (share === 1) Object.assign(mark, seat, { trip: null });
+      flies ||= trip.flies && share < 1;
+      regroups ||= !trip.flies;
+    }
+    return { flies, regroups };
+  }
+
+  /** All dots but those in flight, which are drawn in the air until the next time. */
   #drawDots(now) {
     const { paint, box, camera, focus } = this;
     const scale = box.width / camera.r;
     const lit = focus && new Set([focus.dot, ...focus.partners]);
-    let isTravelling = false;
+    Object.assign(this, { airborne: [], dotsDrawnAt: now });
     paint.beginDots();
     this.marks.forEach((mark, dot) => {
-      const { trip, seat } = mark;
-      if (trip) {
-        const share = clamp((now - trip.began) / trip.ms);
-        const t = (trip.flies ? easeSinInOut : easeCubicInOut)(share);
-        mark.x = along(trip.from.x, trip.via.x, seat.x, t);
-        mark.y = along(trip.from.y, trip.via.y, seat.y, t);
-        mark.r = trip.from.r + (seat.r - trip.from.r) * t + (trip.flies ? 1.4 * Math.sin(Math.PI * t) : 0);
-        mark.alpha = trip.from.alpha + ((seat.alpha ?? 1) - trip.from.alpha) * t;
-        trip.t = t;
-        if (share === 1) Object.assign(mark, seat, { trip: null });
-        else isTravelling = true;
-      }
       const alpha = lit && !lit.has(dot) ? DIMMED * mark.alpha : mark.alpha;
-      if (mark.r > 0) paint.dot(box.width / 2 + (mark.x - camera.x) * scale, box.height / 2 + (mark.y - camera.y) * scale, mark.r * scale, mark.owner, alpha);
+      if (mark.trip?.flies) this.airborne.push(mark);
+      else if (mark.r > 0) paint.dot(box.width / 2 + (mark.x - camera.x) * scale, box.height / 2 + (mark.y - camera.y) * scale, mark.r * scale, mark.owner, alpha);
     });
     paint.endDots();
-    return isTravelling;
   }
 
   #radius(dot, radius) {
@@ -283,7 +295,9 @@ export class MapPicture extends EventTarget {
     const [a, b] = [this.marks[payer], this.marks[payee]];
     const crosses = a.owner !== b.owner;
     const stroke = crosses ? paint.colours.crosses : paint.hue(a.owner);
-    const [from, via, to] = [a, this.layout.bend(a.owner, b.owner, a, b), b].map((point) => this.onScreen(point));
+    const from = this.onScreen(a);
+    const via = this.onScreen(this.layout.bend(a.owner, b.owner, a, b));
+    const to = this.onScreen(b);
     const emphasis = (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6);
     paint.way(from, via, to, { stroke, alpha: Math.min(1, emphasis * alpha), width, end });
     if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
@@ -302,12 +316,13 @@ export class MapPicture extends EventTarget {
     else if (visible > 0) {
       for (const { ends, born } of ties) if (born <= now) this.#drawTie(ends, { ...style, end: easeCubicOut(clamp((now - born) / GROW_MS)) });
     }
-    const flying = this.areDotsStale ? marks.filter(({ trip }) => trip?.flies && trip.t > 0) : [];
+    const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
       const { trip, seat, owner } = flying[index];
       const tail = { stroke: paint.hue(owner), alpha: 0.55, width: 1 / paint.ratio, start: Math.max(0, trip.t - 0.09 * Math.sin(Math.PI * trip.t)), end: trip.t };
       paint.way(this.onScreen(trip.from), this.onScreen(trip.via), this.onScreen(seat), tail);
     }
+    for (const cluster of this.scene.picture.clusters) paint.flock(this.airborne.filter(({ owner }) => owner === cluster).map((mark) => this.onScreen(mark)), cluster);
     for (const dot of this.scene.frozen ?? []) {
       const at = this.onScreen(marks[dot]);
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
@@ -321,8 +336,9 @@ export class MapPicture extends EventTarget {
     const { paint, focus, box } = this;
     const least = (NUMBERED_PX * this.camera.r) / box.width;
     const isLit = (dot) => dot === focus?.dot || focus?.partners.includes(dot);
+    const areAllAlike = !focus && this.hubSizes.size === 0;
     this.marks.forEach((mark, dot) => {
-      if (mark.r === 0 || (mark.r < least && !this.hubSizes.has(dot) && !isLit(dot))) return;
+      if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !isLit(dot))))) return;
       const at = this.onScreen(mark);
       at.r = Math.max(this.#radius(dot, at.r), isLit(dot) ? 4.5 : 0);
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
