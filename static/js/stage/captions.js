@@ -133,7 +133,7 @@ function resend(moment) {
 
 function request({ head, story, done }) {
   if (head.read) return `A client asks n${head.n} for the balance of ${accountsText(head)}. A read takes no slot.`;
-  if (head === story.request && head.bulk) return `A bulk of ${count(head.bulk)} transfers reaches n${head.n}. They share one slot, and one round of Paxos.`;
+  if (head === story.request && head.bulk) return `A bulk of ${count(head.bulk)} transfers reaches n${head.n}. They share one slot.`;
   if (head === story.request) return story.batch ? `Meanwhile, a transfer that needs the batch reaches n${head.n}.` : `The transfer reaches n${head.n}, the leader of the payer's cluster.`;
   const before = [...story.own].findLast((event) => done.has(event) && event !== head && (event.k === "tx.reply" || event.k === "tx.submit"));
   return `The client ${before?.outcome === "refused" ? "sends" : "has no answer, and sends"} the same ${head.bulk ? "bulk" : "transfer"} again, to n${head.n}.`;
