@@ -28,11 +28,11 @@ FRAME_MS = 100
 MOVING_FRAMES = 9
 """The frames of a beat in which something moves. The last one is held, so that the sentence can be read."""
 HOLD_MS = 900
-MAP_FILM: ViewportSize = {"width": 960, "height": 500}
-MAP_FRAMES = {"traffic": (1, 100), "groups": (9, 170), "plan": (9, 170), "move": (30, 0), "result": (7, 190)}
+MAP_FILM: ViewportSize = {"width": 900, "height": 460}
+MAP_FRAMES = {"traffic": (1, 100), "groups": (7, 220), "plan": (7, 220), "move": (28, 0), "result": (5, 270)}
 """For each state of the map, its frames and the time between them; the moves take as long as they need."""
 MOVES_MS = 10_400
-MAP_FRAME_MS = 130
+MAP_FRAME_MS = 150
 MAP_HOLD_MS = 2_200
 MAP_COLOURS = 16
 TIMEOUT_S = 180

@@ -52,7 +52,7 @@ export class MapPicture extends EventTarget {
     this.airborne = [];
     /** `{dot, partners}`: these stand out. */
     this.focus = null;
-    this.surface = make("canvas", { class: "map-surface", role: "img", tabindex: "0", width: "1", height: "1" });
+    this.surface = make("canvas", { class: "map-surface", "data-dots": "", role: "img", "aria-label": "Map", tabindex: "0", width: "1", height: "1" });
     this.paint.canvases.at(-1).after(this.surface);
     const refresh = () => this.#refresh();
     new ResizeObserver(refresh).observe(root);

@@ -111,7 +111,8 @@ export class LiveMap extends EventTarget {
     const { map, store, wanted } = this;
     const { run, now } = this.tale;
     const tale = this.#shownTale();
-    attribute(this.form, "data-under-way", run && !isOver(run) ? "" : null);
+    // It hides the banner of experiments for good, which would push the picture aside just as the result comes.
+    if (run && !isOver(run)) attribute(this.form, "data-under-way", "");
     attribute(this.root, "data-resting", run ? null : "");
     map.player.hasKeys = Boolean(run) || "presenting" in document.documentElement.dataset;
     this.#readPresent(tale);
