@@ -109,13 +109,16 @@ class Observing:
         The wait also ends after ``wait_s`` seconds, or when :meth:`stop` is called.
         """
         now = asyncio.get_running_loop().time
-        deadline = now() + self._wait_s
+        deadline, reachable_ms = now() + self._wait_s, 0.0
         while True:
             self.outlook, sample = await outlook_unless_load_starting(self._seed)
-            # The own load gets nowhere if a cluster is down. After a while, its rate must tell.
-            has_own_load = self._bring_own_traffic() and now_ms() - loads().flowing_ms < 1_000 * PATIENCE_S
+            # The own load gets nowhere if a cluster is down. Its rate must tell, but not that of one moment.
+            is_own = self._bring_own_traffic()
+            has_own_load = is_own and now_ms() - max(loads().flowing_ms, reachable_ms) < 1_000 * PATIENCE_S
             eta_s = self.outlook.eta_s
             is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()
+            if is_reachable_in_time:
+                reachable_ms = now_ms()
             is_more_expected = has_own_load or current_load() is not None or is_reachable_in_time
             if self.stopped or self.outlook.enough or not is_more_expected or now() >= deadline:
                 return sample

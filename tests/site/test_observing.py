@@ -210,6 +210,20 @@ async def test_planning_waits_while_a_load_is_starting_or_running(
     assert (await plan_request).json["status"] == "refused"
 
 
+async def test_a_stall_of_the_own_load_does_not_end_the_wait(
+    site: Site, traffic: FakeTraffic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(observing.Observing, "_bring_own_traffic", lambda _: True)
+    monkeypatch.setattr(observing.loads(), "flowing_ms", 0.0)  # it has run for long
+    waiting = asyncio.create_task(observing.Observing(600).wait())
+    await until(lambda: traffic.poll_count > 1)
+    traffic.outlook, polls = NEVER_ENOUGH, traffic.poll_count
+    await until(lambda: waiting.done() or traffic.poll_count > polls + 2)
+    assert not waiting.done()
+    monkeypatch.setattr(observing, "PATIENCE_S", 0.0)
+    await waiting
+
+
 async def test_request_without_wait_s_does_not_poll_the_traffic(site: Site, traffic: FakeTraffic) -> None:
     assert (await site.post("/api/redistributions/", {})).json["status"] == "refused"
     assert traffic.poll_count == 0
