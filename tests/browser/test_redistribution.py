@@ -74,7 +74,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     shares = [run[name]["cross_shard_pct"] for name in ("before", "observed")]
     assert shares[0] > 55 > 20 > shares[1]
     assert shown_shares(page) == pytest.approx(shares, abs=0.5)
-    expect(page.locator("[data-caption]")).to_have_text(re.compile(r"\d % → \d+ %"))
+    expect(page.locator("[data-caption]")).to_have_text(re.compile(r"\d\s%\s→\s\d+\s%"))
     assert serious_violations(page, axe) == []
     _step_through_the_states(page, sorted_owners)
     _ask_why(page, run["moves"][0][0])

@@ -29,6 +29,7 @@ const REFUSALS = {
 
 export const percent = (value) => `${value > 0 && value < 0.95 ? value.toFixed(1) : Math.round(value)} %`;
 const accounts = (number) => `${count(number)} account${number === 1 ? "" : "s"}`;
+const unbroken = (words) => words.replaceAll(" ", "\u00a0");
 const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
 export const isOver = (run) => run?.step === "over";
 
@@ -88,7 +89,7 @@ function resultCaption({ picture, run, batches }) {
   if (run.status === "refused") return REFUSALS[run.cause] ?? sentence(run.reason);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
   const isMeasured = run.before && run.observed && picture.verdict !== "few";
-  const change = isMeasured ? `: ${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)} across clusters.` : ".";
+  const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
   return areGroupsWhole(picture, ownersAfter(picture, flippedBy(batches))) ? `Each group now lives in one cluster${change}` : `${accounts(moved)} moved${change}`;
