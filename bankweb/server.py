@@ -229,12 +229,16 @@ class Channel(http.HTTPChannel):
             asyncio.get_running_loop().call_later(LINGER_S, self.loseConnection)
 
 
-class Factory(http.HTTPFactory):
+class Factory(http_protocol.HTTPFactory):
     protocol: Any = Channel
 
-    def __init__(self, daphne: Server) -> None:
-        super().__init__()
-        self.server = daphne  # where Daphne's requests look for it
+    def buildProtocol(self, addr: Any) -> Any:
+        """Daphne would put its own class of requests into the channel."""
+        return http.HTTPFactory.buildProtocol(self, addr)
+
+    def acceptableProtocols(self) -> list[bytes]:
+        """The limits do not cover HTTP/2. With no protocol at all, a browser's TLS handshake would fail."""
+        return [b"http/1.1"]
 
     def log(self, request: Any) -> None:
         """Twisted would format a line for an access log that Daphne discards."""

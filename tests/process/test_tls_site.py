@@ -36,6 +36,7 @@ def test_websocket_frames_and_large_responses_arrive_over_tls(tmp_path: Path) ->
     )
     certificates.make([HOST], topology_file.dump(topology), tmp_path, 1)
     tls_context = client_context(str(tmp_path / HOST / "tls"))
+    tls_context.set_alpn_protocols(["h2", "http/1.1"])  # as browsers and curl do
     options = ["--topology", tmp_path / HOST / "nodes.yaml", "--data-dir", tmp_path / "site"]
     with subprocess.Popen([sys.executable, "manage.py", "site", *options], cwd=ROOT) as site:
         try:
