@@ -44,7 +44,7 @@ def test_enter_submits_and_the_list_updates_live_and_can_be_filtered(visit: Visi
     expect(page.locator("[data-preview]")).to_have_text("Sender and receiver are the same account.")
     fill_transfer_form(page, "201", "202", "2")
     expect(page.locator("[data-preview]")).to_contain_text("Both in cluster 1: it decides alone")
-    page.get_by_label("Amount").press("Enter")
+    page.get_by_role("spinbutton", name="Amount").press("Enter")
     rows = page.locator("table.transactions tbody tr")
     expect(rows.first).to_contain_text("201")
     expect(rows.first).to_contain_text("committed")
