@@ -24,6 +24,7 @@ RUN_TIMEOUT_MS = 90_000
 TYPED_FIELDS = {
     "Operations": ("transactions", 300),
     "Clients": ("clients", 6),
+    "Transfers in a call": ("bulk", 0),
     "Connections": ("connections", 3),
     "Load generators": ("generators", 2),
     "Rate per second": ("rate", 600.0),

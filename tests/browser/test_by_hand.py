@@ -49,6 +49,9 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("free", "fuse")}
     assert cuts["nets"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
 
+    page.get_by_role("button", name="Nets").click()
+    assert checked_cut(page) == cuts["nets"]
+
     with browser.new_context(offline=True, reduced_motion="reduce") as context:
         saved = context.new_page()
         saved.goto(save(page, tmp_path).as_uri())

@@ -302,12 +302,12 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     click(page, "Start a load")
     page.get_by_role("link", name="A load is running").click()
     page.goto("/redistributions/")
-    page.get_by_label("Accounts moved, at most").fill("40")
+    page.get_by_label("Accounts moved, at most").fill("120")
     page.get_by_label("Price of a move").fill("0.5")
     page.get_by_label("Bring traffic").uncheck()
     click(page, "Plan only")
     expect_state(page, "plan")
-    assert 0 < shown_run(visitor)["progress"]["total"] <= 40
+    assert 0 < shown_run(visitor)["progress"]["total"] <= 120
     page.goto("/redistributions/")
     with page.expect_download() as download:
         page.get_by_role("link", name="Download the traffic").click()

@@ -7,12 +7,14 @@ import { svg } from "../dom.js";
 import { count } from "../format.js";
 import { percent } from "./story.js";
 
-/** Of the searches for the plan itself, the one that ended with the lowest cut. Null if none is stored. */
+/**
+ * The search with the lowest cut among those that coarsened from scratch, or else among all. The compiled planner does
+ * that only in its trial, and refines the trial's result. Null if no search is stored.
+ */
 export function bestSearch({ search = [] }) {
-  const finished = search.filter(({ cuts }) => cuts.length > 0);
-  const own = finished.some(({ trial }) => !trial) ? finished.filter(({ trial }) => !trial) : finished;
-  const levelled = own.some(({ levels }) => levels.length > 1) ? own.filter(({ levels }) => levels.length > 1) : own;
-  return levelled.toSorted((a, b) => a.cuts.at(-1)[1] - b.cuts.at(-1)[1])[0] ?? null;
+  const prefer = (all, test) => (all.some(test) ? all.filter(test) : all);
+  const levelled = prefer(search.filter(({ cuts }) => cuts.length > 0), ({ levels, method }) => levels.length > 1 && method !== "v-cycle");
+  return prefer(levelled, ({ trial }) => !trial).toSorted((a, b) => a.cuts.at(-1)[1] - b.cuts.at(-1)[1])[0] ?? null;
 }
 
 /** The columns of the drawing: each level on the way down, then each on the way up with the cuts of its passes. */
