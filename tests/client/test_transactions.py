@@ -293,6 +293,7 @@ async def test_resend_is_delayed_while_the_leader_answers_other_transactions(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "EXTRA_RESEND_DELAY_S", 60.0)
+    monkeypatch.setattr(cluster_channel, "SILENT_S", 60.0)  # a pause of this process is no silence
     client = await connect(bank)
 
     def hold_first_transaction(node: FakeNode, message: Any) -> list[Any] | None:

@@ -34,7 +34,11 @@ def port(tmp_path: Path) -> Iterator[int]:
         "import django; django.setup(); from bankweb.server import CommandLine; CommandLine.entrypoint()"
     )
     command = [sys.executable, "-c", program, "-b", "127.0.0.1", "-p", str(port)]
-    environment = {**os.environ, "PAXOS_BANK_DATA": str(tmp_path)}
+    environment = {
+        **os.environ,
+        "PAXOS_BANK_DATA": str(tmp_path),
+        "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
+    }
     with subprocess.Popen([*command, "tests.site.endless:application"], env=environment) as server:
         yield port
         server.kill()
