@@ -20,7 +20,8 @@ from consensus.cli import bulk_bench, other_version
 from consensus.cli.command import UsageError
 from consensus.cli.harness import Figure, Group, Report
 from consensus.cli.served_bank import served_bank
-from consensus.supervisor.temporary_bank import private_bank, topology_of
+from consensus.redistribution.plans import compile_first
+from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 ROUNDS: Final = 3
 DURATION_S: Final = 4.0
@@ -123,6 +124,8 @@ async def against_floor(
             partial(run_bench, options=BenchOptions(**options)), load.clusters, load.nodes
         )
 
+    if site:
+        await compile_first(to_stderr)  # or the site would do it beside the load
     report = Report()
     async with other_version.checked_out(commit) if commit else nullcontext("") as folder:
         groups = []

@@ -1,6 +1,6 @@
 """Measures a load on another commit of this repository.
 
-Run as a program, this file imports that commit's packages. It therefore uses only names that were released.
+Run as a program, this file imports that commit's packages. It therefore uses only names that release 0.2 has.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli.command import UsageError
 from consensus.cli.served_bank import served_bank
+from consensus.redistribution.partitioner import cache
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 
@@ -62,6 +63,7 @@ async def measure(folder: str, sizes: tuple[int, int, int, int], load: dict[str,
 
 
 async def _main(sizes: list[int], load: dict[str, Any], site: bool) -> None:
+    cache.mark_warm()  # this copy makes no plan, and its site must not compile beside the load
     topology = topology_of(*sizes)
     async with served_bank(topology) if site else private_bank(topology, lambda _: None) as bank:
         json.dump(await run_bench(topology, bank.secret, BenchOptions(**load)), sys.stdout)
