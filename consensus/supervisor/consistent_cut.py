@@ -137,9 +137,15 @@ async def _attempt_cut(
     if before_cut is not None:
         await before_cut(cut_number)
     pending_clusters[:] = [cluster.id for cluster in clusters]
-    node_reports = await asyncio.gather(
-        *(_take_cluster_cut(cluster, cut_number, ask, nodes_of, pending_clusters) for cluster in clusters)
-    )
+    cuts = [
+        asyncio.create_task(_take_cluster_cut(cluster, cut_number, ask, nodes_of, pending_clusters))
+        for cluster in clusters
+    ]
+    try:
+        node_reports = await asyncio.gather(*cuts)
+    finally:
+        for cut in cuts:  # if one has failed, the others must not go on into the next attempt
+            cut.cancel()
     cluster_count = max(node_report.cluster_count for node_report in node_reports)
     if cluster_count > len(clusters):
         raise CutError(
