@@ -67,6 +67,7 @@
     if (element.matches("[data-why]")) return `Why? of a ${element.dataset.why.split(" ")[0]}`;
     if (element.matches("[data-copy]")) return `Copy ${element.closest("figure").querySelector(".label").textContent}`;
     if (element.matches("[data-pick=account]")) return "an account";
+    if (element.matches("button[data-phase]")) return "button phase"; // its value says only whether it is past
     if (element.matches(".u-over")) return "plot";
     if (element.matches("tr")) return "row";
     if (element.matches("[data-title]")) return `${element.dataset.title} of the plot`;
