@@ -80,6 +80,8 @@ def strategy_for(annotation: Any) -> st.SearchStrategy[Any]:
     if annotation in simple_strategies:
         return simple_strategies[annotation]
     origin, args = typing.get_origin(annotation), typing.get_args(annotation)
+    if origin is typing.Annotated:
+        return st.integers(args[1].ge, args[1].le)
     if origin is list:
         return st.lists(strategy_for(args[0]), max_size=4)
     if origin is tuple and args[1:] == (...,):
@@ -90,7 +92,7 @@ def strategy_for(annotation: Any) -> st.SearchStrategy[Any]:
         return st.one_of([strategy_for(arg) for arg in args])
     if issubclass(annotation, enum.Enum):
         return st.sampled_from(list(annotation))
-    hints = typing.get_type_hints(annotation)
+    hints = typing.get_type_hints(annotation, include_extras=True)
     fields = annotation.__struct_fields__ if issubclass(annotation, msgspec.Struct) else annotation._fields
     return st.builds(
         annotation, *[st.deferred(lambda hint=hints[name]: strategy_for(hint)) for name in fields]

@@ -12,12 +12,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from consensus.benchmark.communities import Traffic
-from consensus.benchmark.distribution import shares
+from consensus.benchmark.distribution import UNIFORM, shares
 from consensus.benchmark.due import Due
 from consensus.benchmark.generator import Accounts
 from consensus.benchmark.options import ANYBODY, BenchOptions
 from consensus.benchmark.stream import Client, Stream
-from consensus.client.bulks import STATUS_NAMES
+from consensus.client.results import STATUS_NAMES
 from consensus.protocol.topology import Topology
 
 Column = NDArray[np.int64]
@@ -57,6 +57,8 @@ def _any_pairs(
     ]
 
     def indexes_in(homes: Column) -> Column:
+        if options.distribution == UNIFORM:
+            return np.asarray(rng.random(len(homes)) * counts[homes], np.int64)
         indexes = np.empty_like(homes)
         for home, cumulative in enumerate(cumulative_shares):
             rows = np.flatnonzero(homes == home)
@@ -108,7 +110,7 @@ class BulkClient(Client):
     async def _run(self, meant_s: float, columns: Columns) -> None:
         run = self._stream.run
         try:
-            result = await self._stream.bank_client.transfer_many(*(column.tolist() for column in columns))
+            result = await self._stream.bank_client.transfer_many(*columns)
         except Exception as error:
             self._on_error(error)
             return

@@ -20,7 +20,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Topology
 from consensus.supervisor.audit import audit
 
-BULK: Final = 20_000
+BULK: Final = 50_000
 SINGLE_CLIENTS: Final = 1_000
 TARGETS: Final = {"intra": (0.0, 10.0), "20 % cross": (20.0, 6.0), "two thirds cross": (200 / 3, 6.0)}
 """By load: its percentage across clusters, and the aim for bulks as a multiple of the rate of singles."""

@@ -12,7 +12,6 @@ from typing import Any, Final, Self, TypeVar
 from consensus.client import checks
 from consensus.client.arguments import INT_MAX as INT_MAX  # ``X as X`` re-exports a name
 from consensus.client.arguments import (
-    check_columns,
     check_flat,
     check_integer,
     check_level,
@@ -21,7 +20,7 @@ from consensus.client.arguments import (
     flatten,
     plain,
 )
-from consensus.client.bulks import Bulks, Call, Save
+from consensus.client.bulks import Bulks, Save
 from consensus.client.cluster_channel import ClusterChannel
 from consensus.client.connection import NodeLink
 from consensus.client.errors import (
@@ -310,13 +309,17 @@ class BankClient:
             ValueError: an argument is malformed; nothing was sent. For one bad value it is a TransferError.
             IncompleteError: a transfer was not run or has no known outcome, and ``raises`` is true.
         """
-        columns = check_columns(senders, receivers, amounts)
+        from consensus.client.bulk_call import Call, check_transfers  # loads NumPy
+
+        transfers = check_transfers(senders, receivers, amounts)
         self.require_running()
-        result = await Call(self._bulks, columns, resume, deadline_s, save, keep).run()
+        result = await Call(self._bulks, transfers, resume, deadline_s, save, keep).run()
         return checks.require_complete(result) if self._raises else result
 
     async def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
         """Make final what a :meth:`transfer_many` of any client had in flight. Runs nothing new."""
+        from consensus.client.bulk_call import Call
+
         self.require_running()
         return await Call(self._bulks, None, progress, deadline_s).run()
 

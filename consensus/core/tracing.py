@@ -199,8 +199,9 @@ class Tracer:
 
     def submitted_bulk(self, bulk: Bulk) -> None:
         if self.includes(bulk.session, bulk.number):
-            first = (bulk.senders[0], -bulk.amounts[0], bulk.receivers[0], bulk.amounts[0])
-            self._emit_submit(bulk.session, entries.Item(bulk.number, first), len(bulk.senders))
+            sender, receiver = bulk.parties(1)
+            first = (sender, -bulk.amounts[0], receiver, bulk.amounts[0])
+            self._emit_submit(bulk.session, entries.Item(bulk.number, first), len(bulk.amounts))
 
     def _emit_submit(self, session: SessionId, item: entries.Item, bulk: int | None = None) -> None:
         """The event names the payer, the first payee, and the sum of all debits."""
@@ -264,8 +265,8 @@ class Tracer:
         for entry in batch.entries:
             if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
                 yield from (item.legs for item in self._included_items(entry.session, entry.items))
-            elif isinstance(entry, Bulk) and entry.senders and self.includes(entry.session, entry.number):
-                named = dict.fromkeys(entry.senders[:ACCOUNTS_MAX] + entry.receivers[:ACCOUNTS_MAX])
+            elif isinstance(entry, Bulk) and entry.amounts and self.includes(entry.session, entry.number):
+                named = dict.fromkeys(entry.parties(ACCOUNTS_MAX))
                 yield from ((account, 0) for account in named)
             elif isinstance(entry, entries.PartPrepare):
                 yield from (row.legs for row in self.included_rows(entry.rows))
@@ -386,5 +387,5 @@ def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
             tx_count += len(entry.rows)
         elif isinstance(entry, Bulk):
-            tx_count += len(entry.senders)
+            tx_count += len(entry.amounts)
     return {"has": list(names) or ["no-op"], "count": tx_count}

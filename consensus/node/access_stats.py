@@ -135,14 +135,14 @@ class AccessRecords:
         """Record each transfer of a bulk as a pair, unless the bulk is malformed."""
         if now_us >= self._next_mark_us:
             self._add_mark(now_us)
-        if len(bulk.senders) != len(bulk.receivers):
+        if len(bulk.pairs) % 4:
             return
-        halves = array("I", bytes(8 * len(bulk.senders)))
-        upper = int(sys.byteorder == "little")
         try:
-            halves[upper::2], halves[1 - upper :: 2] = array("I", bulk.senders), array("I", bulk.receivers)
-        except OverflowError:
+            halves = array("I", bulk.parties())
+        except (IndexError, OverflowError):
             return
+        if sys.byteorder == "little":  # the sender is the upper half
+            halves[::2], halves[1::2] = halves[1::2], halves[::2]
         self._pairs.extend(array("Q", halves.tobytes()))
 
     def read(self, items: list[ReadItem], now_us: int) -> None:

@@ -5,7 +5,7 @@ It starts from the account ranges in the topology, and tracks the accounts that 
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from typing import Final
 
@@ -54,6 +54,14 @@ class ShardMap:
             return new_owner
         index = bisect_right(self._range_starts, account) - 1
         return self._range_owners[index] if index >= 0 and account <= self._range_ends[index] else None
+
+    def owners(self, accounts: list[AccountId]) -> list[ClusterId]:
+        """:meth:`owner` for many accounts in ascending order, with 0 for None."""
+        owners = [0] * len(accounts)
+        for first, last, owner in zip(self._range_starts, self._range_ends, self._range_owners, strict=True):
+            start, stop = bisect_left(accounts, first), bisect_right(accounts, last)
+            owners[start:stop] = [owner] * (stop - start)
+        return list(map(self._new_owners.get, accounts, owners))
 
     def destinations(self) -> set[ClusterId]:
         """The clusters that own an account which has moved."""

@@ -249,10 +249,10 @@ class SimClient:
     def _new_bulk(self, now_us: int) -> Transaction:
         """The first transfer decides the two clusters, so the others may name accounts that have moved."""
         transfers, self._left_out = self._left_out or self._generator.generate_transfers(), []
-        senders, receivers, amounts = map(list, zip(*transfers, strict=True))
+        senders, receivers, amounts = zip(*transfers, strict=True)
         number, to = self._next_number, self._routes.place_of(receivers[0]).cluster.id
         self._next_number += 1
-        bulk = SubmitBulk(self.session, 0, number, to, now_us + 1, senders, receivers, amounts)
+        bulk = SubmitBulk(self.session, 0, number, to, now_us + 1).with_transfers(senders, receivers, amounts)
         return Transaction(Item(number, ()), now_us, now_us, self._routes.place_of(senders[0]), bulk=bulk)
 
     def _resend_due(self, now_us: int, new_txs: list[Transaction], frames: list[Frame]) -> None:

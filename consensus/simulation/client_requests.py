@@ -125,17 +125,15 @@ class ClientRequests:
         return Item(number, tuple(flat_legs), conditions, first_attempt_us)
 
     def generate_transfers(self) -> list[tuple[AccountId, AccountId, int]]:
-        """Transfers for bulks, from the home cluster to one cluster. A few are edge cases."""
+        """Transfers for bulks, from the home cluster to one cluster. Some name no account."""
         rng, habits = self._rng, self._habits
         crosses = self._other_clusters and rng.chance(habits.cross)
         to = rng.pick(self._other_clusters) if crosses else self._home_cluster
         transfers = []
         for _ in range(rng.pick((1, 3, 8, 8, 70))):  # across clusters, 70 do not fit the smallest slot
             sender, receiver, amount = self.account(), self.account(to), rng.between(1, 40)
-            if rng.chance(habits.odd / 4):
-                receiver, amount = rng.pick(
-                    ((_MISSING_ACCOUNT, 1), (receiver, 0), (receiver, AMOUNT_MAX + 1))
-                )
+            if sender == receiver or rng.chance(habits.odd / 4):
+                receiver = _MISSING_ACCOUNT
             transfers.append((sender, receiver, amount))
         return transfers
 

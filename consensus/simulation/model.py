@@ -237,7 +237,7 @@ class Bank(ModelState):
         if tx in self.held or tx in self.unfinished:
             return
         statuses, committed = self._run_bulk(bulk)
-        legs = dict.fromkeys([row[0] for row in committed] + [row[1] for row in committed], 0)
+        legs = dict.fromkeys(sorted(account for row in committed for account in row[:2]), 0)
         for sender, receiver, amount in committed:
             legs[sender] -= amount
             legs[receiver] += amount
@@ -263,9 +263,7 @@ class Bank(ModelState):
         committed = []
         for sender, receiver, amount in zip(bulk.senders, bulk.receivers, bulk.amounts, strict=True):
             needed = (sender, receiver) if is_local else (sender,)
-            if sender == receiver or not 1 <= amount <= AMOUNT_MAX:
-                statuses.append(Status.INVALID)
-            elif not all(1 <= account <= self.accounts_total for account in (sender, receiver)):
+            if not all(1 <= account <= self.accounts_total for account in (sender, receiver)):
                 statuses.append(Status.UNKNOWN_ACCOUNT)
             elif (
                 any(account not in self.balances or account in left_out for account in needed)
@@ -276,8 +274,6 @@ class Bank(ModelState):
                 left_out |= {sender, receiver}
             elif balances[sender] < amount:
                 statuses.append(Status.INSUFFICIENT_FUNDS)
-            elif balances.get(receiver, 0) + amount > BALANCE_MAX:
-                statuses.append(Status.INVALID)
             else:
                 statuses.append(Status.COMMITTED)
                 committed.append((sender, receiver, amount))

@@ -73,7 +73,7 @@ def _counts(entry: entries.Entry) -> dict[str, int]:
     if isinstance(entry, entries.Transact):
         return {"transfer": len(entry.items)}
     if isinstance(entry, Bulk):
-        return {"transfer": len(entry.senders)} if entry.senders else {"session": 1}
+        return {"transfer": len(entry.amounts)} if entry.amounts else {"session": 1}
     if isinstance(entry, entries.CrossPrepare):
         return {"prepare": len(entry.items)}
     if isinstance(entry, entries.PartPrepare):
@@ -99,8 +99,8 @@ def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
     if isinstance(entry, entries.Transact):
         return ((TxId(entry.session, item.number), _transfer(item.legs)) for item in entry.items)
     if isinstance(entry, Bulk):
-        size = len(entry.senders)
-        word = f"{entry.senders[0]}→{entry.receivers[0]}" if size == 1 else f"{size:,} transfers"
+        size = len(entry.amounts)
+        word = f"{entry.amounts[0]}→{entry.receivers[0]}" if size == 1 else f"{size:,} transfers"
         return iter([(TxId(entry.session, entry.number), word)] if size else [])
     if isinstance(entry, entries.CrossPrepare):
         return ((TxId(entry.session, item.number), "prepare") for item in entry.items)

@@ -149,6 +149,7 @@ async def test_only_an_explicit_deadline_limits_all_portions_together(
         (([1], [2], np.array([1.5])), r"amounts\[0\]"),
         (([1], [2], [True]), r"amounts\[0\]"),
         (([2**70], [2], [1]), r"senders\[0\]"),
+        ((np.array([1]), np.array([-(2**63)]), np.array([1])), r"receivers\[0\]"),
         ((np.ones((1, 1), int), [2], [1]), r"senders\[0\]"),
         (([1], [None], [1]), r"receivers\[0\]"),
         (({1}, [2], [1]), "senders: must be a list"),

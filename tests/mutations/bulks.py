@@ -41,13 +41,7 @@ def a_bulk_ignores_moving_accounts(patch: Patch) -> None:
 
 def transfers_overtake_one_that_is_left_out(patch: Patch) -> None:
     """A transfer runs although an earlier one of the same account was not run."""
-    original = bulk._blocked
-
-    class NeverGrows(set[int]):
-        def update(self, *_: Any) -> None:
-            pass
-
-    patch.setattr(bulk, "_blocked", lambda state: NeverGrows(original(state)))
+    patch.setattr(bulk, "_hold_back", lambda *_: None)
 
 
 def an_aborted_bulk_keeps_its_statuses(patch: Patch) -> None:

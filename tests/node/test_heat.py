@@ -41,11 +41,13 @@ def test_a_bulk_is_recorded_like_its_transfers() -> None:
     in_bulks, one_by_one = AccessRecords(), AccessRecords()
     senders, receivers = list(range(1, 50_001)), list(range(2, 50_002))
     items = [Item(1, (sender, -1, sender + 1, 1)) for sender in senders]
+    bulk = Bulk(b"", 0, 1, 1, 0).with_transfers(senders, receivers, [])
     for _ in range(PAIR_CAPACITY // len(senders) + 1):  # so that the ring wraps around
-        in_bulks.submitted_bulk(Bulk(b"", 0, 1, 1, 0, senders, receivers, []), 0)
+        in_bulks.submitted_bulk(bulk, 0)
         one_by_one.submitted(items, 0)
-    for malformed in ([-1], [2**32], [1, 2], []):
-        in_bulks.submitted_bulk(Bulk(b"", 0, 1, 1, 0, [1], malformed, [1]), 0)
+    pair = bulk.pairs[:4]
+    for accounts, pairs in ([-1, 1], pair), ([1, 2**32], pair), ([1], pair), ([1, 2], pair[:3]), ([1], b""):
+        in_bulks.submitted_bulk(Bulk(b"", 0, 1, 1, 0, accounts, pairs, [1]), 0)
     assert (
         in_bulks.document(0, 0, 0, PAIR_CAPACITY)["pairs"]
         == one_by_one.document(0, 0, 0, PAIR_CAPACITY)["pairs"]

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from consensus.client import BankClient, BulkResult, IncompleteError, Level, SyncBankClient
+from consensus.client import BankClient, BulkResult, IncompleteError, Level, SyncBankClient, bulk_call
 from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Node
 from consensus.protocol.types import AMOUNT_MAX
@@ -92,6 +92,18 @@ async def test_each_transfer_gets_its_status_in_the_order_given(bank: LocalBank)
         assert len(await client.transfer_many([], [], [])) == 0
 
 
+async def test_a_call_is_cut_into_bulks_that_a_leader_takes_whole(new_bank: NewBank) -> None:
+    bank = await new_bank(2, 1, 14_000, 1_000)
+    books = Books(bank)
+    async with BankClient(bank.topology, bank.secret) as client, asyncio.timeout(SETTLE_S):
+        while not all(run.is_bulk for run in (await books.pay(client, 20)).runs):
+            pass
+        result = await books.pay(client, 70_000)
+    assert all(len(run.result.stored.statuses) == len(run.rows) for run in result.runs)
+    assert max(len(run.rows) for run in result.runs) > 3_000
+    await books.check()
+
+
 async def test_blocking_client_saves_its_progress(bank: LocalBank) -> None:
     def pay() -> None:
         saved: list[bytes] = []
@@ -132,14 +144,21 @@ async def test_a_call_ends_with_its_client_or_its_bank(bank: LocalBank, reason: 
                     await asyncio.sleep(0.01)
 
         result = await client.transfer_many(
-            [1, 2] * 2_000, [2, 1] * 2_000, [1] * 4_000, deadline_s=SETTLE_S, save=save
+            [1, 2] * 4_500, [2, 1] * 4_500, [1] * 9_000, deadline_s=SETTLE_S, save=save
         )
-    assert (result.reason, result.statuses) == (reason, ["committed"] * 3_000 + ["not_run"] * 1_000)
+    assert (result.reason, result.statuses) == (reason, ["committed"] * 8_000 + ["not_run"] * 1_000)
 
 
+@pytest.fixture
+def small_bulks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With these, 15,000 transfers need two bulks in each lane."""
+    monkeypatch.setattr(bulk_call, "BULK_MAX", 1_300)
+
+
+@pytest.mark.usefixtures("small_bulks")
 async def test_a_cancelled_call_is_resumed_by_the_same_client(bank: LocalBank) -> None:
     books = Books(bank)
-    columns = books.draw(15_000)  # two bulks in each lane across clusters
+    columns = books.draw(15_000)
     saved: list[bytes] = []
 
     async def save(progress: bytes) -> None:
@@ -175,6 +194,7 @@ class Crash(Exception):
     pass
 
 
+@pytest.mark.usefixtures("small_bulks")
 async def test_a_call_that_crashes_at_any_save_is_resumed_exactly_once(bank: LocalBank) -> None:
     books = Books(bank)
     columns = books.draw(15_000)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from consensus.core.replica import log_format
 from consensus.core.step_io import Requests
 from consensus.protocol import codec
-from consensus.protocol.messages.bulk import NOT_RUN, Bulk, SubmitBulk, bulk_size_max
+from consensus.protocol.messages.bulk import ACCOUNTS_MAX, BULK_MAX, NOT_RUN, Bulk, SubmitBulk
 from consensus.protocol.messages.client import Refusal, Replies, ResolveRequest, Submit
 from consensus.protocol.messages.entries import Item, Transact
 from consensus.protocol.topology import Limits
@@ -22,7 +24,7 @@ SEEDS = (32, 33, 35, 36, 38, 39)
 
 
 def bulk(number: int, size: int = 2, to: int = 1, receiver: int = 2) -> SubmitBulk:
-    return SubmitBulk(SESSION, 0, number, to, 0, [1] * size, [receiver] * size, [1] * size)
+    return SubmitBulk(SESSION, 0, number, to, 0).with_transfers([1] * size, [receiver] * size, [1] * size)
 
 
 def opened(
@@ -82,10 +84,14 @@ def test_a_cluster_takes_its_first_bulk_only_once_every_node_has_the_level() -> 
 @pytest.mark.parametrize(
     "request_",
     [
-        SubmitBulk(SESSION, 0, 0, 1, 0, [1, 2], [2], [1, 1]),
-        SubmitBulk(SESSION, 0, 0, 7, 0, [1], [2], [1]),
-        SubmitBulk(SESSION, 2**63, 2**63, 1, 0, [1], [2], [1]),
-        SubmitBulk(b"short", 0, 0, 1, 0, [1], [2], [1]),
+        replace(bulk(0), amounts=[1]),
+        replace(bulk(0), pairs=bulk(0).pairs[:-1]),
+        *(replace(bulk(0), accounts=ids) for ids in ([], [1], [1, 1], [2, 1], [1, 2, 3])),
+        replace(bulk(0, 1), pairs=bytes([0, 0, 2, 0])),
+        bulk(0).with_transfers([1, 2], [2, 2], [1, 1]),
+        bulk(0, to=7),
+        replace(bulk(2**63), settled_below=2**63),
+        replace(bulk(0), session=b"short"),
     ],
 )
 def test_a_malformed_bulk_is_refused(request_: SubmitBulk) -> None:
@@ -93,6 +99,13 @@ def test_a_malformed_bulk_is_refused(request_: SubmitBulk) -> None:
     cluster.request(1, request_)
     cluster.run(50)
     assert [refusal.reason for refusal in cluster.refusals(1)] == [Refusal.UNSUPPORTED]
+
+
+@pytest.mark.parametrize("amount", [0, -1, AMOUNT_MAX + 1])
+def test_a_bulk_with_a_bad_amount_does_not_decode(amount: int) -> None:
+    assert codec.decode_frame(codec.frame(0, [codec.encode(bulk(0))], 1)) == (0, [bulk(0)])
+    with pytest.raises(codec.CodecError):
+        codec.decode_frame(codec.frame(0, [codec.encode(replace(bulk(0), amounts=[1, amount]))], 1))
 
 
 def test_a_bulk_whose_participant_is_down_runs_nothing_and_stays_so() -> None:
@@ -108,11 +121,13 @@ def test_a_bulk_whose_participant_is_down_runs_nothing_and_stays_so() -> None:
 
 
 def test_the_largest_bulks_fit_slots_and_frames() -> None:
-    size = bulk_size_max(Limits().batch_bytes, is_local=False)
+    size = 1_361
     cluster = opened(clusters=2, accounts=size, balance=AMOUNT_MAX)
     senders, receivers = list(range(1, size + 1)), list(range(size + 1, 2 * size + 1))
     for number in range(3):
-        cluster.request(1, SubmitBulk(SESSION, 0, number, 2, 0, senders, receivers, [AMOUNT_MAX // 3] * size))
+        request = bulk(number, to=2).with_transfers(senders, receivers, [AMOUNT_MAX // 3] * size)
+        assert 0.999 < request.fullness(Limits().batch_bytes, is_local=False) <= 1
+        cluster.request(1, request)
         cluster.run(20)
     cluster.request(1, ResolveRequest(SESSION, list(range(3))))
     cluster.run(20)
@@ -121,15 +136,29 @@ def test_the_largest_bulks_fit_slots_and_frames() -> None:
     assert max(map(len, cluster.checker.chosen.values())) <= Limits().batch_bytes
 
 
-def test_a_bulk_that_exceeds_a_slot_is_cut() -> None:
-    cluster = opened(Limits(batch_bytes=2_048))
-    size = bulk_size_max(2_048, is_local=True)
-    cluster.request(
-        1, bulk(0, size), SubmitBulk(SESSION, 0, 1, 1, 0, [2**40] * size, [2**41] * size, [2**42] * size)
-    )
+@pytest.mark.parametrize(
+    ("batch_bytes", "columns"),
+    [
+        (2_048, ([1] * 500, [2] * 500, [1] * 500)),
+        (2_048, (range(2**40, 2**40 + 90), range(2**41, 2**41 + 90), [2**42] * 90)),
+        (2**17, ([1] * 9_000, [2] * 9_000, [1] * 9_000)),
+        (2**17, (range(1, 3_100), range(3_101, 6_200), [1] * 3_099)),
+    ],
+    ids=["bytes", "large integers", "transfers", "accounts"],
+)
+def test_a_bulk_that_exceeds_a_limit_is_cut(batch_bytes: int, columns: tuple[list[int], ...]) -> None:
+    cluster = opened(Limits(batch_bytes=batch_bytes), accounts=6_200)
+    cluster.request(1, bulk(0).with_transfers(*columns))
     cluster.run(50)
-    assert [len(codes) for _, codes in statuses(cluster)] == [size, bulk_size_max(2_048, is_local=False)]
-    assert max(map(len, cluster.checker.chosen.values())) <= 2_048
+    ((outcome,),) = [reply.outcomes for reply in cluster.replies(1, Replies)]
+    assert len(columns[0]) // 2 < len(outcome.statuses) < len(columns[0])
+    assert len(outcome.statuses) <= BULK_MAX and len(outcome.legs) <= 2 * ACCOUNTS_MAX
+    assert max(map(len, cluster.checker.chosen.values())) <= batch_bytes
+
+
+def test_the_log_shows_the_transfers_of_a_bulk() -> None:
+    shown = log_format.document(Bulk(SESSION, 0, 0, 1, 0).with_transfers([9, 4], [4, 7], [1, 2]))
+    assert (shown["senders"], shown["receivers"], shown["amounts"]) == ([9, 4], [4, 7], [1, 2])
 
 
 @pytest.mark.long

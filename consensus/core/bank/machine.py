@@ -317,7 +317,7 @@ class Machine:
         if session is not None:
             session.settle(bulk.settled_below)
             self._mark_used(session, slot)
-            if not bulk.senders:
+            if not bulk.amounts:
                 return []
             answer = apply_bulk(self.state, self.own, slot, index, ballot, bulk, session)
         if answer is None:

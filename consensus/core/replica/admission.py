@@ -177,13 +177,13 @@ class Admission:
         is_well_formed = (
             len(session_id) == SESSION_BYTES
             and max(message.settled_below, number) <= NUMBER_MAX
-            and len(message.senders) == len(message.receivers) == len(message.amounts)
+            and message.is_well_formed()
             and message.to in self.ctx.topology.cluster_by_id
         )
         if not is_well_formed or max(bank_level, state.level) < BULK_LEVEL:
             self._refuse(connection, session_id, [number], Refusal.UNSUPPORTED)
             return
-        if not message.senders:  # it only settles, and gets no answer
+        if not message.amounts:  # it only settles, and gets no answer
             self.bulks.add(message)
             return
         self.attach(connection, session_id)
@@ -454,8 +454,7 @@ class Admission:
         """If transfers were left out, the reply says which of the bulk's accounts have moved."""
         owners: tuple[int, ...] = ()
         if bulk is not None and self.shards and NOT_RUN in outcome.statuses:
-            size = len(outcome.statuses)
-            owners = self.shards.hints(dict.fromkeys([*bulk.senders[:size], *bulk.receivers[:size]]))
+            owners = self.shards.hints(dict.fromkeys(bulk.parties(len(outcome.statuses))))
         self._reply(connection, Replies(tx.session, [tx.number], [outcome], state.epoch, owners))
 
     def _count_outcomes(self, applied: Applied) -> None:
@@ -471,7 +470,7 @@ class Admission:
     def clear(self, leader: NodeId) -> None:
         """On step-down, refuse the requests that were not proposed. The next leader answers the others."""
         unproposed_requests = self.queue.clear()
-        unproposed_requests += [(bulk.session, [bulk.number]) for bulk in self.bulks.clear() if bulk.senders]
+        unproposed_requests += [(bulk.session, [bulk.number]) for bulk in self.bulks.clear() if bulk.amounts]
         unproposed_requests.extend(
             (waiter.tx.session, [waiter.tx.number])
             for waiter in self.waiting.clear()

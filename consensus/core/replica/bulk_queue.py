@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
+from msgspec.structs import astuple, replace
+
 from consensus.core.context import Context
 from consensus.core.lock_queues import Waiting
-from consensus.protocol.codec import encode
-from consensus.protocol.messages.bulk import Bulk, SubmitBulk, bulk_size_max
+from consensus.protocol.messages.bulk import Bulk, SubmitBulk
 from consensus.protocol.messages.entries import Entry
 from consensus.protocol.types import Slot
 
@@ -20,6 +21,7 @@ QUEUE_FACTOR: Final = 4
 """The queued bulks may hold this many times ``queue_transactions`` transfers, which is less work."""
 SAMPLE: Final = 32
 """How many transfers of a bulk are looked at, to tell whether it would run into locks."""
+TRANSFER_BYTES_MAX: Final = 36
 
 
 class BulkQueue:
@@ -34,15 +36,13 @@ class BulkQueue:
     def add(self, request: SubmitBulk) -> Bulk | None:
         """Queue as much of a bulk as fits a slot, and return that. Returns None if the queue is full."""
         ctx = self._ctx
-        size = min(len(request.senders), bulk_size_max(ctx.limits.batch_bytes, request.to == ctx.cluster.id))
-        if len(encode(request)) > ctx.limits.batch_bytes - 64:
-            size = min(size, bulk_size_max(ctx.limits.batch_bytes, is_local=False))
-        if self._bulks and self._transfer_count + size > QUEUE_FACTOR * ctx.limits.queue_transactions:
+        bulk = replace(Bulk(*astuple(request)), age_us=request.age_us or ctx.wall_us)
+        while (fullness := bulk.fullness(ctx.limits.batch_bytes, bulk.to == ctx.cluster.id)) > 1:
+            size = int(0.9 * len(bulk.amounts) / fullness)
+            bulk = bulk.with_transfers(bulk.senders[:size], bulk.receivers[:size], bulk.amounts[:size])
+        allowance = QUEUE_FACTOR * ctx.limits.queue_transactions
+        if self._bulks and self._transfer_count + len(bulk.amounts) > allowance:
             return None
-        bulk = Bulk(
-            request.session, request.settled_below, request.number, request.to, request.age_us or ctx.wall_us,
-            request.senders[:size], request.receivers[:size], request.amounts[:size],
-        )  # fmt: skip
         self._bulks.append((bulk, ctx.now_us + int(ctx.topology.timings.lock_wait_ms * 1000)))
         self._transfer_count += _weight(bulk)
         return bulk
@@ -54,12 +54,13 @@ class BulkQueue:
         bulk, deadline_us = self._bulks[0]
         if self._ctx.now_us >= deadline_us or self._waiting.idle():
             return True
-        sample = list(zip(bulk.senders[:SAMPLE], bulk.receivers[:SAMPLE], strict=True))
+        parties = bulk.parties(SAMPLE)
+        sample = list(zip(parties[::2], parties[1::2], strict=True))
         return 8 * sum(not self._waiting.free(accounts) for accounts in sample) <= len(sample)
 
     def pop_slot(self, applied: Slot) -> list[Entry]:
         """The bulk that is due, and small ones behind it that are due too and fit the same slot."""
-        room = bulk_size_max(self._ctx.limits.batch_bytes, is_local=False)
+        room = (self._ctx.limits.batch_bytes - 128) // TRANSFER_BYTES_MAX
         entries: list[Entry] = []
         while not entries or (self.is_due(applied) and _weight(self._bulks[0][0]) <= room):
             entries.append(bulk := self._pop())
@@ -78,4 +79,4 @@ class BulkQueue:
 
 def _weight(bulk: Bulk) -> int:
     """The size of a bulk in transfers. Its other fields take the room of two."""
-    return len(bulk.senders) + 2
+    return len(bulk.amounts) + 2

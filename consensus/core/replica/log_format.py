@@ -60,9 +60,10 @@ def document(entry: Struct) -> dict[str, Any]:
 
 def _printed_fields(struct: Struct) -> dict[str, Any]:
     _, printed_names = KINDS[type(struct)]
+    attributes = printed_names if isinstance(struct, bulk.Bulk) else struct.__struct_fields__  # unpacked
     return {
         printed_name: _to_json_value(getattr(struct, attribute))
-        for printed_name, attribute in zip(printed_names, struct.__struct_fields__, strict=True)
+        for printed_name, attribute in zip(printed_names, attributes, strict=True)
     }
 
 

@@ -62,7 +62,7 @@ def _of_entry(entry: Message) -> str:
         case entries.Transact():
             return f"{len(entry.items)} transfers"
         case Bulk():
-            return f"bulk of {len(entry.senders)}"
+            return f"bulk of {len(entry.amounts)}"
         case entries.NewView():
             return f"n{entry.ballot.node} leads"
         case entries.Decide():
