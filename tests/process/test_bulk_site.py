@@ -11,6 +11,8 @@ import psutil
 import pytest
 
 from consensus.client import connect
+from consensus.supervisor import ports
+from tests.process import scaleout
 from tests.process.served import runbank, until
 from tests.process.test_restored_site import manage
 
@@ -28,7 +30,20 @@ def balances_after(times: int) -> list[int]:
     return [BALANCE + times * changes[account] for account in range(1, ACCOUNTS + 1)]
 
 
+@pytest.fixture(params=["sqlite", pytest.param("postgresql", marks=pytest.mark.deep)])
+def site_database(request, monkeypatch):
+    if request.param == "sqlite":
+        yield
+        return
+    pytest.importorskip("psycopg", reason="the extra scaleout is not installed")
+    with scaleout.postgres(*ports.free_ports(1)) as (_, url):
+        monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "bankweb.settings.scaleout")
+        monkeypatch.setenv("PAXOS_BANK_DATABASE", url)
+        yield
+
+
 @pytest.mark.timeout(240)
+@pytest.mark.usefixtures("site_database")
 def test_each_transfer_runs_once_through_a_kill_and_a_restore(tmp_path):
     data, file = tmp_path / "bank", tmp_path / "b.zip"
     sizes = ("--clusters", "2", "--nodes", "1", "--accounts", str(ACCOUNTS), "--balance", str(BALANCE))
