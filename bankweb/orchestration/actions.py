@@ -50,7 +50,7 @@ SCENARIO_TITLE_MAX: Final = 100
 
 
 def scenario_of(request: HttpRequest) -> str:
-    """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.site_target`)."""
+    """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.scenario_command`)."""
     return unquote(request.headers.get(SCENARIO_HEADER, ""))[:SCENARIO_TITLE_MAX]
 
 

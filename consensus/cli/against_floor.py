@@ -1,9 +1,4 @@
-"""``make bench``: compares the bank's throughput and latency with the best that this machine allows.
-
-The baseline is the *floor* (:mod:`consensus.benchmark.floor`), a stripped-down imitation of the bank. It
-sends the same messages and makes the same disk writes, but has no protocol logic. Both run under the same
-load.
-"""
+"""``make bench``: compares the bank's throughput and latency with the best that this machine allows."""
 
 from __future__ import annotations
 
@@ -35,9 +30,6 @@ class Load(NamedTuple):
 
     Attributes:
         name: its label in the report. "intra" means that every transfer stays within one shard.
-        cross_pct: the percentage of transfers that cross shards.
-        read_pct: the percentage of operations that are reads.
-        nodes: the number of nodes in each cluster.
         connections: the number of connections that the clients share; 0 means one per leader.
         share: minimum throughput, as a share of the floor's.
         p50_times, p99_times: maximum latency, as a multiple of the floor's.
@@ -68,14 +60,10 @@ LOADS: Final = (
     Load("reads", clients=100, read_pct=100.0, share=0.7),
     Load("5x5 nodes", clients=100, clusters=5, nodes=5, share=0.5),
 )
-"""The loads and targets of ``make bench``."""
 
 
 def load_like(load: Load) -> Load:
-    """Return the entry of ``LOADS`` that has the same parameters as ``load``, so that its targets apply.
-
-    If there is no such entry, return ``load`` itself.
-    """
+    """The entry of ``LOADS`` with the same parameters, so that its targets apply; else ``load`` itself."""
     if load.connections:  # no entry sets the number of connections
         return load
     get_parameters = attrgetter("clients", "cross_pct", "read_pct", "clusters", "nodes", "connections")
@@ -96,14 +84,7 @@ async def against_floor(
 ) -> Report:
     """Measure the floor and a new bank alternately under each load. With all loads, bulk calls follow.
 
-    Args:
-        site: also run the Django site, as ``manage.py runbank`` does. The site monitors the bank and records
-            its events.
-        only: measure only the groups that have this in their name.
-        commit: measure a bank of this commit in each round, too.
-
-    Raises:
-        UsageError: no group has ``only`` in its name, or there is no such commit.
+    ``only`` selects the groups that have it in their name. ``commit`` is measured in each round, too.
     """
 
     async def on_new_bank(

@@ -45,7 +45,7 @@ async def _save(options: dict[str, Any]) -> int:
         try:
             summary = await backup.save(admin, options["file"], to_stderr)
         except (BackupError, CutError) as error:
-            sys.stderr.write(f"backup: {error}\n")
+            command.print_error("backup", error)
             return command.EXIT_FAILED
     size_bytes = options["file"].stat().st_size
     sys.stdout.write(
@@ -64,7 +64,7 @@ async def _restore(options: dict[str, Any]) -> int:
                 admin, options["file"], to_stderr, force=bool(options.get("force"))
             )
         except BackupError as error:
-            sys.stderr.write(f"restore: {error}\n")
+            command.print_error("restore", error)
             return EXIT_UNCONFIRMED if isinstance(error, UnconfirmedError) else command.EXIT_FAILED
     sys.stdout.write(
         f"the bank is restored to its state of {summary.made_at}: {summary.total:,} in all accounts\n"

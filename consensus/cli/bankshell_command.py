@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import os
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,7 +11,7 @@ from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.local import local_backend
 from consensus.cli.shell.prompt import run_shell
-from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
+from consensus.cli.shell.rest import TOKEN_VARIABLE, site_backend
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 BALANCE: Final = 10
@@ -25,11 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any], history: Path | None = None) -> int:
-    """Run the shell. The exit status is 1 if commands were piped in and one of them failed, otherwise 0.
-
-    Args:
-        history: the file that stores the command history. With None, the history is kept in memory only.
-    """
+    """The exit status is 1 if commands were piped in and one failed. ``history`` stores typed commands."""
     return run("bankshell", _main(options, history))
 
 
@@ -37,7 +32,7 @@ async def _main(options: dict[str, Any], history_path: Path | None) -> int:
     console = table_console()
     if options["site"]:
         try:
-            site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
+            site = site_backend(options)
         except BackendError as error:
             raise UsageError(str(error)) from error
         return await run_shell(Shell(site, console), console, site.title, history_path)

@@ -1,14 +1,5 @@
 """``manage.py bench``: puts a load on a bank, and reports throughput and latency.
 
-By default the command starts a temporary (*private*) bank. It can also measure a bank that is already running
-(``--bank``, ``--site``) or another system, such as etcd (``--engine``). Four options change the kind of run:
-
-* ``--replay`` sends the transfers of a *trace*, a file of recorded transfers.
-* ``--sweep`` repeats the run at rising rates.
-* ``--vary`` repeats it with other values of any parameters.
-* ``--against-floor`` compares the bank with the *floor*, an imitation that has the same messages and disk
-  writes but no protocol logic.
-
 In this module, ``options`` is the parsed command line, and ``bench`` is the load that it describes.
 """
 
@@ -36,8 +27,13 @@ from consensus.benchmark.runner import Engine, Progress, run_bench
 from consensus.benchmark.ycsb_file import read_property_file
 from consensus.cli import against_floor as floor
 from consensus.cli import bench_engines, bench_replay, bench_series
-from consensus.cli.bench_progress import JsonProgressPrinter, next_step, print_progress
-from consensus.cli.bench_tables import show_result
+from consensus.cli.bench_output import (
+    JsonProgressPrinter,
+    has_passed_checks,
+    next_step,
+    print_progress,
+    show_result,
+)
 from consensus.cli.command import (
     EXIT_FAILED,
     UsageError,
@@ -50,7 +46,7 @@ from consensus.cli.command import (
 )
 from consensus.cli.harness import check_rounds
 from consensus.cli.shell.backend import BackendError
-from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
+from consensus.cli.shell.rest import TOKEN_VARIABLE, site_backend
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor.experiment_lock import claimed
@@ -61,7 +57,6 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 SWEEP_CLIENT_FACTOR: Final = 4
-"""In a sweep, the number of clients is multiplied by this factor for the fixed-rate runs."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -103,7 +98,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_file_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options for input files and output formats."""
     parser.add_argument(
         "--replay", metavar="FILE", default="", help="replay the transfers of a file at their recorded times"
     )
@@ -146,7 +140,7 @@ def _add_floor_options(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. The exit status is 1 if money was not conserved or replicas differ."""
+    """The exit status is 1 if money was not conserved or replicas differ."""
     return run("bench", _main(options))
 
 
@@ -213,11 +207,6 @@ async def _measure_locally(
     trace: Trace | None,
     existing_bank: tuple[Topology, str] | None,
 ) -> dict[str, Any]:
-    """Measure a bank on this machine.
-
-    ``existing_bank`` is the topology and secret of a bank that is already running. If it is None, a bank is
-    started for this run.
-    """
     began_at = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
     on_progress: Progress = JsonProgressPrinter() if options["progress"] else print_progress
     bench_with_trace = bench_replay.with_trace(bench, trace)
@@ -264,7 +253,6 @@ async def _measure_locally(
 async def _start_and_measure(
     options: dict[str, Any], topology: Topology, bench: BenchOptions, on_progress: Progress
 ) -> dict[str, Any]:
-    """Start a private bank or another engine for this load only, and measure it."""
     if options["engine"] != PAXOS:
         to_stderr(f"starting {options['engine'].removeprefix(COMMAND)}")
         async with bench_engines.running(options["engine"], topology, bench) as engine:
@@ -288,18 +276,10 @@ def deliver_result(options: dict[str, Any], result: dict[str, Any]) -> int:
         write_csv(options["csv"], result)
     if options["html"]:
         write_html(options["html"], result, f"Benchmark: {options['preset'] or 'as asked'}")
-    # A check that was skipped is None, and does not fail the run.
-    check_results = (result["conserved"], result["replicas_agree"], result.get("balances_right"))
-    return EXIT_FAILED if False in check_results else 0
+    return 0 if has_passed_checks(result) else EXIT_FAILED
 
 
 def with_workload(options: dict[str, Any]) -> dict[str, Any]:
-    """Add the options from the YCSB property file that ``--workload`` names.
-
-    Raises:
-        LoadError: the file is not a property file, or it has operations that the bank does not offer.
-        UsageError: another option also defines the load.
-    """
     if not options["workload"]:
         return options
     for name in ("preset", "mix", "replay"):
@@ -312,12 +292,6 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def bench_options(options: dict[str, Any]) -> BenchOptions:
-    """Build the load: start from the values of ``--preset``, and override them with the other options.
-
-    Raises:
-        LoadError: a value is out of range.
-        UsageError: two options exclude each other.
-    """
     bench = build_options(options)
     if options["skewness"] is not None and bench.distribution != ZIPF:
         raise UsageError(f"--skewness: goes with --distribution {ZIPF} only")
@@ -346,9 +320,10 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
     if options["sweep"]:
         request["sweep"] = True
     try:
-        site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
+        site = site_backend(options)
         # "shown" is the REST API's name for the site's live bank.
-        response = await site.benchmark({**request, "bank": "shown"}, _print_site_progress)
+        job = await site.post("benchmarks/", {**request, "bank": "shown"})
+        response = await site.follow("benchmarks", job, on_update=_print_site_progress)
     except BackendError as error:
         raise UsageError(str(error)) from error
     result = response["result"]
@@ -377,14 +352,7 @@ async def measure_load(
     sweep: bool,
     engine: Engine | None = None,
 ) -> dict[str, Any]:
-    """Run the load and return the result.
-
-    With ``sweep``, more runs follow, at rates that are rising shares of the first run's throughput. Their
-    results are listed under the key ``sweep``.
-
-    Raises:
-        UsageError: a sweep was requested for a load with a fixed rate or a replay.
-    """
+    """With ``sweep``, more runs follow at rising shares of the first run's throughput."""
     if sweep and (bench.rate or bench.replay):
         raise UsageError("--sweep: derives its rates from the first run; leave out --rate and --replay")
     step_count = 1 + len(SWEEP_SHARES)
@@ -424,12 +392,6 @@ async def measure_load(
 
 
 def running_bank(folder: str) -> tuple[Topology, str]:
-    """Read the topology and the secret of the bank in a data folder.
-
-    Raises:
-        UsageError: the folder holds no bank.
-        FolderError: the folder cannot be read, or its bank is stopped.
-    """
     data_folder = DataFolder(folder)
     require_running(data_folder.path)
     topology = data_folder.stored_topology() if data_folder.path.is_dir() else None
@@ -456,11 +418,7 @@ async def _against_floor(options: dict[str, Any]) -> int:
 
 
 def floor_loads(options: dict[str, Any]) -> tuple[floor.Load, ...]:
-    """The loads for ``--against-floor``: the one that the options describe, or else all standard loads.
-
-    Raises:
-        UsageError: the floor does not support an option.
-    """
+    """The loads for ``--against-floor``: the one that the options describe, or else all standard loads."""
     for name in (
         "preset",
         "mix",

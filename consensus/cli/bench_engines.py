@@ -1,8 +1,4 @@
-"""``bench --engine``: starts another system for one benchmark run, and stops it afterwards.
-
-An *engine* is the system that is measured. Besides the bank itself (``PAXOS``), it can be etcd, PostgreSQL or
-a user's program. A program is named with the prefix ``COMMAND``, as in ``--engine command:./my-bank``.
-"""
+"""``bench --engine``: starts etcd, PostgreSQL or a user's program (``command:./my-bank``) for one run."""
 
 from __future__ import annotations
 
@@ -35,11 +31,6 @@ CHOICES: Final = EngineChoices((*ENGINES, f"{COMMAND}PROGRAM"))
 
 
 def check(options: dict[str, Any], bench: BenchOptions) -> None:
-    """Check that an engine other than the bank can do what the options ask for.
-
-    Raises:
-        UsageError: an option applies to the bank only, or the engine is not installed.
-    """
     for name in ("site", "bank"):
         if options[name]:
             raise UsageError(f"--{name}: goes with --engine {PAXOS} only")
@@ -55,11 +46,6 @@ def check(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
-    """Check that a user's program can run this load and can be started.
-
-    Raises:
-        UsageError: one of these checks fails.
-    """
     from consensus.cli.judged_program import resolve_command
     from consensus.course.judge.load_engine import OUTSTANDING_MAX
 
@@ -85,10 +71,7 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def adjust_sizes(engine: str, sizes: dict[str, int]) -> dict[str, int]:
-    """Adjust the bank's sizes for an engine.
-
-    A user's program needs the same number of accounts in every cluster, so the account count is rounded up.
-    """
+    """A user's program needs the same number of accounts in every cluster, so the count is rounded up."""
     if not engine.startswith(COMMAND):
         return sizes
     accounts, clusters = sizes["accounts"], max(1, sizes["clusters"])
@@ -103,12 +86,6 @@ def connections(engine: str, topology: Topology, bench: BenchOptions) -> int:
 
 @asynccontextmanager
 async def running(engine: str, topology: Topology, bench: BenchOptions) -> AsyncIterator[Engine]:
-    """Start the engine with the accounts of ``topology``, yield it, and stop it on exit.
-
-    Raises:
-        UsageError: the engine is not installed.
-        EngineError: a user's program cannot run the load.
-    """
     if engine.startswith(COMMAND):
         from consensus.cli.judged_program import memory_limit_gb, resolve_command
         from consensus.course.judge.load_engine import program_engine

@@ -1,8 +1,4 @@
-"""``manage.py bench --replay``: prepares the replay of a *trace*, a file of recorded transfers.
-
-The functions here parse the trace, fit the bank's size to it, and describe it to the user. A *private bank*
-is a temporary bank that is started for this run.
-"""
+"""``manage.py bench --replay``: prepares the replay of a *trace*, a file of recorded transfers."""
 
 from __future__ import annotations
 
@@ -32,16 +28,10 @@ SITE_BYTES_MAX: Final = 4 << 20
 OTHER_FIELDS_BYTES: Final = 8 << 10
 """The bytes of the request body that are reserved for fields other than the trace."""
 TRANSFER_FIELDS: Final = ("from", "to", "amount", "time")
-UNIT_NAMES: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}
-"""The name of the unit of amounts, by its number of decimal places."""
+UNIT_NAMES: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}  # by decimal places
 
 
 def check(options: dict[str, Any]) -> None:
-    """Check that options for parsing a trace, such as ``--columns``, are used only with ``--replay``.
-
-    Raises:
-        UsageError: such an option was given without ``--replay``.
-    """
     if options["replay"]:
         return
     for name in site_parameter_names(FILE):
@@ -51,13 +41,6 @@ def check(options: dict[str, Any]) -> None:
 
 @contextmanager
 def prepare_trace(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
-    """Parse the trace to replay, describe it on stderr and yield it.
-
-    Yields None without ``--replay``. ``accounts`` is the number of accounts in the bank.
-
-    Raises:
-        LoadError: the file cannot be replayed.
-    """
     if not options["replay"]:
         yield None
         return
@@ -81,12 +64,6 @@ def prepare_trace(options: dict[str, Any], accounts: int) -> Iterator[Trace | No
 
 
 def request_fields(options: dict[str, Any]) -> dict[str, Any]:
-    """The fields to add to a REST request so that the Django site replays the file.
-
-    Raises:
-        UsageError: the file is too large for a site.
-        LoadError: the file cannot be replayed.
-    """
     if not options["replay"]:
         return {}
     with open_text(options["replay"]) as file:
@@ -105,16 +82,12 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def accounts_of(options: dict[str, Any]) -> int:
-    """The value of ``--accounts``, or its default if it was not given."""
     accounts: int | None = options["accounts"]
     return DEFAULT_BANK_SIZES["accounts"] if accounts is None else accounts
 
 
 def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
-    """The number of accounts and the initial balance for a private bank.
-
-    Both come from the options, and are increased if the trace needs more.
-    """
+    """The accounts and the balance of a private bank: as in the options, or more if the trace needs it."""
     accounts, balance = accounts_of(options), options["balance"]
     if trace is None:
         return {"accounts": accounts, "balance": balance}
@@ -126,11 +99,6 @@ def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
 
 
 def check_bank(trace: Trace | None, topology: Topology) -> None:
-    """Check that a running bank is large enough for the trace.
-
-    Raises:
-        UsageError: it has too few accounts.
-    """
     if trace is None:
         return
     if trace.highest > topology.accounts:
@@ -146,14 +114,12 @@ def check_bank(trace: Trace | None, topology: Topology) -> None:
 
 
 def with_trace(bench: BenchOptions, trace: Trace | None) -> BenchOptions:
-    """Return a copy of ``bench`` that replays the trace, or ``bench`` itself if there is no trace."""
     if trace is None:
         return bench
     return msgspec.structs.replace(bench, replay=trace.path, transactions=trace.transfers)
 
 
 def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any]:
-    """The part of the result that describes the replay."""
     return {
         **{name: value for name, value in msgspec.to_builtins(trace).items() if name != "path"},
         "committed": result["committed"],
@@ -162,7 +128,6 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
 
 
 def describe_trace(trace: Trace, speed: float) -> list[str]:
-    """Lines that describe a trace: its columns, formats, first transfers and length."""
     columns = trace.columns
     unit = UNIT_NAMES.get(trace.power, f"units of 1e{-trace.power}")
     column_mapping = ", ".join(f"{field}={columns[field]}" for field in TRANSFER_FIELDS if field in columns)

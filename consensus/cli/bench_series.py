@@ -12,6 +12,7 @@ from rich.table import Table
 
 from consensus.benchmark import csvfile, series
 from consensus.benchmark.parameters import BANK, BY_NAME
+from consensus.cli.bench_output import has_passed_checks
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, table_console
 from consensus.cli.harness import format_check_result, format_number
 from consensus.supervisor.temporary_bank import to_stderr
@@ -22,11 +23,7 @@ Options = dict[str, Any]
 
 
 def varied_values(options: Options) -> dict[str, list[Any]]:
-    """The values of each parameter that ``--vary NAME=a,b,c`` names.
-
-    Raises:
-        UsageError: there is no such parameter, or a value does not suit it.
-    """
+    """The values of each parameter that ``--vary NAME=a,b,c`` names."""
     varied: dict[str, list[Any]] = {}
     for text in options["vary"]:
         word, _, words = text.partition("=")
@@ -76,11 +73,7 @@ async def run_series(
         named = ", ".join(f"{name} {value}" for name, value in combination.items())
         to_stderr(f"round {round_number} of {rounds}: {named}")
         result = await measure(options | {"seed": first_seed + round_number - 1} | combination)
-        has_passed &= False not in (
-            result["conserved"],
-            result["replicas_agree"],
-            result.get("balances_right"),
-        )
+        has_passed &= has_passed_checks(result)
         rows += series.rows_of(result, round_number, combination)
         if options["csv"]:
             csvfile.write_table(options["csv"], rows)

@@ -38,7 +38,7 @@ def _strict_lines(file: TextIO) -> Iterator[str]:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Run the command. The exit status is 1 if a violation was found, and 2 if the file is not a history."""
+    """The exit status is 1 if a violation was found, and 2 if the file is not a history."""
     # A large history creates a million objects that all stay alive. Garbage collection would free nothing and
     # take half of the run time.
     gc.disable()

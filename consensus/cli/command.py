@@ -20,6 +20,7 @@ from consensus.benchmark.generator_pool import GeneratorError
 from consensus.benchmark.parameters import BANK, BY_NAME, Parameter, site_parameter_names
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.csvtext import FaultError
+from consensus.net.secret import SecretMissingError
 from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import StartError
@@ -38,11 +39,7 @@ class UsageError(Exception):
 
 
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
-    """Add a benchmark parameter as an option.
-
-    ``default`` is the option's value if the user omits it. If that is None, the help text shows the
-    parameter's default, which the benchmark fills in later.
-    """
+    """Without a ``default``, the help shows the parameter's own, which the benchmark fills in later."""
     effective_default = parameter.default if default is None else default
     default_text: str | None
     if effective_default in (0, ""):
@@ -63,10 +60,7 @@ def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, defa
 
 
 def add_sizes(parser: argparse.ArgumentParser, *, balance: int | None = None) -> None:
-    """Add the options for the size of the temporary bank that a command starts.
-
-    ``balance`` is the default of ``--balance``. If it is None, that option is not added.
-    """
+    """Add the options for the size of a private bank; ``--balance`` only if it is given a default."""
     for name in site_parameter_names(BANK):
         default = balance if name == "balance" else BY_NAME[name].default
         if default is not None:
@@ -77,9 +71,6 @@ def require_writable(flag: str, path: str | Path | None, *inputs: str | Path | N
     """Refuse, before the work, an output file that cannot be written or is one of the command's ``inputs``.
 
     An empty ``path`` means that the option was not given.
-
-    Raises:
-        UsageError: the message names ``flag``.
     """
     if not path:
         return
@@ -98,19 +89,16 @@ def require_writable(flag: str, path: str | Path | None, *inputs: str | Path | N
 
 
 def run(name: str, work: Coroutine[Any, Any, int]) -> int:
-    """Run the coroutine ``work`` and return its exit status.
-
-    An expected error is printed as one line on stderr, prefixed with the command's ``name``.
-    """
+    """Return the exit status of ``work``. An expected error becomes one line on stderr."""
     keep_exit_statuses()  # stops ignoring SIGCHLD, so that the exit statuses of children can be read
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             return runner.run(work)
-    except (UsageError, TopologyError, FaultError, LoadError) as error:
-        _print_error(name, error)
+    except (UsageError, TopologyError, FaultError, LoadError, SecretMissingError) as error:
+        print_error(name, error)
         return EXIT_USAGE
     except (KeyboardInterrupt, asyncio.CancelledError):
-        _print_error(name, "interrupted")
+        print_error(name, "interrupted")
         return EXIT_INTERRUPTED
     except (
         StartError,
@@ -123,7 +111,7 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
         TimeoutError,
         OSError,
     ) as error:
-        _print_error(name, error)
+        print_error(name, error)
         return EXIT_FAILED
 
 
@@ -133,12 +121,12 @@ async def until_sigterm(work: Coroutine[Any, Any, int]) -> int:
         return await work
 
 
-def _print_error(command_name: str, cause: object) -> None:
+def print_error(command_name: str, cause: object) -> None:
     sys.stderr.write(f"{command_name}: {cause}\n")
 
 
 def table_console() -> Console:
-    """Create the console for text and tables. It does not wrap lines when output is piped."""
+    """A console that does not wrap lines when output is piped."""
     return Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_WIDTH)
 
 

@@ -28,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. The exit status is 2 if a host is invalid or the topology file cannot be edited."""
+    """The exit status is 2 if a host is invalid or the topology file cannot be edited."""
     path = options["topology"]
     hosts = [host.strip() for host in options["hosts"].split(",")]
     added_before: list[Cluster] = []
@@ -64,13 +64,6 @@ def main(options: dict[str, Any]) -> int:
 
 
 def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
-    """Return a copy of ``topology`` with one more cluster.
-
-    The new cluster has one node on each of ``hosts``, and owns no account yet.
-
-    Raises:
-        TopologyError: a host is invalid.
-    """
     first_id = max(topology.nodes) + 1
     first_port = 1 + max(node.port for node in topology.nodes.values())
     # The new nodes copy the TLS setting of an existing node. They also copy its listen address, unless that

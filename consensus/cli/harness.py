@@ -1,8 +1,6 @@
 """Runs benchmark programs: interleaves measurements, compares medians with targets, prints a table or JSON.
 
-A program describes groups of measurements, and the metrics (*figures*) that are computed from them. In each
-round the harness runs every measurement of a group once, so that other load on the machine affects all of
-them alike. The report shows the median of each metric over the rounds.
+Each round runs every measurement of a group once, so that other load on the machine affects them alike.
 """
 
 from __future__ import annotations
@@ -11,14 +9,16 @@ import argparse
 import math
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from operator import itemgetter
 from statistics import median, stdev
 from typing import Any, Final, NamedTuple
 
 from rich.table import Table
 
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, run, table_console
+from consensus.protocol.topology import Topology
 from consensus.supervisor import capacity
-from consensus.supervisor.temporary_bank import to_stderr
+from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
 ROUNDS_MAX: Final = 100
 ROUNDS_FACTOR_MAX: Final = 5
@@ -47,22 +47,26 @@ class Figure(NamedTuple):
 class Group(NamedTuple):
     """Measurements that are compared with each other, and are therefore interleaved.
 
-    Attributes:
-        measurements: async functions by name; each is called with the round number.
-        figures: computes the metrics of one round from the results of the measurements, keyed by name.
+    Each is called with the round number. ``figures`` gets the results of one round, by name.
     """
 
     name: str
     measurements: Mapping[str, Callable[[int], Awaitable[Any]]]
     figures: Callable[[Mapping[str, Any]], Iterable[Figure]]
 
+    @classmethod
+    def single(cls, name: str, label: str, measurement: Callable[[int], Awaitable[list[Figure]]]) -> Group:
+        """A group of one measurement that makes its own figures."""
+        return cls(name, {label: measurement}, itemgetter(label))
+
+
+def standard_topology(clusters: int = 3, accounts: int = 9_000) -> Topology:
+    """The bank that the benchmark programs measure, unless they vary it."""
+    return topology_of(clusters, nodes=3, accounts=accounts, balance=100_000)
+
 
 class Row:
-    """One metric over all rounds: a row of the report.
-
-    ``rounds`` holds the metric's figure from each round. ``value`` is their median, and ``error`` is the
-    standard error of that median.
-    """
+    """One metric over all rounds. ``value`` is the median, and ``error`` its standard error."""
 
     def __init__(self, group: str, rounds: list[Figure]) -> None:
         self.group = group
@@ -80,7 +84,6 @@ class Row:
 
     @property
     def met(self) -> bool | None:
-        """Whether the median meets the target; None if there is no target."""
         if self.target is None:
             return None
         is_better = self.value > self.target if self.is_minimum else self.value < self.target
@@ -192,11 +195,7 @@ class Report:
         )
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:
-        """Print the report, and return the exit status.
-
-        The status is 1 if money was not conserved or replicas differ. With ``strict``, it is also 1 if a
-        target was missed.
-        """
+        """Print the report. The exit status is 1 if an audit failed or, with ``strict``, a target."""
         if as_json:
             print_json(self.document())
         else:
@@ -214,14 +213,7 @@ def run_program(
     rounds: int = 1,
     strict: bool = False,
 ) -> int:
-    """Parse the arguments, run a benchmark and print its report. Returns the exit status.
-
-    Args:
-        name: the program's name in error messages.
-        parser: a parser with the program's options. This function adds ``--rounds`` and ``--json``.
-        rounds: default of ``--rounds``.
-        strict: whether a missed target makes the exit status 1.
-    """
+    """Add ``--rounds`` and ``--json`` to the parser, run the benchmark and return :meth:`Report.deliver`."""
     parser.add_argument(
         "--rounds", type=int, default=rounds, metavar="N", help=f"number of rounds ({rounds})"
     )
@@ -243,7 +235,6 @@ def check_rounds(rounds: int) -> None:
 
 
 def format_number(value: float) -> str:
-    """Format a value with at least three digits. Whole numbers get no decimals."""
     magnitude = abs(value)
     if magnitude >= 100 or value == int(value):
         return f"{value:,.0f}"
@@ -259,7 +250,6 @@ def _format_verdict(row: Row) -> str:
 
 
 def format_check_result(value: bool | None) -> str:
-    """Format the result of a check as a coloured ``yes`` or ``no``, or as ``not checked`` for None."""
     if value is None:
         return "not checked"
     return "[green]yes[/green]" if value else "[red]no[/red]"

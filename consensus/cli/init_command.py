@@ -10,7 +10,7 @@ from typing import Any, Final
 from consensus.cli import command
 from consensus.client.admin_client import AdminClient
 from consensus.client.formation import FormationError, form
-from consensus.net.secret import SecretMissingError, shared_secret
+from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 
@@ -23,20 +23,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command.
-
-    The exit status is 0 if the bank is formed, whether by this call or an earlier one. It is 1 if the command
-    failed, and 2 for wrong usage.
-    """
+    """The exit status is 0 if the bank is formed, whether by this call or an earlier one."""
     return command.run(NAME, _form_bank(options["topology"]))
 
 
 async def _form_bank(topology_path: Path) -> int:
     topology = topology_file.load(topology_path)
-    try:
-        secret = shared_secret(topology_path)
-    except SecretMissingError as error:
-        raise command.UsageError(str(error)) from error
+    secret = shared_secret(topology_path)
     try:
         is_newly_formed = await form(topology, secret)
     except FormationError as error:

@@ -7,10 +7,14 @@ import contextlib
 import os
 import shlex
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+from rich.console import Console
+from rich.markup import escape
+from rich.table import Table
 
 from consensus.benchmark.options import DEFAULT_BANK_SIZES
 from consensus.cli.command import (
@@ -24,30 +28,35 @@ from consensus.cli.command import (
     table_console,
     until_sigterm,
 )
-from consensus.cli.judge_saving import Saver, WritePage
-from consensus.cli.judge_tables import show, show_all
-from consensus.cli.judge_wrapper import PrintWrapper, wrappers
-from consensus.cli.judged_program import memory_limit_gb, own_files, resolve_command
-from consensus.cli.report_command import DEFAULT_TEST_SETS_PATH
-from consensus.cli.testset_command import select_sets
+from consensus.cli.judged_program import PAGE_SUFFIX, WritePage, memory_limit_gb, own_files, resolve_command
+from consensus.cli.testset_command import DEFAULT_TEST_SETS_PATH, read_sets, require_sets, select_sets
+from consensus.course import judge as judge_package
 from consensus.course.judge.gradescope import write_results
 from consensus.course.judge.hidden import FIRST_NUMBER, hidden_sets
 from consensus.course.judge.isolation import SandboxError, sandbox, why_unavailable
 from consensus.course.judge.judging import Bank, Judged, Plan, judge, not_run
 from consensus.course.judge.marks import SetMarks
+from consensus.course.judge.protocol import nodes_text
+from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.set_run import Rules
 from consensus.course.judge.submissions import Submission, submissions
 from consensus.course.testset.banks import BankSize, remarks_on
 from consensus.course.testset.csvtext import FaultError
-from consensus.course.testset.parser import TestSet, read
+from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.temporary_bank import to_stderr
+from consensus.trace.recorder import SEGMENT_SUFFIX
 
 BALANCE: Final = 10
 MINUTES: Final = 60.0
 TIME_FACTOR_MAX: Final = 1_000
 REQUIREMENTS: Final = ("pids", "prints")
 UNFINISHED: Final = "not run to its end, because the judge was stopped"
+
+WRAPPERS_FOLDER: Final = Path(judge_package.__file__).parent / "wrappers"
+LANGUAGE_BY_SUFFIX: Final = {".go": "go", ".java": "java", ".py": "python"}
+
+NO_MARK: Final = "no mark, because the judge failed"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -107,13 +116,33 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def wrappers() -> dict[str, Path]:
+    return {
+        LANGUAGE_BY_SUFFIX[path.suffix]: path
+        for path in WRAPPERS_FOLDER.iterdir()
+        if path.suffix in LANGUAGE_BY_SUFFIX
+    }
+
+
+class PrintWrapper(argparse.Action):
+    """Like ``--help``, it prints and exits during parsing, so the user can omit the required ``program``."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: str | Sequence[Any] | None,
+        option_string: str | None = None,
+    ) -> None:
+        language = str(values)
+        sys.stdout.write(wrappers()[language].read_text(encoding="utf-8"))
+        parser.exit()
+
+
 def main(options: dict[str, Any], write_page: WritePage | None = None) -> int:
-    """Run the command.
+    """The exit status is 0 for full marks, 1 if a mark was lost, and 2 if a program could not be judged.
 
-    The exit status is 0 for full marks, 1 if a mark was lost, and 2 if a program could not be judged.
-
-    ``write_page`` renders the recording of a set as a web page, for ``--save``. If it is None, only the
-    recordings are saved.
+    Without ``write_page``, ``--save`` saves only the recordings.
     """
     return run("judge", until_sigterm(_main(options, write_page)))
 
@@ -179,6 +208,33 @@ class _Results:
         self.write(Judged(name, sets, [f"the judge was stopped after {len(done)} of {len(sets)} sets"]))
 
 
+class Saver:
+    """``--save``. ``programs`` is the folder of a class, or None for a single program."""
+
+    def __init__(self, folder: Path, programs: Path | None, write_page: WritePage | None) -> None:
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            raise UsageError(f"--save: {folder} cannot be a folder: {error.strerror}") from error
+        self._folder = folder
+        self._programs_folder = programs
+        self._write_page = write_page
+
+    def save(self, program: str, marks: SetMarks, recording: SetRecording) -> str:  # the path to open
+        file_stem = f"set-{marks.number}"
+        if self._programs_folder is not None:
+            # The program is either a file in that folder, or inside a student's subfolder.
+            submission_name = Path(program).relative_to(self._programs_folder).parts[0]
+            file_stem = f"{submission_name}-{file_stem}"
+        recording_path = self._folder / f"{file_stem}{SEGMENT_SUFFIX}"
+        recording.write(recording_path)
+        if self._write_page is None:
+            return str(recording_path)
+        page_path = self._folder / f"{file_stem}{PAGE_SUFFIX}"
+        self._write_page(recording_path, page_path)
+        return str(page_path)
+
+
 def _without_program(name: str, plan: Plan, fault: str) -> Judged:
     return Judged(name, [not_run(test_set, plan, f"not run: {fault}") for test_set in plan.sets], [fault])
 
@@ -186,11 +242,6 @@ def _without_program(name: str, plan: Plan, fault: str) -> Judged:
 async def _judge_submission(
     submission: Submission, plan: Plan, options: dict[str, Any], results: _Results
 ) -> Judged:
-    """Judge a program, with a line of progress for each set.
-
-    Raises:
-        UsageError: the one program that was named does not exist.
-    """
     if submission.failure:
         return Judged(submission.name, failure=submission.failure)
     if submission.fault:
@@ -235,7 +286,6 @@ def _sandbox(
 
 
 def _make_plan(options: dict[str, Any], is_class: bool, write_page: WritePage | None) -> Plan:
-    """Raises :class:`UsageError` if an option is wrong, or there is no set."""
     time_factor = options.get("time_factor", 1.0)
     if not 0 < time_factor <= TIME_FACTOR_MAX:
         raise UsageError(f"--time-factor: must be above 0 and at most {TIME_FACTOR_MAX}, not {time_factor:g}")
@@ -283,15 +333,10 @@ def _json_document(judged: Judged) -> dict[str, Any]:
 def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
     """Read the sets of ``--file``, add those generated from ``--seed``, and keep the ones in ``--sets``."""
     topology = bank.topology(bank.size)
-    try:
-        sets = read(options["file"])
-    except OSError as error:
-        raise UsageError(f"{options['file']}: {error.strerror}") from error
+    sets = read_sets(options["file"])
     if options["seed"] is not None:
         sets += hidden_sets(options["seed"], topology)
-    chosen_sets = select_sets(sets, options["sets"])
-    if not chosen_sets:
-        raise UsageError(f"{options['file']}: the file holds no set")
+    chosen_sets = require_sets(select_sets(sets, options["sets"]), options["file"])
     remarks = (
         remark
         for test_set in chosen_sets
@@ -321,3 +366,52 @@ def _rerun_command(options: dict[str, Any], program: str, set_number: int) -> st
     if options.get("time_factor", 1) != 1:
         arguments += ["--time-factor", f"{options['time_factor']:g}"]
     return shlex.join(arguments)
+
+
+def show(console: Console, judged: Judged) -> None:
+    for set_marks in judged.sets:
+        score = f"{set_marks.marks} of {set_marks.of}" if set_marks.of else "not tested"
+        heading = f"Set {set_marks.number}: {score}"
+        console.print(f"\n[bold]{heading}[/bold]  {escape(set_marks.title)}")
+        if set_marks.balances:
+            console.print(_balance_table(set_marks))
+        for sentence in set_marks.sentences():
+            console.print(sentence, markup=False)
+    if judged.failure:
+        console.print(f"{NO_MARK}: {judged.failure}", markup=False)
+        return
+    console.print(f"\n[bold]{judged.marks} of {judged.of} marks[/bold]")
+    for text in judged.untested:
+        console.print(f"not tested: {text}", markup=False)
+    for remark in judged.remarks:
+        console.print(f"remark: {remark}", markup=False)
+
+
+def _balance_table(set_marks: SetMarks) -> Table:
+    table = Table("account", "PrintBalance", "reference", box=None, header_style="bold")
+    for account, printed_balances in set_marks.balances.items():
+        expected_balances = set_marks.reference.get(account, {})
+        expected_text = "the same" if printed_balances == expected_balances else nodes_text(expected_balances)
+        table.add_row(str(account), nodes_text(printed_balances), expected_text)
+    return table
+
+
+def show_all(console: Console, programs: Sequence[Judged]) -> None:
+    program_with_most_sets = max(programs, key=lambda judged: len(judged.sets))
+    set_numbers = [set_marks.number for set_marks in program_with_most_sets.sets]
+    table = Table(
+        "program", *(f"set {number}" for number in set_numbers), "marks", box=None, header_style="bold"
+    )
+    for judged in programs:
+        cells = [str(marks.marks) if marks.of else "–" for marks in judged.sets] or ["–"] * len(set_numbers)
+        total = "no mark" if judged.failure else f"{judged.marks} of {judged.of}"
+        table.add_row(escape(judged.program), *cells, total)
+    console.print(table)
+    names_by_untested: dict[str, list[str]] = {}
+    for judged in programs:
+        for text in judged.untested:
+            names_by_untested.setdefault(text, []).append(judged.program)
+        for remark in [f"{NO_MARK}: {judged.failure}"] if judged.failure else judged.remarks:
+            console.print(f"{judged.program}: {remark}", markup=False)
+    for text, names in names_by_untested.items():
+        console.print(f"{', '.join(names)}: not tested: {text}", markup=False)

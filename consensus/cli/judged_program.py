@@ -1,10 +1,11 @@
-"""Builds the command line and the memory limit for a user's program that is judged or benchmarked."""
+"""What the commands share that run a user's program: its command line, its limits, the page of its run."""
 
 from __future__ import annotations
 
 import os
 import shlex
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -12,21 +13,19 @@ from consensus.cli.command import UsageError
 from consensus.course.judge.isolation import SandboxError
 from consensus.supervisor.capacity import this_machine
 
+WritePage = Callable[[Path, Path], None]
+"""Renders the recording at the first path as a web page at the second."""
+PAGE_SUFFIX: Final = ".html"
 MEMORY_SHARE: Final = 0.75
 """By default, all processes of a program together may use this share of the free memory."""
 
 
 def memory_limit_gb() -> float:
-    """The default memory limit for a program, based on the memory that is free now."""
     return MEMORY_SHARE * this_machine().memory / 2**30
 
 
 def resolve_command(text: str) -> list[str]:
-    """Split a command line into arguments, and resolve the program to an absolute path.
-
-    Raises:
-        UsageError: there is no such program, or it cannot be run; the message says what to do.
-    """
+    """Split a command line into arguments, and resolve the program to an absolute path."""
     if not text.strip():
         raise UsageError("the program is missing; name it as in: ./my-bank")
     try:
@@ -49,9 +48,6 @@ def own_files(command: list[str]) -> Path:
     """What a sandbox shows of a lone program: the current folder, or else the folder of its only word.
 
     A folder that holds much else, such as the home folder, is narrowed to the program's file.
-
-    Raises:
-        SandboxError: the command has several words, and the current folder is such a folder.
     """
     program, folder = Path(command[0]), Path.cwd()
 

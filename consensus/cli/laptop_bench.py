@@ -13,12 +13,11 @@ import os
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from unittest.mock import patch
 from urllib.request import HTTPCookieProcessor, build_opener
 
@@ -29,70 +28,45 @@ from consensus.benchmark.processor import Processes, calculation_ms, ended_child
 from consensus.benchmark.runner import run_bench
 from consensus.cli import rest_bench
 from consensus.cli.command import UsageError
-from consensus.cli.harness import Figure, Group, Report, run_program
-from consensus.cli.live_bench import running_reader
+from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
+from consensus.cli.live_bench import running_reader, watching
 from consensus.cli.served_bank import clean_environment, served_bank
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.rest import RestApi
 from consensus.client.results import COMMITTED, TxResult
 from consensus.protocol import topology_file
-from consensus.protocol.topology import Topology
 from consensus.redistribution.plans import compile_first
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.launcher import PROJECT, StartError
 from consensus.supervisor.ports import free_ports
-from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
+from consensus.supervisor.temporary_bank import private_bank, to_stderr
 
-ACCOUNTS: Final = 9_000
-BALANCE: Final = 100_000
 SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
 PAGE_TIMEOUT_S: Final = 30.0
-"""The timeout for loading a page."""
 TIMED_IMPORTS: Final = 3
-"""The number of imports of the Django site that the ``import`` row measures."""
 RATE: Final = 100.0
 """Transfers per second in the ``transfer`` row."""
 KILLS: Final = 9
-"""The number of leaders that the ``failover`` row kills."""
 FAILOVER_TIMEOUT_S: Final = 10.0
 SOCKETS: Final = 100
-"""The number of websocket readers in the ``watchers`` row."""
 CLIENTS: Final = 100
-"""The number of clients that send transfers in the ``watchers`` row."""
 CLICK_POLL_S: Final = 0.5
 
 Measurement = Callable[[float], Awaitable[list[Figure]]]
 
 
 class Row(NamedTuple):
-    """One measurement of the report.
-
-    Attributes:
-        label: its label in progress messages.
-        seconds: its default duration, or 0 if it runs to completion.
-        run: the function that measures it. It is called with the duration in seconds.
-    """
-
     label: str
-    seconds: float
+    seconds: float  # the default duration; 0 if it runs to completion
     run: Measurement
-
-
-def _nine_node_topology() -> Topology:
-    return topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE)
 
 
 # --- start -----------------------------------------------------------------------------------------
 
 
 async def _run_python(*command: str, env: dict[str, str]) -> None:
-    """Run a Python program of this project and wait for it to exit.
-
-    Raises:
-        StartError: the program failed. Its messages are on stderr.
-    """
     process = await asyncio.create_subprocess_exec(
         sys.executable, *command, cwd=PROJECT, env=env, stdout=asyncio.subprocess.DEVNULL
     )
@@ -113,7 +87,7 @@ async def _measure_start(seconds: float) -> list[Figure]:
     """
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as temporary_folder:
         folder, config = DataFolder(Path(temporary_folder) / "data"), Path(temporary_folder) / "nodes.yaml"
-        config.write_text(topology_file.dump(_nine_node_topology()), encoding="utf-8")
+        config.write_text(topology_file.dump(standard_topology()), encoding="utf-8")
         options = ["--port", str(free_ports(1)[0]), "--config", str(config)]
         run_background_script = partial(_run_python, "scripts/background.py", env=clean_environment())
         try:
@@ -141,7 +115,6 @@ async def _measure_start(seconds: float) -> list[Figure]:
 
 
 async def _measure_import(seconds: float) -> list[Figure]:
-    """Measure how long a new Python process takes to import the Django site."""
     cpu_s: list[float] = []
     wall_s: list[float] = []
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as temporary_folder:
@@ -159,8 +132,7 @@ async def _measure_import(seconds: float) -> list[Figure]:
 
 
 async def _measure_idle_nodes(seconds: float) -> list[Figure]:
-    """Measure the CPU use of a bank that has no load."""
-    async with served_bank(_nine_node_topology()) as bank:
+    async with served_bank(standard_topology()) as bank:
         await asyncio.sleep(SETTLE_S)
         processes, began_s = Processes.from_process_tree(bank.pid), time.monotonic()
         nodes_before, others_before = processes.nodes(), processes.others()
@@ -202,7 +174,7 @@ async def _send_transfers(client: BankClient, accounts: int, seconds: float) -> 
 
 async def _measure_transfer_cpu(seconds: float) -> list[Figure]:
     """Measure the CPU time that one cluster spends on each transfer under a light load."""
-    topology = topology_of(clusters=1, nodes=3, accounts=ACCOUNTS, balance=BALANCE)
+    topology = standard_topology(clusters=1)
     async with (
         private_bank(topology, report=lambda _: None) as bank,
         BankClient(topology, bank.secret) as client,
@@ -227,8 +199,7 @@ async def _measure_transfer_cpu(seconds: float) -> list[Figure]:
 
 
 async def _measure_failover(seconds: float) -> list[Figure]:
-    """Kill leaders one after another, and measure how long each cluster takes to elect a new one."""
-    topology = _nine_node_topology()
+    topology = standard_topology()
     failover_ms: list[float] = []
     async with (
         private_bank(topology, report=lambda _: None) as bank,
@@ -254,39 +225,7 @@ async def _measure_failover(seconds: float) -> list[Figure]:
 # --- site ------------------------------------------------------------------------------------------
 
 
-@asynccontextmanager
-async def _open_page(url: str) -> AsyncIterator[list[int]]:
-    """Keep the site's Cluster page open in a browser.
-
-    Yields an empty list. On exit, the number of frames that were rendered is appended to it.
-    """
-    process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        "scripts/keep_page_open.py",
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        cwd=PROJECT,
-    )
-    assert process.stdin is not None and process.stdout is not None
-    process.stdin.write(f"{url}\n".encode())
-    frame_count: list[int] = []
-    try:
-        async with asyncio.timeout(2 * PAGE_TIMEOUT_S):
-            if await process.stdout.readline() != b"live\n":
-                raise UsageError("the page did not open; this row needs make setup, a checkout and Chromium")
-        yield frame_count
-        process.stdin.close()
-        async with asyncio.timeout(PAGE_TIMEOUT_S):
-            frame_count.append(int(await process.stdout.readline()))
-            await process.wait()
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-
-
 async def _count_elections(admin: AdminClient) -> tuple[int, int]:
-    """Return how many elections the nodes have started so far, and how many they have won."""
     statuses = await admin.statuses(timeout_s=FAILOVER_TIMEOUT_S)
     elections_started = sum(status["counters"]["elections_started"] for status in statuses.values())
     elections_won = sum(status["counters"]["elections_won"] for status in statuses.values())
@@ -294,14 +233,15 @@ async def _count_elections(admin: AdminClient) -> tuple[int, int]:
 
 
 async def _measure_open_page(seconds: float) -> list[Figure]:
-    """Count the leader changes while a browser on the same machine renders the Cluster page."""
-    topology = _nine_node_topology()
+    """Count the leader changes while a browser on the same machine renders the home page."""
+    topology = standard_topology()
     async with (
         served_bank(topology, ambient=True) as bank,  # ambient: the site sends background transfers
         AdminClient(topology, bank.secret) as admin,
     ):
         processes = Processes.from_process_tree(bank.pid)
-        async with _open_page(bank.url) as frame_count:
+        failure = UsageError("the page did not open; this row needs make setup, a checkout and Chromium")
+        async with watching(bank.url, ["scripts/keep_page_open.py"], b"live\n", failure) as frame_count:
             started_before, won_before = await _count_elections(admin)
             cpu_before_s, began_s = processes.nodes().seconds, time.monotonic()
             await asyncio.sleep(seconds)
@@ -315,7 +255,7 @@ async def _measure_open_page(seconds: float) -> list[Figure]:
     }
     return [
         Figure(
-            "leader changes while a browser draws the Cluster page",
+            "leader changes while a browser draws the home page",
             won_after - won_before,
             target=0.0,
             details=details,
@@ -324,10 +264,9 @@ async def _measure_open_page(seconds: float) -> list[Figure]:
 
 
 async def _measure_rest_api(seconds: float) -> list[Figure]:
-    """Measure the latency and the CPU time of single transfers that are sent through the REST API."""
     # Compile the account partitioner now, so that the compilation does not disturb the measurement.
     await compile_first(to_stderr)
-    topology = _nine_node_topology()
+    topology = standard_topology()
     async with served_bank(topology) as bank:
         await asyncio.sleep(SETTLE_S)
         processes = Processes.from_process_tree(bank.pid)
@@ -356,7 +295,7 @@ async def _measure_rest_api(seconds: float) -> list[Figure]:
 
 async def _measure_watchers(seconds: float) -> list[Figure]:
     """Measure how much throughput is lost while many websocket clients read the site's live data."""
-    topology = _nine_node_topology()
+    topology = standard_topology()
     bench = BenchOptions(clients=CLIENTS, duration_s=seconds)
     async with served_bank(topology) as bank:
         await run_bench(topology, bank.secret, bench)  # warm-up
@@ -374,7 +313,7 @@ async def _measure_watchers(seconds: float) -> list[Figure]:
     }
     return [
         Figure(
-            f"{SOCKETS} watch the Cluster page, cost in %",
+            f"{SOCKETS} watch the home page, cost in %",
             100 * (1 - tps_watched / tps_unwatched),
             target=10.0,
             details=details,
@@ -389,7 +328,7 @@ async def _measure_one_click(seconds: float) -> list[Figure]:
         tempfile.TemporaryDirectory(prefix="paxos-bank-") as empty,
         patch.dict(os.environ, NUMBA_CACHE_DIR=empty),
     ):
-        async with served_bank(_nine_node_topology(), ambient=True) as bank:
+        async with served_bank(standard_topology(), ambient=True) as bank:
             ask = partial(RestApi(bank.url).ask, timeout_s=PAGE_TIMEOUT_S)
             processes, began_s = Processes.from_process_tree(bank.pid), time.monotonic()
             cpu_before_s = processes.nodes().seconds
@@ -437,21 +376,15 @@ ROWS: Final[dict[str, Row]] = {
 
 
 async def measure(report: Report, names: list[str], rounds: int, seconds: float | None = None) -> None:
-    """Measure the rows in ``names``. ``seconds`` overrides each row's default duration."""
-
     async def run_row(row: Row, round_number: int) -> list[Figure]:
         calculation_before_ms = calculation_ms()
         figures = await row.run(row.seconds if seconds is None else seconds)
         speed_detail = {"calculation ms": (calculation_before_ms + calculation_ms()) / 2}
         return [figure._replace(details={**figure.details, **speed_detail}) for figure in figures]
 
-    def extract_figures(results: Any) -> list[Figure]:
-        (row_figures,) = results.values()  # the group has only one measurement
-        return list(row_figures)
-
     for name in names:
         row = ROWS[name]
-        await report.measure(Group(name, {row.label: partial(run_row, row)}, extract_figures), rounds)
+        await report.measure(Group.single(name, row.label, partial(run_row, row)), rounds)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

@@ -11,69 +11,70 @@ import argparse
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from typing import Any, Final
 
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
-from consensus.cli.harness import Figure, Group, Report, run_program
+from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
 from consensus.cli.served_bank import served_bank
 from consensus.protocol.topology import Topology
 from consensus.supervisor.launcher import PROJECT
-from consensus.supervisor.temporary_bank import topology_of
 
 TARGET_PCT: Final = 5.0
 """The largest acceptable loss of throughput with a reader at level 1 (see ``LEVELS``)."""
 CLIENTS: Final = 100
-ACCOUNTS: Final = 9_000
-BALANCE: Final = 100_000
 NO_READER_LABEL: Final = "without a reader"
 LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
-"""Maps the label of each measurement to the level of detail that its reader subscribes to."""
-READER_START_TIMEOUT_S: Final = 20.0
-"""The timeout for the reader process to connect."""
-STOP_TIMEOUT_S: Final = 10.0
+READER_START_TIMEOUT_S: Final = 60.0
+STOP_TIMEOUT_S: Final = 30.0
 
 
 @asynccontextmanager
-async def running_reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[int]]:
-    """Run a process that reads ``/ws/live/`` from the site at ``url`` over ``sockets`` connections.
+async def watching(
+    url: str, arguments: list[str], ready_line: bytes, failure: Exception
+) -> AsyncIterator[list[int]]:
+    """Run a Python program that watches the site until its standard input is closed.
 
-    The context manager yields an empty list. On exit, the list is filled with three numbers: the frame count,
-    the byte count, and the 95th percentile of the events' age on arrival, in ms.
+    Yields an empty list, which on exit is filled with the numbers that the program prints at its end.
     """
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "consensus.cli.live_reader"),
-        *("--level", str(level), "--sockets", str(sockets)),
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        cwd=PROJECT,
+        sys.executable, *arguments, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, cwd=PROJECT
     )
     assert process.stdin is not None and process.stdout is not None
     process.stdin.write(f"{url}\n".encode())  # not in argv, where others could read the token
     counts: list[int] = []
     try:
         async with asyncio.timeout(READER_START_TIMEOUT_S):
-            if await process.stdout.readline() != b"reading\n":
-                raise RuntimeError("the reader of /ws/live/ did not start; its messages are above")
+            if await process.stdout.readline() != ready_line:
+                raise failure
         yield counts
-    finally:
         process.stdin.close()
         async with asyncio.timeout(STOP_TIMEOUT_S):
-            counts_line = await process.stdout.readline()
+            counts += map(int, (await process.stdout.readline()).split())
             await process.wait()
-        counts += map(int, counts_line.split())
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+
+
+def running_reader(url: str, level: int, sockets: int = 1) -> AbstractAsyncContextManager[list[int]]:
+    """Its numbers are the frames, their bytes, and the p95 of the events' age on arrival, in ms."""
+    arguments = ["-m", "consensus.cli.live_reader", "--level", str(level), "--sockets", str(sockets)]
+    failure = RuntimeError("the reader of /ws/live/ did not start; its messages are above")
+    return watching(url, arguments, b"reading\n", failure)
 
 
 async def measure(report: Report, topology: Topology, bench: BenchOptions, rounds: int) -> None:
-    """Measure one bank alternately without a reader and with a reader at each level of detail."""
     bench.check()
     async with served_bank(topology) as bank:
 
         async def measure_without_reader(round_number: int) -> dict[str, Any]:
             return await run_bench(topology, bank.secret, bench)
 
-        async def measure_with_reader(level: int) -> dict[str, Any]:
+        async def measure_with_reader(level: int, round_number: int) -> dict[str, Any]:
             async with running_reader(bank.url, level) as counts:
                 result = await run_bench(topology, bank.secret, bench)
             frames, byte_count = counts[:2]
@@ -81,7 +82,7 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
 
         await measure_without_reader(0)  # a warm-up
         measurements_by_label = {
-            label: lambda _, level=level: measure_with_reader(level) for label, level in LEVELS.items()
+            label: partial(measure_with_reader, level) for label, level in LEVELS.items()
         }
         await report.measure(
             Group("Live data", {NO_READER_LABEL: measure_without_reader, **measurements_by_label}, _figures),
@@ -102,9 +103,7 @@ def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
-    await measure(
-        report, topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE), bench, options.rounds
-    )
+    await measure(report, standard_topology(), bench, options.rounds)
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -31,9 +31,7 @@ class _Event(msgspec.Struct):
 
 
 class _Frame(msgspec.Struct):
-    """The fields of a frame that this reader needs. ``f`` is the frame number."""
-
-    f: int
+    f: int  # the frame number
     events: list[_Event]
 
 
@@ -68,17 +66,11 @@ class Counts:
 
     @property
     def age_ms(self) -> float:
-        """The 95th percentile of the age of events when they were read; 0 if there were none."""
         ages = sorted(self._ages_ms)
         return ages[int(0.95 * len(ages))] if ages else 0.0
 
 
 async def read(url: str, level: int, sockets: int = 1) -> Counts:
-    """Read frames over ``sockets`` connections until standard input is closed.
-
-    ``url`` is the site's address, including its token. ``level`` is the level of detail: 1 is the site's
-    default, and 2 adds an event for every message between nodes.
-    """
     url_parts = urlsplit(url)
     (token,) = parse_qs(url_parts.query)["token"]
     counts = Counts()

@@ -1,8 +1,4 @@
-"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges their behavior.
-
-Maelstrom is Jepsen's workbench for toy distributed systems. Its nodes are programs that exchange JSON
-messages over standard input and output.
-"""
+"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges their behavior."""
 
 from __future__ import annotations
 
@@ -27,8 +23,7 @@ from consensus.cli.command import (
     table_console,
     until_sigterm,
 )
-from consensus.cli.judge_saving import PAGE_SUFFIX, WritePage
-from consensus.cli.judged_program import memory_limit_gb, own_files, resolve_command
+from consensus.cli.judged_program import PAGE_SUFFIX, WritePage, memory_limit_gb, own_files, resolve_command
 from consensus.course.judge.isolation import SandboxError, sandbox, why_unavailable
 from consensus.course.maelstrom.nemesis import FAULTS, PARTITION
 from consensus.course.maelstrom.network import CONSTANT, EXPONENTIAL, UNIFORM, Conditions, Message
@@ -205,11 +200,7 @@ class _Refuse(argparse.Action):
 
 
 def main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
-    """Run the command. Exit status 0 if the run passed, 1 if it failed, 2 if there is no verdict.
-
-    The nodes' logs are stored under the folder ``data``, unless ``--logs`` is given. For ``--save``,
-    ``write_page`` turns the recording of the messages into a web page.
-    """
+    """Exit status 0 if the run passed, 1 if it failed, 2 if there is no verdict."""
     return run("maelstrom", until_sigterm(_main(options, data, write_page)))
 
 

@@ -17,15 +17,12 @@ import psutil
 
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
-from consensus.cli.harness import Figure, Group, Report, run_program
+from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
 from consensus.cli.served_bank import served_bank
 from consensus.protocol.topology import Topology
-from consensus.supervisor.temporary_bank import to_stderr, topology_of
+from consensus.supervisor.temporary_bank import to_stderr
 
-ACCOUNTS: Final = 9_000
-BALANCE: Final = 100_000
 GROWTH_MAX_PCT: Final = 5.0
-"""Maximum memory growth during the second half of the run."""
 SAMPLE_INTERVAL_S: Final = 5.0
 WORKER_MODULE: Final = "consensus.node"
 """The command line of every node worker contains this."""
@@ -34,10 +31,6 @@ LOAD: Final = "bank under load"
 
 
 def resident_memory_mb(pid: int) -> dict[str, float]:
-    """Return the resident memory of process ``pid`` and its descendants, in MB.
-
-    The key ``nodes`` holds the sum for the node workers, and ``site`` the sum for all other processes.
-    """
     memory_mb = {"nodes": 0.0, "site": 0.0}
     parent = psutil.Process(pid)
     for process in (parent, *parent.children(recursive=True)):
@@ -50,11 +43,7 @@ def resident_memory_mb(pid: int) -> dict[str, float]:
 
 
 async def run_and_sample_memory(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
-    """Run the load on a temporary bank, and sample the memory at regular intervals.
-
-    Returns the benchmark's result, with the samples under the key ``seen``. A sample holds the memory of
-    ``nodes`` and ``site`` in MB, and under ``s`` the seconds since sampling began.
-    """
+    """The benchmark's result, with samples of the memory under the key ``seen``."""
     bench.check()
     samples: list[dict[str, float]] = []
 
@@ -102,9 +91,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
 
     async def run_load(round_number: int) -> dict[str, Any]:
-        return await run_and_sample_memory(
-            topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE), bench
-        )
+        return await run_and_sample_memory(standard_topology(), bench)
 
     await report.measure(Group("Memory", {LOAD: run_load}, figures), options.rounds)
 

@@ -28,11 +28,7 @@ from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 @asynccontextmanager
 async def checked_out(commit: str) -> AsyncIterator[str]:
-    """A temporary folder with the files of ``commit``.
-
-    Raises:
-        UsageError: git does not have it.
-    """
+    """A temporary folder with the files of ``commit``."""
     with tempfile.TemporaryDirectory(prefix="paxos-bank-version-") as folder:
         git = await asyncio.create_subprocess_exec(
             "git", "archive", f"--output={folder}/tree.tar", "--end-of-options", commit, cwd=project.folder()

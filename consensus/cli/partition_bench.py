@@ -19,10 +19,10 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 
@@ -49,26 +49,21 @@ TRANSFERS: Final = 50_000
 EPSILON: Final = 0.03
 """The imbalance allowed for the bank's workloads."""
 SEEDS: Final = 3
-"""The number of seeds with which each partitioner runs on a bank workload."""
 ENGINE_TIMEOUT_S: Final = 600
-"""The timeout for one run of Mt-KaHyPar."""
 RSS_UNIT_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
 """Unit of ``ru_maxrss``."""
 
 
 def generate_window(traffic: Traffic, count: int) -> Window:
-    """Generate ``count`` transactions, and return them as a window of recent traffic, the planner's input."""
     transactions = traffic.transfers(count)
     return window(traffic.accounts, transactions.start, transactions.accounts)
 
 
 def initial_range_placement(accounts: int, k: int) -> Ids:
-    """The initial placement of a bank (the cluster of each account): ``k`` equal ranges of accounts."""
     return (np.arange(accounts, dtype=np.int64) * k // accounts).astype(np.int32)
 
 
 def placement_after(current: Ids, new_plan: Plan) -> Ids:
-    """The placement that results from applying the moves of ``new_plan`` to the placement ``current``."""
     placement = current.copy()
     for move in new_plan.moves:
         placement[move.account] = move.target
@@ -112,13 +107,6 @@ def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -
 def builtin_km1(
     graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, initial_placement: Ids | None
 ) -> list[int]:
-    """The km1 that this project's partitioner reaches with each seed.
-
-    ``k``, ``epsilon`` and ``by_load`` mean the same as in :func:`mtkahypar_km1`.
-
-    Raises:
-        RuntimeError: a result exceeds the imbalance limit.
-    """
     limit = limits(graph, k, epsilon=None, load_epsilon=epsilon) if by_load else limits(graph, k, epsilon)
     km1_values = []
     for seed in range(SEEDS):
@@ -132,11 +120,6 @@ def builtin_km1(
 def comparison_figure(
     name: str, builtin_costs: list[int], mtkahypar_costs: list[int] | None, target: float
 ) -> Figure:
-    """Return the ratio of this project's mean cost to Mt-KaHyPar's mean cost.
-
-    If Mt-KaHyPar is not installed, ``mtkahypar_costs`` is None. The figure is then just this project's
-    mean cost.
-    """
     if mtkahypar_costs is None:
         return Figure(f"{name} (mtkahypar is missing)", float(np.mean(builtin_costs)))
     details = {"mean": float(np.mean(builtin_costs)), "mtkahypar": float(np.mean(mtkahypar_costs))}
@@ -259,7 +242,6 @@ def drift() -> Iterator[Figure]:
 
 
 def measure_planning_time() -> Iterator[Figure]:
-    """Measure the time and memory that planning takes."""
     warm()  # compiles the Numba code, so that compiling is not timed
     for accounts, transfer_count, seconds_max in (
         (9_000, 50_000, 0.5),
@@ -294,12 +276,9 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     async def run_part(part: str, round_number: int) -> list[Figure]:
         return list(parts[part]())
 
-    def figures(results: Mapping[str, Any]) -> list[Figure]:
-        return [figure for part_figures in results.values() for figure in part_figures]
-
     for part in options.only or parts:
         try:
-            await report.measure(Group(part, {part: partial(run_part, part)}, figures), options.rounds)
+            await report.measure(Group.single(part, part, partial(run_part, part)), options.rounds)
         except hmetis.HmetisError as error:
             raise UsageError(str(error)) from error
 

@@ -1,8 +1,5 @@
 """``manage.py partition FILE.hgr``: partitions a hypergraph into k blocks, and prints the costs.
 
-There are two costs. ``cut`` is the total weight of the nets (hyperedges) that span several blocks. ``km1``
-is the same sum, except that a net that spans n blocks counts n − 1 times.
-
 The output file has one line per vertex, with the number of that vertex's block.
 """
 
@@ -29,10 +26,6 @@ from consensus.redistribution.partitioner.portfolio import partition, rounds
 
 EPSILON: Final = 0.03
 ENGINES: Final = ("portfolio", "mtkahypar")
-"""``portfolio`` is this project's partitioner, which runs several searches and keeps the best result.
-
-``mtkahypar`` is the external partitioner Mt-KaHyPar.
-"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: the partition is within the allowed imbalance; 1: it is not."""
+    """Exit status 0: the partition is within the allowed imbalance; 1: it is not."""
     if not 0 <= options["epsilon"] <= 10:
         return _usage_error(f"--epsilon: must be 0 to 10, not {options['epsilon']:g}")
     if not 0 <= options["seed"] < 2**31:
@@ -124,7 +117,6 @@ class _Progress:
 
 
 def _print_result(graph: Hypergraph, block_by_vertex: Ids, options: dict[str, Any], seconds: float) -> int:
-    """Print the costs and the block sizes, and return the exit status."""
     k = options["k"]
     km1, cut = costs(graph, block_by_vertex, k)
     # Each vertex has two weights: a count of 1, and its weight from the file. Only the second is balanced.

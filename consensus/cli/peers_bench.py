@@ -17,15 +17,12 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli import bench_engines
 from consensus.cli.command import UsageError
-from consensus.cli.harness import Figure, Group, Report, run_program
-from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
+from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
+from consensus.supervisor.temporary_bank import private_bank, to_stderr
 
 TARGETS: Final = {POSTGRES: 4.0}
 """The bank's minimum throughput, as a multiple of the peer's. Both have the same number of servers."""
 CROSS_PCTS: Final = (0.0, 20.0, 80.0)
-"""The percentages of transfers across clusters at which the systems are compared."""
-ACCOUNTS: Final = 9_000
-BALANCE: Final = 100_000
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
@@ -50,7 +47,7 @@ def _installed_peers() -> list[str]:
 
 
 async def _measure(engine: str, bench: BenchOptions, round_number: int) -> dict[str, Any]:
-    topology = topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE)
+    topology = standard_topology()
     if engine == PAXOS:
         async with private_bank(topology, report=lambda _: None) as bank:
             return await run_bench(topology, bank.secret, bench)

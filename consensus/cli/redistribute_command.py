@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import json
-import os
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, run, table_console
 from consensus.cli.shell.backend import BackendError
-from consensus.cli.shell.rest import TIMEOUT_S, TOKEN_VARIABLE
-from consensus.client.rest import NoResponseError, RestApi
+from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend, site_backend
 from consensus.supervisor.temporary_bank import to_stderr
 
 MOVES_PRINTED_MAX = 20
-POLL_S = 1.0
 _JSON_FIELDS = (
     "before",
     "predicted",
@@ -61,9 +57,9 @@ def main(options: dict[str, Any]) -> int:
 
 async def _main(options: dict[str, Any]) -> int:
     try:
-        api = RestApi(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
-    except ValueError as error:
-        raise UsageError(f"--site {error}") from error
+        site = site_backend(options)
+    except BackendError as error:
+        raise UsageError(str(error)) from error
     export, partition = options.get("export"), options.get("partition")
     if (export or partition) and (options["max_moves"] is not None or options["wait"]):
         raise UsageError(
@@ -71,9 +67,11 @@ async def _main(options: dict[str, Any]) -> int:
         )
     try:
         if export:
-            await asyncio.to_thread(Path(export).write_bytes, await _send(api, "GET", "map/traffic/"))
+            await asyncio.to_thread(Path(export).write_bytes, await site.download("map/traffic/"))
             return 0
-        redistribution = await _follow(api, await _begin(api, options))
+        redistribution = await site.follow(
+            "redistributions", await _begin(site, options), _is_under_way, _print_progress
+        )
     except BackendError as error:
         to_stderr(f"redistribute: {error}")
         return EXIT_FAILED
@@ -88,51 +86,33 @@ async def _main(options: dict[str, Any]) -> int:
     return 0 if redistribution["status"] in ("planned", "done") else EXIT_FAILED
 
 
-async def _send(api: RestApi, method: str, path: str, body: Any = None) -> bytes:
-    try:
-        response = await asyncio.to_thread(api.send, method, path, body, timeout_s=TIMEOUT_S)
-    except NoResponseError as error:
-        raise BackendError(f"{api.address} cannot be reached: {error}") from error
-    if response.status != 200:
-        hint = f"; give --token or set {TOKEN_VARIABLE}" if response.status == 401 else ""
-        raise BackendError(f"{_document(response.data).get('detail', response.status)}{hint}")
-    return response.data
-
-
-def _document(data: bytes) -> dict[str, Any]:
-    try:
-        return dict(json.loads(data))
-    except (ValueError, TypeError) as error:
-        raise BackendError("the answer is not that of a bank's site") from error
-
-
-async def _begin(api: RestApi, options: dict[str, Any]) -> dict[str, Any]:
+async def _begin(site: SiteBackend, options: dict[str, Any]) -> dict[str, Any]:
     if options.get("partition"):
         file = Path(options["partition"])
         path = f"redistributions/partition/?name={quote(file.name)}"
-        plan = _document(await _send(api, "POST", path, await asyncio.to_thread(file.read_bytes)))
+        plan = await site.post(path, await asyncio.to_thread(file.read_bytes))
         if options["dry_run"] or plan["status"] != "planned":
             return plan
-        return _document(await _send(api, "POST", f"redistributions/{plan['id']}/apply/"))
+        return await site.post(f"redistributions/{plan['id']}/apply/")
     request = {"dry_run": options["dry_run"], "wait_s": options["wait"]}
     if options["max_moves"] is not None:
         request["max_moves"] = options["max_moves"]
     if options.get("traffic"):
         request |= {"traffic": options["traffic"], "background": options["traffic"] == "auto"}
-    return _document(await _send(api, "POST", "redistributions/", request))
+    return await site.post("redistributions/", request)
 
 
-async def _follow(api: RestApi, body: dict[str, Any]) -> dict[str, Any]:
-    while body["status"] in ("planning", "running", "paused") or body.get("continues"):
-        progress, observing = body["progress"], body["observing"]
-        if observing:
-            sender = " (the site's own)" if body["own_traffic"] else ""
-            to_stderr(f"  {observing['transactions']:,} of {observing['needed']:,} transactions seen{sender}")
-        elif progress["total"]:
-            to_stderr(f"  {body['status']}: {progress['moved']:,} of {progress['total']:,} moved")
-        await asyncio.sleep(POLL_S)
-        body = _document(await _send(api, "GET", f"redistributions/{body['id']}/"))
-    return body
+def _is_under_way(body: dict[str, Any]) -> bool:
+    return body["status"] in ("planning", "running", "paused") or bool(body.get("continues"))
+
+
+def _print_progress(body: dict[str, Any]) -> None:
+    progress, observing = body["progress"], body["observing"]
+    if observing:
+        sender = " (the site's own)" if body["own_traffic"] else ""
+        to_stderr(f"  {observing['transactions']:,} of {observing['needed']:,} transactions seen{sender}")
+    elif progress["total"]:
+        to_stderr(f"  {body['status']}: {progress['moved']:,} of {progress['total']:,} moved")
 
 
 def _print(redistribution: dict[str, Any]) -> None:

@@ -24,14 +24,13 @@ import numpy as np
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
-from consensus.cli.harness import Figure, Group, Report, run_program
+from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
 from consensus.client.admin_client import AdminClient
-from consensus.protocol.topology import Topology
 from consensus.redistribution.mover import AccountMove, MoveBatch, Mover
 from consensus.redistribution.partitioner.traffic import Traffic
 from consensus.redistribution.plans import Placement, compile_first, gather, make_plan
 from consensus.supervisor.launcher import LocalBank
-from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
+from consensus.supervisor.temporary_bank import private_bank, to_stderr
 
 CLIENTS: Final = 100
 BEFORE_S: Final = 15.0
@@ -43,15 +42,12 @@ MOVES_TIMEOUT_S: Final = 60.0
 SETTLE_S: Final = 2.0
 """The pause between the end of the moves and the measurement after them."""
 COMPARISON_ROUNDS: Final = 3
-"""Rounds of the comparison between the redistributed bank and the fresh one."""
 COMPARISON_S: Final = 5.0
-"""How long each bank is measured in a comparison round."""
 COMPARISON_WARMUP_S: Final = 5.0
 """The warm-up of each comparison round, in which clients learn the new owners of moved accounts."""
 HALF_LIFE_S: Final = 60.0
 """Traffic of this age counts half as much in the plan."""
 
-# The labels of the measurements.
 LOAD_LABEL: Final = "transfers among communities"
 REDISTRIBUTED_LABEL: Final = "redistributed bank"
 FRESH_LABEL: Final = "fresh bank"
@@ -82,11 +78,7 @@ class _LoadClock:
 
 
 async def redistribute_under_load(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
-    """Gather the traffic statistics of the running load, make a plan and carry it out.
-
-    Returns the plan, the planning time, the start and end of the moves, the completed batches of moves, the
-    number of accounts that could not be moved, and the cross-cluster share observed afterwards.
-    """
+    """Gather the traffic statistics of the running load, make a plan and carry it out."""
     topology = bank.topology
     async with AdminClient(topology, bank.secret) as admin:
         traffic, placement = Traffic(topology.accounts), Placement(topology)
@@ -129,7 +121,6 @@ async def redistribute_under_load(bank: LocalBank, clock: _LoadClock) -> dict[st
 
 
 def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figure]:
-    """The metrics of the load and of the moves. ``moved`` comes from :func:`redistribute_under_load`."""
     result = results[LOAD_LABEL]
     # The number of successful transfers in each short interval (bin) of the run.
     bins = np.array(result["timeline"]["succeeded"], dtype=float)
@@ -200,12 +191,8 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
 async def compare_with_fresh(
     report: Report, redistributed: LocalBank, communities: BenchOptions, cross_pct: float
 ) -> None:
-    """Compare the throughput of the redistributed bank with that of a fresh bank.
-
-    The redistributed bank runs the load ``communities``. The fresh bank runs a uniform load in which
-    ``cross_pct`` percent of the transfers cross clusters.
-    """
-    topology = _topology(redistributed.topology.accounts)
+    """Compare the throughput of the redistributed bank with that of a fresh bank."""
+    topology = standard_topology(accounts=redistributed.topology.accounts)
     uniform_load = msgspec.structs.replace(communities, population="anybody", cross_pct=cross_pct)
 
     async def run_load(bank: LocalBank, load: BenchOptions, round_number: int) -> dict[str, Any]:
@@ -234,10 +221,6 @@ async def compare_with_fresh(
         )
 
 
-def _topology(accounts: int) -> Topology:
-    return topology_of(clusters=3, nodes=3, accounts=accounts, balance=100_000)
-
-
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     await compile_first(to_stderr)  # so that compiling the partitioner does not count as planning time
     for _ in range(options.rounds):
@@ -245,7 +228,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
 
 
 async def _run_round(report: Report, options: argparse.Namespace) -> None:
-    topology = _topology(options.accounts)
+    topology = standard_topology(accounts=options.accounts)
     load_duration_s = BEFORE_S + MOVES_TIMEOUT_S + SETTLE_S + AFTER_S + options.plan_s
     load = BenchOptions(
         clients=CLIENTS, duration_s=load_duration_s, population="communities", seed=options.seed

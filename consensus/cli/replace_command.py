@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 2: the node or its new address is invalid."""
+    """Exit status 2: the node or its new address is invalid."""
     path, nodes = options["topology"], sorted(set(options["nodes"]))
 
     replaced_before: list[NodeId] = []
@@ -68,11 +68,7 @@ def main(options: dict[str, Any]) -> int:
 
 
 def with_node_replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) -> Topology:
-    """Return the topology with ``node`` replaced. An empty ``host`` or ``port`` keeps the old value.
-
-    Raises:
-        TopologyError: there is no such node, or another node has the replacement's address.
-    """
+    """Return the topology with ``node`` replaced. An empty ``host`` or ``port`` keeps the old value."""
     if node not in topology.nodes:
         raise TopologyError(f"{node}: the topology has the nodes {', '.join(map(str, topology.nodes))}")
     old_node = topology.nodes[node]

@@ -1,8 +1,4 @@
-"""``manage.py report``: runs the fifteen test cases of a report form, and fills in the results.
-
-The form comes from the university course that this project is based on. The completed form is written as HTML
-and as JSON.
-"""
+"""``manage.py report``: runs the fifteen test cases of a report form, and fills in the results."""
 
 from __future__ import annotations
 
@@ -11,7 +7,7 @@ import json
 import time
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -25,21 +21,13 @@ from consensus.cli.command import (
     table_console,
     until_sigterm,
 )
+from consensus.cli.testset_command import DEFAULT_TEST_SETS_PATH, read_sets, require_sets
 from consensus.course.report import htmlfile
 from consensus.course.report.answers import CaseResult
 from consensus.course.report.cases import CASES, Case
 from consensus.course.report.runner import ACCOUNTS, DEFAULT_BANK_SIZE, fill
 from consensus.course.testset.banks import bank_for, remarks_on
-from consensus.course.testset.parser import TestSet, read
-from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import to_stderr
-
-DEFAULT_TEST_SETS_PATH: Final = PROJECT / "testcases" / "course-testcases.csv"
-"""The file of test sets that comes with the project.
-
-A test set is a list of commands, together with the nodes that are up while they run. The form's cases use
-these sets.
-"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -61,14 +49,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: every case has the expected results."""
+    """Exit status 0: every case has the expected results."""
     return run("report", until_sigterm(_main(options)))
 
 
 async def _main(options: dict[str, Any]) -> int:
     cases = _chosen_cases(options["cases"])
     path = options["file"] or DEFAULT_TEST_SETS_PATH
-    test_sets = _read_test_sets(path)
+    test_sets = require_sets(read_sets(path), path)
     if options["output"] is not None:
         require_writable("--output", options["output"], path)
         require_writable("--output", options["output"].with_suffix(".json"))
@@ -109,18 +97,7 @@ def _print_results(results: list[CaseResult]) -> None:
             console.print(f"            {problem}", markup=False)
 
 
-def _read_test_sets(path: Path) -> list[TestSet]:
-    try:
-        test_sets = read(path)
-    except OSError as error:
-        raise UsageError(f"{path}: {error.strerror}") from error
-    if not test_sets:
-        raise UsageError(f"{path}: the file holds no set")
-    return test_sets
-
-
 def _chosen_cases(text: str) -> list[Case]:
-    """Parse the value of ``--cases``, such as ``1,4``. An empty value selects all cases."""
     if not text:
         return list(CASES)
     try:
@@ -148,11 +125,7 @@ class TextProgress:
 
 
 class JsonProgress:
-    """Prints the progress as a line of JSON on stderr whenever a case starts or finishes.
-
-    In each line, ``done`` counts the finished cases and ``of`` counts all cases. ``over`` lists the finished
-    cases, and ``running`` lists the running ones with their start times.
-    """
+    """Prints the progress as a line of JSON on stderr whenever a case starts or finishes."""
 
     def __init__(self, count: int) -> None:
         self._case_count = count

@@ -44,13 +44,10 @@ COMMITTED_SHARE_MIN: Final = 0.99
 It is below 1 because waiting for the last replies lengthens the measured time.
 """
 P95_MS: Final = 60.0
-"""The target for the 95th percentile of the latency in the open loop."""
 BATCH_TPS_MIN: Final = 5_000.0
-"""The target for the fastest of the batched loads, in transfers per second."""
 CONNECTIONS: Final = 64
 """Maximum number of requests in flight in the open loop."""
 WARMUP_S: Final = 2.0
-"""The warm-up before each measurement. It is shortened so that it never exceeds the measurement."""
 LOADS: Final = ((16, 1), (64, 1), (1, 1_000), (2, 1_000), (1, 10_000))
 """Closed-loop loads: (requests in flight, transfers per request)."""
 KEYED_LOADS: Final = ((BATCH_PATH, 2, 1_000), (BATCH_PATH, 1, 10_000), (BULK_PATH, 2, 50_000))
@@ -63,8 +60,6 @@ OK: Final = 200
 
 
 class LoadResult(NamedTuple):
-    """The result of a load: committed transfers per second, latency percentiles in ms, failed requests."""
-
     tps: float
     latency: dict[str, float | None]
     failed: int
@@ -123,10 +118,7 @@ async def open_loop(site: Site, transfers: TransferGenerator, rate: float, durat
 async def closed_loop(
     site: Site, transfers: TransferGenerator, clients: int, batch: int, duration_s: float
 ) -> LoadResult:
-    """Keep ``clients`` requests in flight, each with ``batch`` transfers.
-
-    If ``batch`` is 1, the requests go to the endpoint for single transfers.
-    """
+    """Keep ``clients`` requests in flight, each with ``batch`` transfers."""
     latencies, failed_requests, committed_transfers = Latencies(), 0, 0
     measuring_from_s = time.monotonic() + min(WARMUP_S, duration_s)
     measuring_until_s = measuring_from_s + duration_s
@@ -199,7 +191,6 @@ def _bulk_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
 async def _run_on_connections(
     site: Site, count: int, work: Callable[[Connection], Coroutine[Any, Any, None]]
 ) -> None:
-    """Open ``count`` connections, and run ``work`` on all of them concurrently."""
     connections = [await Connection.open(site) for _ in range(count)]
     try:
         async with asyncio.TaskGroup() as group:
@@ -211,7 +202,6 @@ async def _run_on_connections(
 
 
 async def measure(report: Report, topology: Topology, rounds: int, duration_s: float, seed: int) -> None:
-    """Measure the open loop, the bulks and the closed loops, then audit the bank."""
     transfers = TransferGenerator(topology, seed)
     async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
         site = Site.from_url(bank.url)

@@ -18,7 +18,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 1: not every node was restarted."""
+    """Exit status 1: not every node was restarted."""
     return command.run(NAME, _run(options))
 
 

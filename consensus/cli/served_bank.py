@@ -28,8 +28,6 @@ _POLL_S: Final = 0.05
 
 
 class ServedBank(NamedTuple):
-    """The site's URL including its token, the nodes' secret, and the pid of the ``runbank`` process."""
-
     url: str
     secret: str
     pid: int
@@ -53,9 +51,6 @@ def runbank(
     """Run ``manage.py runbank`` on a free port, and yield the site's URL with its token, and the process.
 
     Starting and stopping block. The log lies beside ``data_path``.
-
-    Raises:
-        StartError: the bank did not start; the message includes the tail of its log.
     """
     (port,) = free_ports(1)
     url_path = DataFolder(data_path).url_path
@@ -80,11 +75,7 @@ def runbank(
 
 @asynccontextmanager
 async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIterator[ServedBank]:
-    """Run a temporary bank and its site, from when each cluster has a leader with a majority.
-
-    Raises:
-        StartError: the bank did not start; the message includes the tail of its log.
-    """
+    """Run a temporary bank and its site, from when each cluster has a leader with a majority."""
     with temporary_folder() as folder:
         data_path, topology_path = folder / "data", folder / "nodes.yaml"
         topology_path.write_text(topology_file.dump(topology), encoding="utf-8")

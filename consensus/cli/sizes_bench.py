@@ -17,19 +17,14 @@ import msgspec
 
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
-from consensus.cli.harness import Figure, Group, Report, run_program
-from consensus.supervisor.temporary_bank import private_bank, topology_of
+from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
+from consensus.supervisor.temporary_bank import private_bank
 
-NODES: Final = 3
-"""Nodes per cluster."""
-BALANCE: Final = 100_000
 MILLION: Final = 1_000_000
 THROUGHPUT_RATIO_MIN: Final = 0.9
 """Minimum throughput with a million accounts, relative to the bank with the fewest accounts."""
 STARTUP_MAX_S: Final = 20.0
-"""The longest time that a bank with a million accounts may take to start."""
 FIXED_RATE_P99_MAX_MS: Final = 25.0
-"""The highest acceptable p99 latency when operations are sent at a fixed rate."""
 
 
 class Size(NamedTuple):
@@ -59,8 +54,7 @@ SECTIONS: Final[dict[str, tuple[Size, ...]]] = {
 
 
 async def _measure_size(size: Size, duration_s: float, round_number: int) -> dict[str, Any]:
-    """Run the load once on a new bank. The result also holds the bank's startup time, as ``started_s``."""
-    topology = topology_of(size.clusters, NODES, size.accounts, BALANCE)
+    topology = standard_topology(size.clusters, size.accounts)
     limits = msgspec.structs.replace(topology.limits, batch_transactions=size.batch)
     topology = msgspec.structs.replace(topology, limits=limits)
     bench = BenchOptions(

@@ -12,10 +12,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from consensus.cli import command
 from consensus.cli.bench_command import running_bank
 from consensus.client.admin_client import AdminClient
-from consensus.net.secret import SecretMissingError, shared_secret
+from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import require_running
@@ -38,18 +37,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 @asynccontextmanager
 async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIterator[AdminClient]:
-    """Connect to the nodes of the bank that the options name, and yield an admin client.
+    """An admin client for the bank that the options name.
 
-    For a local bank, the context manager also holds the bank's experiment lock. This lock keeps benchmarks
-    and scenarios from running at the same time as the command.
-
-    Args:
-        what: the kind of command, such as ``rollout``. It is stored with the lock.
-        title: a description of the command, for other processes that wait for the lock.
-
-    Raises:
-        UsageError: there is no such bank, or the nodes' shared secret is missing.
-        TopologyError: the topology is invalid.
+    For a local bank the experiment lock is held, too, so that no benchmark or scenario runs beside the
+    command. ``what`` and ``title`` describe the command to whoever waits for that lock.
     """
     topology_path = options["topology"]
     async with AsyncExitStack() as stack:
@@ -61,8 +52,5 @@ async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIter
             if topology_path.name == "nodes.yaml":
                 require_running(topology_path.absolute().parent)
             topology = topology_file.load(topology_path)
-            try:
-                secret = shared_secret(topology_path)
-            except SecretMissingError as error:
-                raise command.UsageError(str(error)) from error
+            secret = shared_secret(topology_path)
         yield await stack.enter_async_context(AdminClient(topology, secret))

@@ -10,22 +10,32 @@ from types import TracebackType
 from typing import Any, Final, Self, cast
 
 from rich.console import Console
+from rich.markup import escape
 
 from consensus.cli.command import EXIT_FAILED, UsageError, add_sizes, print_json, run, table_console
 from consensus.cli.shell.backend import Backend, BackendError
 from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.local import LocalBackend, local_backend
 from consensus.cli.shell.prompt import run_shell
-from consensus.cli.testset_check import describe_sets, show_check
 from consensus.cli.testset_tables import show_set
 from consensus.course.testset.banks import BankSize, bank_for, remarks_on
-from consensus.course.testset.parser import TestSet, read
+from consensus.course.testset.parser import Command, TestSet, read
 from consensus.course.testset.report import SetReport
-from consensus.course.testset.runner import DEADLINE_S
+from consensus.course.testset.runner import DEADLINE_S, nodes_text
 from consensus.protocol.topology_file import generate
+from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 BALANCE: Final = 10
+DEFAULT_TEST_SETS_PATH: Final = PROJECT / "testcases" / "course-testcases.csv"
+
+_KIND_LABELS: Final = {
+    "transfer": ("transfer", "transfers"),
+    "read": ("read", "reads"),
+    "fail": ("F", "F"),
+    "recover": ("R", "R"),
+}
+_MISSING_ACCOUNTS_LISTED_MAX: Final = 5
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -41,20 +51,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Returns 0 if all selected sets ran, whatever the outcomes of their transfers."""
+    """Exit status 0 if all selected sets ran, whatever the outcomes of their transfers."""
     return run("testset", _main(options))
 
 
 async def _main(options: dict[str, Any]) -> int:
     if not 0.1 <= options["deadline"] <= 600:
         raise UsageError(f"--deadline: must be 0.1 to 600 seconds, not {options['deadline']:g}")
-    try:
-        sets = read(options["file"])
-    except OSError as error:
-        raise UsageError(f"{options['file']}: {error.strerror}") from error
-    selected_sets = select_sets(sets, options["sets"])
-    if not selected_sets:
-        raise UsageError(f"{options['file']}: the file holds no set")
+    selected_sets = require_sets(select_sets(read_sets(options["file"]), options["sets"]), options["file"])
     default_size = BankSize(options["clusters"], options["nodes"])
     # The topology is generated only for validation: an invalid size raises TopologyError.
     generate(
@@ -100,19 +104,26 @@ async def _run_all(sets: list[TestSet], backend: AutoSizingBackend, console: Con
 
 
 async def _open_shell(sets: list[TestSet], backend: AutoSizingBackend, console: Console) -> int:
-    """Open the shell with these sets loaded, so that the user runs or skips them one by one."""
     shell = Shell(cast(Backend, backend), console)
     shell.load_sets(sets)
     greeting = "next, skip, printbalance, printdb, printview, printreshard, quit"
     return await run_shell(shell, console, greeting, history=None)
 
 
-def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
-    """Select sets by number. ``wanted`` is the value of ``--sets``; if it is empty, all sets are selected.
+def read_sets(path: Path) -> list[TestSet]:
+    try:
+        return read(path)
+    except OSError as error:
+        raise UsageError(f"{path}: {error.strerror}") from error
 
-    Raises:
-        UsageError: ``wanted`` is not a list of numbers, or it names a set that the file does not have.
-    """
+
+def require_sets(sets: list[TestSet], path: Path) -> list[TestSet]:
+    if not sets:
+        raise UsageError(f"{path}: the file holds no set")
+    return sets
+
+
+def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
     if not wanted.strip():
         return sets
     number_texts = [text.strip() for text in wanted.split(",")]
@@ -126,14 +137,9 @@ def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
 
 
 class AutoSizingBackend:
-    """Starts a bank of the right size for each test set, and acts as the shell's back end for that bank.
+    """The shell's back end on one bank at a time, of the size that the set needs.
 
-    Only one bank runs at a time.
-    Methods of :class:`~consensus.cli.shell.backend.Backend` that are not defined here are forwarded to the
-    back end of the running bank.
-
-    Args:
-        chosen_size: the size that the user chose. It is used unless a set needs another size.
+    Methods that are not defined here are forwarded to the back end of the running bank.
     """
 
     def __init__(self, chosen_size: BankSize, accounts: int, balance: int, deadline_s: float) -> None:
@@ -157,14 +163,7 @@ class AutoSizingBackend:
         return getattr(self._backend, name)
 
     async def prepare(self, test_set: TestSet) -> str:
-        """Make sure that a bank of the right size for the test set is running.
-
-        Returns a note for the user if that size is not the chosen one, and otherwise an empty string.
-
-        Raises:
-            TopologyError: the sizes are out of range or do not fit together.
-            StartError, PortBusyError, FolderError, OSError: the bank did not start.
-        """
+        """Start a bank of the set's size, unless it runs. Returns a note if that is not the chosen size."""
         size, size_note = bank_for(test_set, self._chosen_size)
         if size != self._running_size:
             await self._exit_stack.aclose()  # stops the previous bank
@@ -185,3 +184,77 @@ class AutoSizingBackend:
         if size_note:
             report.notes.insert(0, size_note)
         return report
+
+
+def describe_sets(sets: list[TestSet], default_size: BankSize, account_count: int) -> list[dict[str, Any]]:
+    descriptions = []
+    for test_set in sets:
+        size, size_remark = bank_for(test_set, default_size)
+        remarks = (
+            size_remark,
+            *remarks_on(test_set, size, account_count),
+            *_remarks_on_missing_ids(test_set, size, account_count),
+        )
+        descriptions.append(
+            {
+                "set": test_set.number,
+                "live": list(test_set.live),
+                "clusters": size.clusters,
+                "nodes": size.nodes,
+                "commands": [_describe_command(command) for command in test_set.commands],
+                "remarks": [remark for remark in remarks if remark],
+            }
+        )
+    return descriptions
+
+
+def _describe_command(command: Command) -> dict[str, Any]:
+    fields: dict[str, Any] = {"line": command.line, "kind": command.kind}
+    if command.is_fault:
+        return fields | {"node": command.node or "the leader"}
+    fields["accounts"] = list(command.accounts)
+    if command.kind == "transfer":
+        fields["amount"] = command.amount
+    return fields | {"level": command.level.name.lower()}
+
+
+def _remarks_on_missing_ids(test_set: TestSet, size: BankSize, account_count: int) -> list[str]:
+    node_count = size.clusters * size.nodes
+    named_nodes = {*test_set.live, *(command.node for command in test_set.commands)}
+    missing_nodes = sorted(node for node in named_nodes if node > node_count)
+    missing_accounts = sorted(
+        {
+            account
+            for command in test_set.commands
+            for account in command.accounts
+            if not 1 <= account <= account_count
+        }
+    )
+    remarks = []
+    if missing_nodes:
+        remarks.append(f"the bank has no {nodes_text(missing_nodes)}")
+    if missing_accounts:
+        account_list = ", ".join(map(str, missing_accounts[:_MISSING_ACCOUNTS_LISTED_MAX]))
+        if len(missing_accounts) > _MISSING_ACCOUNTS_LISTED_MAX:
+            account_list += ", …"
+        remarks.append(f"the bank has no account {account_list}; its accounts are 1 to {account_count}")
+    return remarks
+
+
+def show_check(console: Console, file_name: str, descriptions: list[dict[str, Any]]) -> None:
+    command_count = sum(len(description["commands"]) for description in descriptions)
+    console.print(f"{escape(file_name)}: {len(descriptions)} sets, {command_count} commands; nothing was run")
+    for description in descriptions:
+        kinds = [command["kind"] for command in description["commands"]]
+        count_texts = [
+            f"{count} {singular if count == 1 else plural}"
+            for kind, (singular, plural) in _KIND_LABELS.items()
+            if (count := kinds.count(kind))
+        ]
+        size = BankSize(description["clusters"], description["nodes"])
+        live_nodes = nodes_text(description["live"])
+        console.print(
+            f"set {description['set']}: {', '.join(count_texts) or 'no command'}; live {live_nodes}; {size}"
+        )
+        for remark in description["remarks"]:
+            console.print(f"  [yellow]note:[/yellow] {escape(remark)}")

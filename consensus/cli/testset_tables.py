@@ -20,7 +20,6 @@ OUTCOME_STYLES = {
 BALANCES_SHOWN = 40
 """If a set has more accounts than this, accounts with equal balances share a line."""
 COMMANDS_SHOWN = 40
-"""If a set has more commands than this, its table is shortened (see :func:`_listed_commands`)."""
 _ACCOUNT_IDS_PER_LINE_MAX = 5
 
 
@@ -69,10 +68,7 @@ def _command_table(commands: list[CommandResult]) -> Table:
 
 
 def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None:
-    """Print each account's balance on each node, in the course's format.
-
-    If there are many accounts, accounts with the same balances on the same nodes share a line.
-    """
+    """Print each account's balance on each node, in the course's format."""
     should_share_lines = len(balances) > BALANCES_SHOWN
     accounts_by_line: dict[str, list[str]] = {}
     for account, balance_by_node in balances.items():
@@ -86,7 +82,6 @@ def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None
 
 
 def show_views(console: Console, views: list[dict[str, Any]]) -> None:
-    """Print every NEW-VIEW message, with the slots that it proposed again."""
     if not views:
         console.print("PrintView: no NEW-VIEW")
     for view in views:

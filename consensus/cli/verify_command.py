@@ -55,7 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Returns 0 if there was no violation and no cluster was unavailable for too long."""
+    """Exit status 0 if there was no violation and no cluster was unavailable for too long."""
     return run("verify", _main(options))
 
 
@@ -124,15 +124,7 @@ def build_verdict_document(
     unavailable_ms: dict[str, float],
     rest: RestCounters | None = None,
 ) -> dict[str, Any]:
-    """Check the history in ``events``, and build the document that ``--json`` prints.
-
-    Args:
-        conserved: whether the bank's total money is unchanged.
-        injected: the number of faults of each kind.
-        unavailable_ms: for each kind of fault, the longest time for which a cluster committed nothing.
-        rest: statistics of the payments that were sent over REST. Its ``unfinished`` lists the payments that
-            never got a final answer.
-    """
+    """Check the history in ``events``, and build the document that ``--json`` prints."""
     rest = rest or RestCounters()
     history = collect(enumerate(events, 1))
     verdict = judge(history)

@@ -1,8 +1,4 @@
-"""The interface between the shell's commands and a bank.
-
-Two modules implement it: ``local`` connects to the nodes directly, and ``rest`` uses the REST API of the
-bank's Django site.
-"""
+"""The interface between the shell's commands and a bank. ``local`` and ``rest`` implement it."""
 
 from __future__ import annotations
 
@@ -23,11 +19,7 @@ class BackendError(Exception):
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """The outcome of a transfer: the fields of the REST response that the shell shows.
-
-    ``positions`` says where the transfer is in the clusters' logs (cluster, slot and ballot). ``accounts``
-    maps account ids to their balance and version.
-    """
+    """The fields of the REST response that the shell shows."""
 
     id: str
     outcome: str
@@ -46,11 +38,7 @@ class Balance(msgspec.Struct, frozen=True):
 
 
 class Replica(msgspec.Struct, frozen=True):
-    """One node's copy of an account.
-
-    ``state`` is the state of the node, such as ``up`` or ``down``. ``balance`` and ``version`` are None if
-    the node did not report the account.
-    """
+    """One node's copy of an account. ``balance`` and ``version`` are None if the node did not report it."""
 
     node: NodeId
     state: str
@@ -68,11 +56,7 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 class NodeAccounts(msgspec.Struct, frozen=True):
-    """The accounts on one node that have changed since the bank was last reset.
-
-    ``applied`` is the last slot that the node has applied. ``accounts`` lists (id, balance, version), and
-    ``more`` is true if that list is truncated.
-    """
+    """The accounts on one node that changed since the reset, as (id, balance, version); ``more`` if cut."""
 
     node: NodeId
     applied: int
@@ -81,11 +65,7 @@ class NodeAccounts(msgspec.Struct, frozen=True):
 
 
 class ClusterViews(msgspec.Struct, frozen=True):
-    """A cluster's changes of leader since the bank was last reset.
-
-    ``views`` has the NEW-VIEW message with which each new leader announced itself. ``nodes`` has the status
-    of each node. ``leader`` is the current leader, or 0 if there is none.
-    """
+    """A cluster's NEW-VIEW messages since the reset, and its nodes' statuses. ``leader`` is 0 if none."""
 
     cluster: int
     leader: NodeId
@@ -104,7 +84,6 @@ class Backend(Protocol):
     """Access to a bank. Every method may raise :class:`BackendError`."""
 
     title: str
-    """A description of the bank, for the shell's greeting."""
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer: ...
 
@@ -129,8 +108,7 @@ class Backend(Protocol):
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]: ...
 
-    async def performance(self) -> list[dict[str, Any]]:
-        """One dict per cluster, with the keys ``cluster`` and ``leader`` and with the leader's metrics."""
+    async def performance(self) -> list[dict[str, Any]]: ...
 
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
         """Move accounts between clusters so that fewer transactions cross clusters, and return the moves.

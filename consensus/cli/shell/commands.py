@@ -23,9 +23,7 @@ from consensus.protocol.messages.client import Level
 
 LOG_LINES: Final = 10
 BOUND_MS_MAX: Final = 60_000
-"""The highest staleness that a ``bounded`` read may allow."""
 LATENCIES_MAX: Final = 10_000
-"""The number of recent transfers whose latency the ``performance`` command summarizes."""
 
 
 class Command(NamedTuple):
@@ -77,7 +75,6 @@ class Shell:
     def __init__(self, backend: Backend, console: Console) -> None:
         self.done = False
         self.last_report: SetReport | None = None
-        """The report of the last test set, for ``performance`` and ``printreshard``."""
         self._backend = backend
         self._console = console
         self._sets: list[TestSet] = []
@@ -315,19 +312,16 @@ class Shell:
 
 
 def usage(name: str) -> str:
-    """The syntax of a command, such as ``send S R AMT``."""
     return f"{name} {COMMANDS[name].arguments}".rstrip()
 
 
 def _argument_count_range(syntax: str) -> tuple[int, int]:
-    """The minimum and maximum number of arguments that a syntax such as ``ID [LEVEL]`` allows."""
     tokens = syntax.split()
     optional_count = sum(token.startswith("[") for token in tokens)
     return len(tokens) - optional_count, len(tokens)
 
 
 def _parse_level(text: str) -> tuple[Level, int]:
-    """Parse a consistency level into (level, maximum staleness in ms). Only ``bounded`` has a staleness."""
     name, colon, bound_text = text.lower().partition(":")
     if name not in LEVELS or (colon and LEVELS[name] != Level.BOUNDED):
         raise ShellError(f"no such level: {text[:40]!r}; they are {', '.join(LEVELS)} (bounded:MS)")
@@ -350,7 +344,6 @@ def _parse_integer(text: str, name: str) -> int:
 
 
 def _metrics_text(metrics: dict[str, Any]) -> str:
-    """Format metrics on one line: nested ones in parentheses, floats with two decimals."""
     parts = []
     for name, value in metrics.items():
         if isinstance(value, dict):
@@ -365,7 +358,6 @@ def _metrics_text(metrics: dict[str, Any]) -> str:
 
 
 def _parse_node(text: str) -> int:
-    """Parse a node id, written as 3 or n3."""
     has_prefix = len(text) > 1 and text[0] in "nN"
     return _parse_integer(text[1:] if has_prefix else text, "N")
 

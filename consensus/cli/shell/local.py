@@ -40,11 +40,6 @@ CATCH_UP_TIMEOUT_S: Final = 1.0
 
 
 class LocalBackend:
-    """Implements :class:`~consensus.cli.shell.backend.Backend` with direct connections to the nodes.
-
-    ``fleet`` is the admin client for all nodes. ``deadline_s`` is the timeout for each command of a test set.
-    """
-
     def __init__(
         self, topology: Topology, client: BankClient, fleet: AdminClient, secret: str, deadline_s: float
     ) -> None:
@@ -239,10 +234,7 @@ async def local_backend(
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:
-    """Convert one slot from a node's reply to the operator command ``log``.
-
-    ``entry`` stands for the whole slot. Its key ``entries`` lists the commands that are batched in the slot.
-    """
+    """Convert one slot from a node's reply to the operator command ``log``."""
     command_texts = [_command_text(command) for command in entry["entries"]]
     ballot_round, node = entry["ballot"]
     return LogEntry(entry["slot"], (ballot_round, node), entry["state"], "; ".join(command_texts) or "no-op")

@@ -18,8 +18,6 @@ from consensus.cli.shell.commands import COMMANDS, Shell, usage
 
 
 class ShellCompleter(Completer):
-    """Completes command names, file names after ``load``, and commands after ``help``."""
-
     def __init__(self) -> None:
         self._path_completer = PathCompleter(expanduser=True)
 
@@ -51,7 +49,6 @@ def toolbar(text: str) -> str:
 
 
 async def interactive(shell: Shell, history: Path | None) -> int:
-    """Prompt until the user quits, and return exit status 0. Entered lines are saved in ``history``."""
     line_history: History = InMemoryHistory() if history is None else FileHistory(str(history))
     session: PromptSession[str] = PromptSession(
         history=line_history,

@@ -1,13 +1,13 @@
 """The shell's back end that uses the REST API of a running Django site.
 
-Test sets do not run on the live bank: the site starts a temporary bank for each *run* of a set.
-
 Management commands such as ``bench --site`` also use :class:`SiteBackend` as their REST client.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
+import os
 import secrets
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
@@ -28,7 +28,7 @@ from consensus.cli.shell.backend import (
 )
 from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
 from consensus.client.errors import UnreachableError
-from consensus.client.rest import RestApi
+from consensus.client.rest import NoResponseError, RestApi
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset.parser import TestSet
@@ -47,22 +47,15 @@ POLL_S: Final = 0.2
 class _HttpError(BackendError):
     """The site answered with an error. ``reason`` is the bank's reason for a refusal, if there is one."""
 
-    def __init__(self, message: str, status: int, reason: str | None) -> None:
-        super().__init__(message)
+    def __init__(self, status: int, problem: dict[str, Any]) -> None:
+        detail = problem.get("detail") or problem.get("title") or "no reason given"
+        hint = f"; give --token or set {TOKEN_VARIABLE}" if status == HTTPStatus.UNAUTHORIZED else ""
+        super().__init__(f"{detail}{hint}")
         self.status = status
-        self.reason = reason
+        self.reason = problem.get("reason")
 
 
 class SiteBackend:
-    """Access to the live bank of a site, over REST.
-
-    Args:
-        url: URL of the site, for example ``http://127.0.0.1:8000``, with or without ``?token=``.
-
-    Raises:
-        BackendError: the URL is malformed.
-    """
-
     def __init__(self, url: str, token: str) -> None:
         try:
             self._api = RestApi(url, token)
@@ -151,50 +144,14 @@ class SiteBackend:
         cluster_metrics: list[dict[str, Any]] = (await self._request("GET", "performance/"))["clusters"]
         return cluster_metrics
 
-    async def redistribute(
-        self,
-        dry_run: bool,
-        max_moves: int | None,
-        on_update: Callable[[dict[str, Any]], None],
-        wait_s: float = 0.0,
-    ) -> dict[str, Any]:
-        """Have the site plan which accounts to move between clusters and, unless ``dry_run``, move them.
-
-        Returns the final state of the REST resource. Until then, ``on_update`` is called with its current
-        state about once a second. The plan is based on recent traffic; ``wait_s`` limits how long the site
-        waits for enough traffic.
-        """
-        request: dict[str, Any] = {"dry_run": dry_run, "wait_s": wait_s}
-        if max_moves is not None:
-            request["max_moves"] = max_moves
-        body = await self._request("POST", "redistributions/", request)
-        while body["status"] in ("running", "paused"):
-            on_update(body)
-            await asyncio.sleep(1.0)
-            body = await self._request("GET", f"redistributions/{body['id']}/")
-        return body
-
-    async def benchmark(
-        self, order: dict[str, Any], on_update: Callable[[dict[str, Any]], None]
-    ) -> dict[str, Any]:
-        """Run a benchmark at the site, and return the final state of its REST resource.
-
-        ``order`` is the request body. ``on_update`` is called with the current state once a second.
-        """
-        body = await self._request("POST", "benchmarks/", order)
-        while body["status"] in ("queued", "running"):
-            on_update(body)
-            await asyncio.sleep(1.0)
-            body = await self._request("GET", f"benchmarks/{body['id']}/")
-        return body
-
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
         """Redistribute the live bank based on its own traffic.
 
         ``transactions`` is ignored. The shell has transactions to pass only after a test set, and in that
         case it calls :meth:`printed` instead of this method.
         """
-        body = await self.redistribute(dry_run=False, max_moves=None, on_update=lambda _: None)
+        body = await self.post("redistributions/", {"dry_run": False, "wait_s": 0.0})
+        body = await self.follow("redistributions", body, lambda job: job["status"] in ("running", "paused"))
         rows = body["moves"] if body["status"] == "done" else []
         moves = [(account, source, destination) for account, source, destination, *_ in rows]
         return Reshard(
@@ -213,6 +170,34 @@ class SiteBackend:
 
     async def get_json(self, path: str) -> dict[str, Any]:
         return await self._request("GET", path)
+
+    async def download(self, path: str) -> bytes:
+        try:
+            response = await asyncio.to_thread(self._api.send, "GET", path, timeout_s=TIMEOUT_S)
+        except NoResponseError as error:
+            raise BackendError(f"{self._api.address} cannot be reached: {error}") from error
+        if response.status == HTTPStatus.OK:
+            return response.data
+        try:
+            problem = dict(json.loads(response.data))
+        except (ValueError, TypeError) as error:
+            raise BackendError("the answer is not that of a bank's site") from error
+        raise _HttpError(response.status, problem)
+
+    async def follow(
+        self,
+        collection: str,
+        job: dict[str, Any],
+        is_under_way: Callable[[dict[str, Any]], bool] = lambda job: job["status"] in ("queued", "running"),
+        on_update: Callable[[dict[str, Any]], None] = lambda job: None,
+        poll_s: float = 1.0,
+    ) -> dict[str, Any]:
+        """Poll the REST resource ``job`` while it is under way, and return its final state."""
+        while is_under_way(job):
+            on_update(job)
+            await asyncio.sleep(poll_s)
+            job = await self.get_json(f"{collection}/{job['id']}/")
+        return job
 
     async def fail(self, node: NodeId) -> None:
         await self._request("POST", f"nodes/{node}/fail/")
@@ -247,10 +232,6 @@ class SiteBackend:
             await asyncio.sleep(POLL_S)
 
     async def printed(self, function: str, argument: str) -> str | None:
-        """Have the site run the print command ``function``, such as ``printdb``, on the last run's bank.
-
-        Returns the command's output, or None if there is no such bank.
-        """
         if self._run_id is None:
             return None
         if function == "printreshard":
@@ -279,14 +260,16 @@ class SiteBackend:
         except UnreachableError as error:
             raise BackendError(str(error)) from error
         if response.status >= 400:
-            detail = response.body.get("detail") or response.body.get("title") or "no reason given"
-            hint = "; give --token or set PAXOS_BANK_TOKEN" if response.status == 401 else ""
-            raise _HttpError(f"{detail}{hint}", response.status, response.body.get("reason"))
+            raise _HttpError(response.status, response.body)
         return response.body
 
 
+def site_backend(options: dict[str, Any]) -> SiteBackend:
+    """The site of a command's ``--site`` and ``--token``."""
+    return SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
+
+
 def to_csv(test_set: TestSet) -> str:
-    """The text of a CSV file that contains only this set."""
     rows = ["Set Number,Transactions,Live Nodes"]
     live_nodes = ", ".join(f"n{node}" for node in test_set.live)
     rows.append(f'{test_set.number},,"[{live_nodes}]"')

@@ -17,7 +17,7 @@ import pytest
 
 from consensus.cli import judge_command
 from consensus.cli.command import table_console
-from consensus.cli.judge_tables import show_all
+from consensus.cli.judge_command import show_all
 from consensus.course.judge import limits
 from consensus.course.judge.isolation import why_unavailable
 from consensus.course.judge.judging import Judged

@@ -1,6 +1,8 @@
-"""The tables that ``manage.py bench`` prints."""
+"""What ``manage.py bench`` prints: its progress on stderr, as text or as JSON for the site, and its result."""
 
 from __future__ import annotations
+
+
 
 from typing import Any
 
@@ -11,8 +13,74 @@ from consensus.benchmark.explain import explain_result
 from consensus.cli.harness import format_check_result
 
 
+
+import json
+
+from consensus.benchmark.metrics import Latencies, RunMetrics
+from consensus.benchmark.runner import Progress
+from consensus.supervisor.temporary_bank import to_stderr
+
+
+
+
+
+def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
+    planned_text = f" of {planned:,}" if planned else ""
+    rate = tally.finished_count / max(seconds, 1e-9)
+    to_stderr(
+        f"  {seconds:5.1f} s: {tally.finished_count:,}{planned_text} operations, {rate:,.0f} per second"
+    )
+
+
+class JsonProgressPrinter:
+    """A progress callback that prints one JSON document per line: ``{"progress": {…}}``.
+
+    Most fields cover the whole run so far. The ``recent_`` latencies cover the time since the previous line.
+    """
+
+    def __init__(self) -> None:
+        self.step: dict[str, float] = {}  # in a sweep, further fields of each line
+        self._previous_histogram: dict[int, int] = {}
+
+    def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
+        latencies = tally.all_latencies()  
+        if latencies.count < sum(self._previous_histogram.values()):
+            # The count has dropped, so the next run of a sweep has begun.
+            self._previous_histogram = {}
+        recent_latencies = Latencies()
+        recent_latencies.merge(
+            {
+                latency_us: count - self._previous_histogram.get(latency_us, 0)
+                for latency_us, count in latencies.counts.items()
+            }
+        )
+        self._previous_histogram = dict(latencies.counts)
+        document = {
+            "seconds": round(seconds, 2),
+            "ended": tally.finished_count,
+            "of": of,
+            "succeeded": tally.committed + tally.reads.succeeded,
+            "aborted": tally.aborted.total(),
+            "p50_ms": latencies.quantile(0.5),
+            "p99_ms": latencies.quantile(0.99),
+            "recent_p50_ms": recent_latencies.quantile(0.5),
+            "recent_p99_ms": recent_latencies.quantile(0.99),
+            **self.step,
+        }
+        to_stderr(json.dumps({"progress": document}))
+
+
+def next_step(on_progress: Progress, step: int, steps: int, rate: float) -> None:
+    if isinstance(on_progress, JsonProgressPrinter):
+        on_progress.step = {"step": step, "steps": steps, "rate": rate}
+    else:
+        rate_text = f"{rate:,.0f} a second" if rate else "as fast as it goes"
+        to_stderr(f"step {step} of {steps}: {rate_text}")
+
+
+
+
 def show_result(console: Console, result: dict[str, Any]) -> None:
-    """Print the result of a run: a summary in words, the latencies, the outcomes and the final checks."""
     parameters = result["parameters"]
     connections = parameters["connections"]
     for sentence in explain_result(result):
@@ -30,7 +98,6 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
 
 
 def _latency_table(result: dict[str, Any]) -> Table:
-    """Throughput and latency of all operations together, and then of each kind."""
     table = Table(
         "kind", "per second", "mean ms", "p50", "p95", "p99", "p99.9", "max", box=None, header_style="bold"
     )
@@ -45,7 +112,6 @@ def _latency_table(result: dict[str, Any]) -> Table:
 
 
 def _describe_generators(result: dict[str, Any]) -> str:
-    """Say how busy the processes that generated the load were, and whether they limited the throughput."""
     pool = result["generators"]
     cpu_shares = ", ".join(f"{share:.0%}" for share in pool["processor_share"])
     plural = "s" if pool["processes"] > 1 else ""
@@ -58,7 +124,6 @@ def _describe_generators(result: dict[str, Any]) -> str:
 
 
 def _sweep_table(rows: list[dict[str, Any]]) -> Table:
-    """The results of ``--sweep``, which repeats the run at rising rates."""
     table = Table("rate", "per second", "p50 ms", "p95", "p99", box=None, header_style="bold")
     for row in rows:
         latency_cells = ["–" if row[name] is None else f"{row[name]:.2f}" for name in ("p50", "p95", "p99")]
@@ -67,7 +132,6 @@ def _sweep_table(rows: list[dict[str, Any]]) -> Table:
 
 
 def _show_outcomes(console: Console, result: dict[str, Any]) -> None:
-    """Print how many operations had each outcome, and whether the final checks passed."""
     aborted, refused = sum(result["aborted"].values()), sum(result["refused"].values())
     console.print(
         f"committed {result['committed']:,}, reads {result['reads']:,}, aborted {aborted:,}, "
@@ -95,3 +159,8 @@ def _show_outcomes(console: Console, result: dict[str, Any]) -> None:
         f"conserved: {format_check_result(result['conserved'])}, "
         f"replicas agree: {format_check_result(result['replicas_agree'])}"
     )
+
+
+def has_passed_checks(result: dict[str, Any]) -> bool:
+    """A check that was skipped is None, and does not fail the run."""
+    return False not in (result["conserved"], result["replicas_agree"], result.get("balances_right"))
