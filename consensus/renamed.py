@@ -1,7 +1,7 @@
 """Keeps old names of modules, classes and arguments working, for programs written for earlier releases.
 
 An import hook reads the tables in :mod:`consensus.former_names`. With it,
-``import consensus.workload.people`` returns the module ``consensus.benchmark.community_load`` itself, and
+``import consensus.workload.people`` returns the module ``consensus.benchmark.communities`` itself, and
 ``python -m`` accepts either name. The hook also adds old names as aliases to the modules and classes whose
 members were renamed. New code uses the new names.
 """

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.explain import number
-from consensus.benchmark.words import LABELS, format_value, label
+from consensus.benchmark.parameters import LABELS, format_value, label
 
 NOISE_FACTOR: Final = 1.05
 """Throughputs within this factor count as equal, because repeated runs vary that much."""

@@ -6,9 +6,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from consensus.benchmark.announce import describe_load
 from consensus.benchmark.distribution import ZIPF
-from consensus.benchmark.explain import seconds
+from consensus.benchmark.explain import describe_load, seconds
 from consensus.benchmark.options import SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import PARAMETERS, TRANSFERS, Parameter
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD

@@ -17,37 +17,37 @@ the kinds of traffic:
 
 from __future__ import annotations
 
+import random
+from collections import defaultdict, deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.benchmark.generator import LoadError
+from consensus.benchmark.generator import LoadError, Mix
+from consensus.protocol.types import AccountId, ClusterId
 
 KINDS: Final = ("uniform", "zipf", "planted", "planted-zipf", "lfr", "multi")
 COMMUNITY_SIZE: Final = 30
-"""The number of accounts in a planted community."""
 INSIDE_SHARE: Final = 0.9
 """The default share of transfers whose payee is in the payer's community."""
 LFR_INSIDE_SHARE: Final = 0.85
-"""The same default for ``lfr`` traffic."""
 LFR_SIZES: Final = (10, 300)
-"""The minimum and maximum size of a community in ``lfr`` traffic."""
 LFR_EXPONENT: Final = 1.5
-"""The exponent of the power law for the sizes of communities."""
 ZIPF_EXPONENT: Final = 0.99
-"""The exponent s of ``zipf`` traffic."""
 ACTIVITY_EXPONENT: Final = 0.6
-"""Zipf exponent for how often an account is used inside its community.
-
-A higher exponent would put all load on a few accounts.
-"""
+"""The Zipf exponent inside a community. A higher one would put all load on a few accounts."""
 PAYEES_MAX: Final = 7
 PICK_ATTEMPTS_MAX: Final = 8
-"""The maximum number of attempts to pick a payee other than the payer from the same community."""
 SEED_MODULUS: Final = 2**64
 """Seeds are taken modulo this number, because NumPy does not accept negative seeds."""
+
+BATCH_SIZE: Final = 4_096
+WAITING_MAX: Final = 2 * BATCH_SIZE
+"""If more sampled transfers than this are queued for one cluster, other clusters' clients also send them."""
+OwnerLookup = Callable[[AccountId], ClusterId | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,17 +65,7 @@ class Transfers:
 class Traffic:
     """The communities of a set of accounts, and the transfers among them.
 
-    Args:
-        kind: one of ``KINDS``.
-        accounts: the number of accounts, 2 or more.
-        seed: the same seed gives the same transfers.
-        inside: the share of transfers inside a community. None selects the default for ``kind``.
-
-    Attributes:
-        community: for each account, the number of its community.
-
-    Raises:
-        LoadError: the kind is unknown, or there are too few accounts.
+    ``inside`` is the share of transfers inside a community; None selects the default for ``kind``.
     """
 
     def __init__(self, kind: str, accounts: int, seed: int, *, inside: float | None = None) -> None:
@@ -106,7 +96,6 @@ class Traffic:
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(self.kind), 1])
 
     def transfers(self, count: int) -> Transfers:
-        """The next ``count`` transactions."""
         rng = self._rng
         payers = self._pick_by_activity(count)
         payee_counts = np.ones(count, dtype=np.int64)
@@ -138,7 +127,6 @@ class Traffic:
         self._sort_by_community()
 
     def _assign_communities(self) -> NDArray[np.int32]:
-        """Assign the accounts to communities at random. Returns the community of each account."""
         shuffled_accounts = self._rng.permutation(self.accounts)
         community = np.empty(self.accounts, dtype=np.int32)
         if self.kind != "lfr":
@@ -154,7 +142,6 @@ class Traffic:
         return community
 
     def _sort_by_community(self) -> None:
-        """Sort the accounts by community, and compute the running sum of their activity."""
         self._sorted_accounts = np.argsort(self.community, kind="stable").astype(np.int32)
         self._activity_sums = np.concatenate(([0.0], np.cumsum(self._activity[self._sorted_accounts])))
         sorted_communities = self.community[self._sorted_accounts]
@@ -164,7 +151,6 @@ class Traffic:
         self._community_end = np.searchsorted(sorted_communities, community_ids, side="right")
 
     def _pick_by_activity(self, count: int) -> NDArray[np.int32]:
-        """Pick ``count`` accounts from all communities, weighted by activity."""
         # Each account covers an interval of the running sum, as wide as its activity.
         points = self._rng.random(count) * self._activity_sums[-1]
         positions = np.searchsorted(self._activity_sums, points, side="right") - 1
@@ -172,7 +158,6 @@ class Traffic:
         return picked_accounts
 
     def _pick_in_same_community(self, payers: NDArray[np.int32]) -> NDArray[np.int32]:
-        """For each payer, pick another member of its community, weighted by activity."""
         payees = payers.copy()
         pending_indexes = np.arange(len(payers))
         # A payer that picks itself stays pending and picks again.
@@ -188,3 +173,66 @@ class Traffic:
             if not len(pending_indexes):
                 break
         return payees
+
+
+class TransferSampler:
+    """A source of random transfers inside communities, shared by all streams of a process.
+
+    Sampling is the main cost of this generator, so no sample is discarded: each transfer is queued for the
+    cluster that owns its payer. ``people`` seeds the communities, and ``seed`` the transfers.
+    """
+
+    def __init__(self, accounts: int, people: int, seed: int) -> None:
+        self._traffic = Traffic("planted", accounts, seed=people)  # communities of equal size
+        self._traffic.reseed(seed)
+        self._queue_by_cluster: defaultdict[ClusterId | None, deque[list[int]]] = defaultdict(deque)
+
+    def pair(self, cluster: ClusterId, home: OwnerLookup) -> list[int]:
+        """Return a payer and a payee, numbered from 0.
+
+        The payer is normally in ``cluster``, according to ``home``. But if the queue of ``cluster`` is empty
+        and another queue is too long, the pair comes from that other queue.
+        """
+        queue = self._queue_by_cluster[cluster]
+        while not queue:
+            longest_queue = max(self._queue_by_cluster.values(), key=len)
+            if len(longest_queue) > WAITING_MAX:
+                return longest_queue.popleft()
+            for pair in self._traffic.transfers(BATCH_SIZE).accounts.reshape(-1, 2).tolist():
+                if pair[0] != pair[1]:
+                    # pair[0] is the payer. The bank numbers its accounts from 1.
+                    self._queue_by_cluster[home(pair[0] + 1)].append(pair)
+        return queue.popleft()
+
+
+class CommunityGenerator:
+    """An ``OperationSource`` whose payers are in ``cluster`` at the time, according to ``home``.
+
+    How many of its transfers cross clusters therefore changes with a redistribution.
+    """
+
+    def __init__(
+        self,
+        crowd: TransferSampler,
+        mix: Mix,
+        seed: int,
+        cluster: ClusterId = 0,
+        home: OwnerLookup = lambda _: 0,
+    ) -> None:
+        self._crowd = crowd
+        self._cluster = cluster
+        self._home = home
+        self._random = random.Random(seed).random
+        self._read_share = mix.read_pct / 100
+        self._amount_max = mix.amount_max
+
+    def is_read(self) -> bool:
+        return self._read_share > 0 and self._random() < self._read_share
+
+    def account(self) -> AccountId:
+        return self._crowd.pair(self._cluster, self._home)[0] + 1
+
+    def legs(self) -> tuple[int, int, int, int]:
+        payer, payee = self._crowd.pair(self._cluster, self._home)
+        amount = 1 + int(self._random() * self._amount_max)
+        return (payer + 1, -amount, payee + 1, amount)

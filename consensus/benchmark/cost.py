@@ -31,31 +31,22 @@ from consensus.protocol.types import ClusterId, NodeId
 ROUND_US: Final = 500
 """Virtual time between two rounds, about as long as a message delay or a disk sync."""
 CONNECTION: Final = 1
-"""The id of the only client connection that each leader has."""
 ROUNDS_MAX: Final = 1_000_000
-"""A run that needs more rounds than this counts as stuck."""
 INCARNATION: Final = 1
-"""A node's incarnation changes when it restarts, which never happens here."""
 
 
 class Cost(msgspec.Struct, frozen=True):
-    """The costs of one load. Times are µs of CPU time per committed transfer, summed over the nodes."""
+    """The costs of one load, per committed transfer and summed over the nodes. Times are CPU time."""
 
     cross_pct: float
-    """The percentage of transfers across clusters."""
     clients: int
     leaders_us: float
     followers_us: float
     messages: float
-    """Messages between nodes, per transfer."""
     message_bytes: float
-    """Bytes sent between nodes, per transfer."""
     journal_bytes: float
-    """Journal bytes of all replicas, per transfer."""
     slots: float
-    """Log slots of all clusters, per transfer."""
     committed: int
-    """The number of transfers that were measured."""
 
 
 class _Session:
@@ -102,7 +93,6 @@ class Bench:
             self._client_requests[session.leader].append(Open(session.id))
 
     def run(self, transfers: int) -> None:
-        """Run rounds until ``transfers`` more transfers have committed."""
         goal = self.committed + transfers
         for _ in range(ROUNDS_MAX):
             if self.committed >= goal:
@@ -167,24 +157,22 @@ class Bench:
                 self._step(node, replica, InputGroup(inputs), outgoing)
             if replica.wake_at_us <= self.now_us:
                 self._step(node, replica, Wake(), outgoing)
-            for receiver, encoded_messages in outgoing.items():
-                data = frame(INCARNATION, encoded_messages, len(encoded_messages))
-                self.messages += len(encoded_messages)
-                self.message_bytes += len(data)
-                self._inbox[receiver].append((node, data))
+            self._send_frames(node, outgoing)
             # Sync the journal if this round appended records to it.
             if replica.position > replica.ctx.synced:
                 self._sync(node, replica)
             self.spent_ns[node] += process_time_ns() - began_ns
 
     def _sync(self, node: NodeId, replica: Replica) -> None:
-        """Simulate a disk sync: notify the replica, and send the messages that waited for the sync."""
         outgoing: dict[NodeId, list[bytes]] = {}
         position = replica.position
         for _, receivers, data in self._awaiting_sync.pop(node, []):
             for receiver in receivers:
                 outgoing.setdefault(receiver, []).append(data)
         self._step(node, replica, Persisted(position), outgoing)
+        self._send_frames(node, outgoing)
+
+    def _send_frames(self, node: NodeId, outgoing: dict[NodeId, list[bytes]]) -> None:
         for receiver, encoded_messages in outgoing.items():
             data = frame(INCARNATION, encoded_messages, len(encoded_messages))
             self.messages += len(encoded_messages)

@@ -18,7 +18,6 @@ SCALAR_FIELDS = (
     "conserved",
     "replicas_agree",
 )
-"""The top-level fields of a result that hold a single value. Each becomes one row."""
 
 
 FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
@@ -26,7 +25,6 @@ FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
-    """Flatten a result into rows of (section, name, value)."""
     table: list[tuple[str, str, Any]] = [
         ("parameter", name, value) for name, value in result["parameters"].items()
     ]
@@ -56,7 +54,6 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
 
 
 def text(result: dict[str, Any]) -> str:
-    """The content of the CSV file for ``result``."""
     buffer = io.StringIO()
     writer = csv.writer(buffer, lineterminator="\n")
     writer.writerow(("section", "name", "value"))
@@ -65,25 +62,15 @@ def text(result: dict[str, Any]) -> str:
 
 
 def _escape_formula(cell: Any) -> Any:
-    """Prefix the cell with an apostrophe if a spreadsheet would otherwise read it as a formula."""
     return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA_PREFIXES) else cell
 
 
 def write_csv(path: str, result: dict[str, Any]) -> None:
-    """Write ``result`` to a CSV file at ``path``.
-
-    Raises:
-        OSError: the file cannot be written.
-    """
     Path(path).write_text(text(result), encoding="utf-8")
 
 
 def write_table(path: str, table: Sequence[Mapping[str, Any]]) -> None:
-    """Write a tidy table: a line for each row, and a column for each key.
-
-    Raises:
-        OSError: the file cannot be written.
-    """
+    """Write a tidy table: a line for each row, and a column for each key."""
     with Path(path).open("w", encoding="utf-8", newline="") as file:
         writer = csv.DictWriter(
             file, list(dict.fromkeys(key for row in table for key in row)), lineterminator="\n"

@@ -14,16 +14,12 @@ HOTSPOT: Final = "hotspot"
 DISTRIBUTIONS: Final = (UNIFORM, ZIPF, HOTSPOT)
 
 SKEWNESS: Final = 1.0
-"""The default Zipf exponent."""
 HOT_ACCOUNT_SHARE: Final = 0.1
-"""The share of accounts that are hot in the hotspot distribution. At least one account is hot."""
 HOT_ACCESS_SHARE: Final = 0.8
-"""Share of the accesses that go to the hot accounts."""
 
 Draw = Callable[[], float]
 """A function that returns a random number in [0, 1)."""
 Picker = Callable[[Draw], int]
-"""A function that uses a ``Draw`` to pick a random index. :func:`picker` creates such functions."""
 
 
 def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: str = "") -> Picker:
@@ -31,13 +27,6 @@ def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: s
 
     The popular indexes are scattered over the range. Which ones are popular depends only on ``seed``, so all
     clients of a run favour the same accounts.
-
-    Args:
-        distribution: one of ``DISTRIBUTIONS``.
-        count: the number of accounts, at least 1.
-        skewness: the exponent s of Zipf's law, at least 0. The k-th most popular account is picked in
-            proportion to 1/k**s, so 0 gives a uniform distribution.
-        seed: decides which indexes are popular.
     """
     assert count >= 1
     assert distribution in DISTRIBUTIONS
@@ -70,7 +59,6 @@ def _by_popularity(count: int, seed: str) -> list[int]:
 
 
 def _hotspot_picker(by_popularity: list[int]) -> Picker:
-    """Return a picker that favours the hot accounts, which are at the start of ``by_popularity``."""
     count = len(by_popularity)
     hot_count = max(1, int(count * HOT_ACCOUNT_SHARE))
 
@@ -83,10 +71,7 @@ def _hotspot_picker(by_popularity: list[int]) -> Picker:
 
 
 def _zipf_picker(by_popularity: list[int], skewness: float) -> Picker:
-    """Return a picker that inverts the CDF by binary search.
-
-    This is exact for any exponent, and takes 0.3 µs per sample.
-    """
+    """Inverts the CDF by binary search, which is exact for any exponent and takes 0.3 µs per sample."""
     cumulative_weights = list(accumulate([rank**-skewness for rank in range(1, len(by_popularity) + 1)]))
     total_weight = cumulative_weights[-1]
     last_position = len(by_popularity) - 1

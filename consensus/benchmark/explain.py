@@ -1,10 +1,7 @@
-"""Explains a benchmark result in sentences derived from the run's own measurements.
+"""Describes a load before its run, and explains a result in sentences derived from its measurements.
 
-The first sentence compares the requested load with what the bank achieved. The others describe factors that
-affected the results. Two tables below list the possible sentences, each with the condition for using it.
-
-There are three kinds of run. The clients send as fast as they can, send at a requested rate, or *replay* a
-file of recorded transfers.
+The first sentence of an explanation compares the requested load with what the bank achieved. The others
+name what affected the result.
 """
 
 from __future__ import annotations
@@ -14,6 +11,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
+from consensus.benchmark import ycsb
+from consensus.benchmark.distribution import HOTSPOT, ZIPF
+from consensus.benchmark.options import BenchOptions
+from consensus.benchmark.workloads import WORKLOADS
 from consensus.trace.narrate import SENTENCES
 
 SHORTFALL_MAX: Final = 0.05
@@ -23,20 +24,20 @@ ABORT_SHARE_MIN: Final = 0.01
 SATURATED_SHARE: Final = 0.9
 """The machine limits a run if its cores are busy for more than this share of the time."""
 PAUSE_S: Final = 0.5
-"""The shortest period without a success that is reported as a pause."""
 PAUSE_OPERATIONS: Final = 10
 """A pause is reported only if the run normally answers at least this many operations in that time."""
 DURATION_MIN_S: Final = 1.0
-"""A run shorter than this is reported as unreliable."""
 OPERATIONS_MIN: Final = 100
-"""A run with fewer operations than this is reported as unreliable."""
+
+COMMUNITIES: Final = "communities"
+DISTRIBUTION_SENTENCES: Final = {
+    ZIPF: "A few accounts are used often, and most are used rarely.",
+    HOTSPOT: "Four fifths of the operations use one tenth of the accounts.",
+}
 
 
 class Figures:
-    """The values used in the sentences.
-
-    ``result`` is the output of ``bench --json``. It may come from an older release, so keys may be missing.
-    """
+    """The values in the sentences. ``result`` may come from an older release, so keys may be missing."""
 
     def __init__(self, result: Mapping[str, Any]) -> None:
         self.result = result
@@ -48,7 +49,6 @@ class Figures:
         self.committed = int(result.get("committed") or 0)
         self.reads = int(result.get("reads") or 0)
         self.unknown = int(result.get("unknown") or 0)
-        """The number of transfers that got no answer in time, so that their outcome is unknown."""
         self.aborted = sum(self.aborts.values())
         self.refused = sum(self.refusals.values())
         self.answered = self.committed + self.reads + self.aborted
@@ -58,9 +58,7 @@ class Figures:
         self.bulk = int(self.parameters.get("bulk") or 0)
         self.replayed = bool(self.parameters.get("replay"))
         self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
-        """The requested operations per second, or 0 if no rate was set."""
         self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
-        """The achieved rate, in answered operations per second."""
 
     @property
     def audit_passed(self) -> bool:
@@ -69,7 +67,6 @@ class Figures:
 
     @property
     def fell_behind(self) -> bool:
-        """Whether the achieved rate is below the requested rate by more than random variation."""
         # Arrivals are random (Poisson), so allow three standard deviations, as a share of the count.
         noise_share = 3 / math.sqrt(max(1, self.answered))
         rate_min = self.requested_rate * (1 - max(SHORTFALL_MAX, noise_share))
@@ -82,7 +79,6 @@ class Figures:
 
     @property
     def replay_was_late(self) -> bool:
-        """Whether a replay took longer than planned, by more than 10 % plus one second."""
         return "length_s" in self.replay and self.duration_s > 1.1 * self.planned_s + 1
 
     @cached_property
@@ -107,20 +103,15 @@ class Figures:
 
     @property
     def machine_busy_share(self) -> float:
-        """The share of the machine's CPU time that was used, or 0 if it was not measured."""
         return float(self.result.get("machine_busy") or 0)
 
     @property
     def generator_was_bottleneck(self) -> bool:
-        """Whether the load generator, not the bank, may have limited the throughput."""
         return bool((self.result.get("generators") or {}).get("bottleneck"))
 
     @property
     def best_sweep_row(self) -> Mapping[str, Any] | None:
-        """The sweep's row for the highest rate that the bank kept up with, or None if there is none.
-
-        A *sweep* is a series of runs at rising rates, with one row of results for each rate.
-        """
+        """The sweep's row for the highest rate that the bank kept up with, or None if there is none."""
         best_row = None
         for row in self.result.get("sweep") or ():
             # A sweep tolerates twice the usual shortfall.
@@ -130,7 +121,6 @@ class Figures:
         return best_row
 
     def placeholder_values(self) -> dict[str, str]:
-        """The formatted value of every placeholder in the sentences."""
         decided_transfers = self.aborted + self.committed
         generator_cpu_shares = (self.result.get("generators") or {}).get("processor_share") or [0]
         pause_at_s, pause_length_s = self.pause
@@ -174,8 +164,6 @@ class Figures:
 
 
 class Sentence(NamedTuple):
-    """A ``text`` for when ``applies`` is true, with placeholders from :meth:`Figures.placeholder_values`."""
-
     applies: Callable[[Figures], bool]
     text: str
 
@@ -265,7 +253,6 @@ FURTHER_SENTENCES: Final = (
 
 
 def explain_result(result: Mapping[str, Any]) -> list[str]:
-    """Explain a result in sentences, the most important first."""
     figures = Figures(result)
     first_sentence = next(sentence for sentence in OPENING_SENTENCES if sentence.applies(figures))
     further_sentences = [sentence for sentence in FURTHER_SENTENCES if sentence.applies(figures)]
@@ -275,7 +262,6 @@ def explain_result(result: Mapping[str, Any]) -> list[str]:
 
 
 def explain_unfinished_run(status: str, progress: Mapping[str, Any]) -> str:
-    """Explain a run that has no result, because its ``status`` is ``cancelled`` or ``failed``."""
     opening = "It was cancelled" if status == "cancelled" else "It failed"
     if not progress:
         return f"{opening} before anything was measured."
@@ -332,9 +318,52 @@ def seconds(value: float) -> str:
 
 
 def _format_reasons(counts: Mapping[str, int]) -> str:
-    """The reasons why transfers failed, the most frequent first."""
     labels: Mapping[str, str] = SENTENCES["words"]
     sorted_counts = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
     return ", ".join(
         f"{labels.get(reason, reason.replace('_', ' '))} ({count:,})" for reason, count in sorted_counts
     )
+
+
+def describe_load(load: BenchOptions) -> str:
+    sentences = [f"{_describe_pace(load)}, {_describe_duration(load)}.", _describe_mix(load)]
+    if load.population == COMMUNITIES:
+        sentences.append("Each account pays a few others again and again.")
+    if load.distribution in DISTRIBUTION_SENTENCES:
+        sentences.append(DISTRIBUTION_SENTENCES[load.distribution])
+    return " ".join(sentences)
+
+
+def _describe_pace(load: BenchOptions) -> str:
+    clients_text = "1 client" if load.clients == 1 else f"{load.clients:,} clients"
+    begin_verb, send_verb = ("begins", "sends") if load.clients == 1 else ("begin", "send")
+    if load.rate:
+        return f"{clients_text} {begin_verb} {number(load.rate)} operations each second"
+    return f"{clients_text} {send_verb} one operation after the other, each as soon as the last is answered"
+
+
+def _describe_duration(load: BenchOptions) -> str:
+    if not load.transactions:  # the load is limited by time, not by a number of transactions
+        return f"for {seconds(load.duration_s)}"
+    until_text = f"until {load.transactions:,} have ended"
+    return f"{until_text}: about {seconds(load.transactions / load.rate)}" if load.rate else until_text
+
+
+def _describe_mix(load: BenchOptions) -> str:
+    workload = WORKLOADS.get(load.mix)
+    if workload and workload.sentence:
+        return workload.sentence
+    if load.read_pct >= 100:
+        return "All of them read a balance."
+    if load.mix == ycsb.CONFIGURABLE_WORKLOAD:  # the YCSB workload whose percentages come from the options
+        write_pct = 100 - load.read_pct
+        read_write_pct = write_pct * load.modify_pct / 100
+        write_only_pct = write_pct - read_write_pct
+        read_write_clause = f", {read_write_pct:.3g} % read one and then change it" if read_write_pct else ""
+        return (
+            f"{load.read_pct:.3g} % of them read a balance, "
+            f"{write_only_pct:.3g} % change one{read_write_clause}."
+        )
+    subject = f"{load.read_pct:.3g} % of them read a balance, the others" if load.read_pct else "All of them"
+    cross_cluster_clause = f", {load.cross_pct:.3g} % of these across two clusters" if load.cross_pct else ""
+    return f"{subject} move money{cross_cluster_clause}."

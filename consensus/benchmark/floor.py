@@ -36,13 +36,7 @@ class FloorOptions(msgspec.Struct, frozen=True):
     """The load on the floor.
 
     Attributes:
-        clients: operations in flight, spread over the groups.
         connections: the number of sockets that the clients share; 0 means one per group.
-        duration_s: the length of the measurement, which starts after ``warmup_s``.
-        cross_pct: the percentage of transfers that go to another group.
-        read_pct: the percentage of operations that are reads.
-        clusters, nodes: the number of groups, and the number of processes in each group.
-        no_sync: write the logs without syncing them to disk.
         folder: where the logs are written (the disk that is measured); empty for a temporary folder.
     """
 
@@ -59,13 +53,7 @@ class FloorOptions(msgspec.Struct, frozen=True):
 
 
 class FloorResult(msgspec.Struct, frozen=True):
-    """The measured throughput and latencies, with the options of the run.
-
-    Attributes:
-        cross, read: the options ``cross_pct`` and ``read_pct``.
-        shape: the number of groups and their size, as in "3x3".
-        tps: answered operations per second.
-    """
+    """``cross`` and ``read`` are percentages, and ``shape`` is the groups and their size, as in "3x3"."""
 
     clients: int
     connections: int
@@ -159,12 +147,7 @@ async def _wait_ready(processes: list[asyncio.subprocess.Process]) -> None:
 
 
 async def run_floor(options: FloorOptions) -> FloorResult:
-    """Start the floor's processes, measure them under load, and stop them.
-
-    Raises:
-        RuntimeError: a process exited early.
-        TimeoutError: the processes did not connect in time.
-    """
+    """Start the floor's processes, measure them under load, and stop them."""
     node_count = options.clusters * options.nodes
     connections = options.connections or min(options.clusters, options.clients)
     if not 1 <= connections <= options.clients:

@@ -54,7 +54,6 @@ _decoder = msgspec.msgpack.Decoder()
 
 
 def decode(frame: str | bytes) -> list[Any]:
-    """The messages of a frame."""
     assert isinstance(frame, bytes)
     messages: list[Any] = _decoder.decode(frame)
     return messages
@@ -95,7 +94,6 @@ class SyncedLog:
         self._is_writing = False
 
     def append(self, data: bytes, synced: Callable[[], None]) -> None:
-        """Queue ``data`` for writing. The callback ``synced`` is called once it is on disk."""
         self._pending_appends.append((data, synced))
         if not self._is_writing:
             self._start_write()
@@ -229,10 +227,6 @@ class FloorNode:
             follower.send((M_COMMIT, self.last_applied_slot))
 
     def beat_received(self, number: int) -> None:
-        """Count an acknowledgement of the heartbeat round ``number``.
-
-        Once a majority has acknowledged it, answer the reads that were waiting for it.
-        """
         round_state = self.rounds.get(number)
         if round_state is None:
             return
@@ -244,7 +238,6 @@ class FloorNode:
                 client.send((M_ANSWERS, [(request, self.balances[account]) for request, account in rows]))
 
     def on_vote(self, number: int) -> None:
-        """Count a vote for the cross-group transfer ``number``; log the decision once both groups voted."""
         state = self.cross_transfers[number]
         state[1] += 1  # the vote count
         client, vote_count, transfer, _ = state
@@ -287,7 +280,6 @@ class FloorNode:
                 balances[receiver] += amount
 
     async def serve(self, socket: ServerConnection) -> None:
-        """Handle the requests on an incoming connection, from a client or from a leader."""
         outbox = Outbox(socket)
         uncommitted_by_slot: dict[int, list[Entry]] = {}
         async for frame in socket:
@@ -318,7 +310,6 @@ class FloorNode:
                         self.apply(uncommitted_by_slot.pop(slot))
 
     async def receive_replies(self, socket: ClientConnection) -> None:
-        """Handle the replies on a connection that this leader opened to a peer."""
         async for frame in socket:
             for message_type, body in decode(frame):
                 if message_type == M_ACCEPTED:
@@ -333,7 +324,6 @@ class FloorNode:
                         del self.cross_transfers[number]
 
     async def dial(self, peer: int) -> None:
-        """Connect to ``peer``, retrying until it listens."""
         while True:
             try:
                 url = f"ws://127.0.0.1:{self.ports[peer - 1]}"

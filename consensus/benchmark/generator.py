@@ -12,10 +12,6 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 REDRAWS_MAX: Final = 8
-"""The maximum number of retries to pick a receiver other than the sender.
-
-If all of them fail, the receiver is the account after the sender.
-"""
 
 
 class LoadError(ValueError):
@@ -23,15 +19,7 @@ class LoadError(ValueError):
 
 
 class Mix(msgspec.Struct, frozen=True):
-    """The shares and distributions of generated operations.
-
-    Attributes:
-        read_pct: percent of operations that read one account.
-        cross_pct: percent of transfers whose receiver lies in another cluster.
-        distribution, skewness: how accounts are picked in each cluster (see :func:`distribution.picker`).
-        amount_max: the largest amount of a transfer. The smallest is 1.
-        modify_pct: percent of writes that are read-modify-write; only for the ``ycsb`` workload.
-    """
+    """The shares and distributions of generated operations. ``modify_pct`` is for the ``ycsb`` mix only."""
 
     read_pct: float = 0.0
     cross_pct: float = 0.0
@@ -42,17 +30,7 @@ class Mix(msgspec.Struct, frozen=True):
 
 
 class Accounts:
-    """The accounts of every cluster and the popularity of each, shared by all clients of a process.
-
-    Args:
-        topology: the bank's clusters; those without accounts are ignored.
-        mix: the operation shares and the account distribution.
-        seed: decides which accounts are popular.
-
-    Raises:
-        LoadError: a cluster has too few accounts, or there is no second cluster for transfers across
-            clusters.
-    """
+    """The accounts of every cluster that has any, and the popularity of each, which ``seed`` decides."""
 
     def __init__(self, topology: Topology, mix: Mix, seed: int) -> None:
         self.clusters = [cluster for cluster in topology.clusters if _account_count(cluster) > 0]
@@ -72,19 +50,11 @@ class Accounts:
         return self._by_cluster[cluster]
 
     def of_other_clusters(self, cluster: ClusterId) -> list[tuple[AccountId, int, Picker]]:
-        """The first account, account count and picking function of every cluster except ``cluster``."""
         return [entry for cluster_id, entry in self._by_cluster.items() if cluster_id != cluster]
 
 
 class Generator:
-    """Generates seeded random transfers and reads that start in one cluster.
-
-    Args:
-        accounts: the accounts of the bank.
-        cluster: the cluster that owns all senders, and all accounts that are read.
-        mix: the operation shares and the maximum amount.
-        seed: the same seed gives the same sequence.
-    """
+    """An ``OperationSource`` whose senders and read accounts are all in one cluster."""
 
     def __init__(self, accounts: Accounts, cluster: ClusterId, mix: Mix, seed: str) -> None:
         self._first_account, self._account_count, self._pick_index = accounts.of_cluster(cluster)
@@ -95,15 +65,12 @@ class Generator:
         self._amount_max = mix.amount_max
 
     def is_read(self) -> bool:
-        """Whether the next operation is a read."""
         return self._read_share > 0 and self._random() < self._read_share
 
     def account(self) -> AccountId:
-        """An account to read."""
         return self._first_account + self._pick_index(self._random)
 
     def legs(self) -> tuple[int, int, int, int]:
-        """A transfer between two different accounts, as (sender, -amount, receiver, amount)."""
         draw = self._random
         sender_index = self._pick_index(draw)
         amount = 1 + int(draw() * self._amount_max)

@@ -1,8 +1,8 @@
 """Runs several load generator processes in parallel, starts them together and adds up their counts.
 
-Each process runs :mod:`consensus.benchmark.generator_process` with a share of the clients, the connections,
-the rate and the transactions. A process reads its job from standard input. It exits when standard input is
-closed, so it does not outlive its parent.
+Run as a program, this module is one such process. It reads a ``Job`` from standard input, connects and
+reports that it is ready. After ``Begin``, it runs its share of the load and reports its counts at intervals.
+It exits when standard input is closed, so it does not outlive its parent.
 """
 
 from __future__ import annotations
@@ -16,20 +16,21 @@ from types import TracebackType
 from typing import Final, Self
 
 import msgspec
+import uvloop
 
-from consensus.benchmark.load import Share, Window
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.load import Load, Share, Window
 from consensus.benchmark.metrics import Counts, RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.protocol.topology import Topology
 
 LINE_BYTES_MAX: Final = 64 << 20
-"""The maximum length of one JSON message to or from a process."""
 STDERR_LINES_MAX: Final = 20
-"""The number of lines of a process's stderr that are buffered."""
 START_DELAY_S: Final = 0.1
 """The processes start this long after the start command is sent, so that all of them receive it in time."""
 EXIT_TIMEOUT_S: Final = 5.0
-"""How long a process may take to exit before it is killed."""
+
+REPORT_S: Final = 0.25
 
 
 class GeneratorError(Exception):
@@ -67,11 +68,7 @@ class GeneratorReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GeneratorPool:
-    """The processes of one load; use it as an async context manager.
-
-    Attributes:
-        tally: the operation counts that the processes have reported so far, added up.
-    """
+    """The processes of one load, as an async context manager. ``tally`` is the sum of their reports."""
 
     def __init__(self, topology: Topology, secret: str, options: BenchOptions) -> None:
         self.tally = RunMetrics()
@@ -89,7 +86,7 @@ class GeneratorPool:
                 process = await asyncio.create_subprocess_exec(
                     sys.executable,
                     "-m",
-                    "consensus.benchmark.generator_process",
+                    "consensus.benchmark.generator_pool",
                     stdin=PIPE,
                     stdout=PIPE,
                     stderr=PIPE,
@@ -110,20 +107,10 @@ class GeneratorPool:
         await self._stop_processes()
 
     async def ready(self) -> None:
-        """Wait until all processes are connected.
-
-        Raises:
-            GeneratorError: a process failed.
-        """
         reports = await asyncio.gather(*map(self._next_report, range(len(self._processes))))
         assert all(report.ready for report in reports)
 
     async def measure(self) -> list[Window]:
-        """Start all processes at the same moment, and return the period that each one measured.
-
-        Raises:
-            GeneratorError: a process failed.
-        """
         begin = Begin(time.monotonic() + START_DELAY_S)
         for process in self._processes:
             await _send_message(process, begin)
@@ -140,7 +127,6 @@ class GeneratorPool:
         return min(self._reported_until_s)
 
     async def _collect_reports(self, process_index: int) -> Window:
-        """Add up the counts of a process until its last report. Returns the period that it measured."""
         while True:
             report = await self._next_report(process_index)
             if report.counts is not None:
@@ -182,10 +168,70 @@ async def _send_message(process: Process, message: Job | Begin) -> None:
 
 
 async def _last_stderr_line(process: Process) -> str:
-    """The last line that a process wrote to stderr."""
     assert process.stderr is not None
     lines: deque[str] = deque(maxlen=STDERR_LINES_MAX)
     async for line in process.stderr:
         if text := line.decode("utf-8", "replace").strip():
             lines.append(text)
     return lines[-1] if lines else ""
+
+
+async def main() -> int:
+    stdin = asyncio.StreamReader(limit=LINE_BYTES_MAX)
+    await asyncio.get_running_loop().connect_read_pipe(
+        lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin.buffer
+    )
+    line = await stdin.readline()
+    if not line:  # the parent closed standard input
+        return 0
+    job = msgspec.json.decode(line, type=Job)
+    load = Load(job.topology, job.secret, job.options, job.share)
+    try:
+        await load.connect()
+        _send_report(GeneratorReport(ready=True))
+        line = await stdin.readline()
+        if line:
+            await _measure(load, msgspec.json.decode(line, type=Begin), stdin)
+    finally:
+        await load.close()
+    return 0
+
+
+async def _measure(load: Load, begin: Begin, stdin: asyncio.StreamReader) -> None:
+    """Run the load until the measurement ends or the parent process closes standard input."""
+    measure_task = asyncio.ensure_future(load.measure(begin.at_s))
+    report_task = asyncio.ensure_future(_report_periodically(load))
+    stdin_eof_task = asyncio.ensure_future(stdin.read())
+    try:
+        await asyncio.wait((measure_task, report_task, stdin_eof_task), return_when=asyncio.FIRST_COMPLETED)
+        if measure_task.done():
+            window = measure_task.result()
+            _send_report(
+                GeneratorReport(counts=load.take_tally().counts(), until_s=window.ended_s, window=window)
+            )
+    finally:
+        for task in (measure_task, report_task, stdin_eof_task):
+            task.cancel()
+
+
+async def _report_periodically(load: Load) -> None:
+    while True:
+        # All processes report at the same ticks of the shared clock, so their counts can be added.
+        await asyncio.sleep(REPORT_S - time.monotonic() % REPORT_S)
+        if load.measuring:
+            _send_report(GeneratorReport(counts=load.take_tally().counts(), until_s=time.monotonic()))
+
+
+def _send_report(report: GeneratorReport) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
+    sys.stdout.buffer.flush()
+
+
+if __name__ == "__main__":
+    try:
+        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+            status = runner.run(main())
+    except (LoadError, TimeoutError, BrokenPipeError) as error:
+        sys.stderr.write(f"{error}\n")
+        status = 1
+    sys.exit(status)

@@ -15,37 +15,22 @@ from pathlib import Path
 from typing import Any, Final
 
 from consensus.benchmark.explain import explain_result
-from consensus.benchmark.words import format_value, label
+from consensus.benchmark.parameters import format_value, label
 from consensus.text_files import templates
 
 KINDS: Final = {"all": "all", "intra": "within a cluster", "cross": "across clusters", "read": "reads"}
-"""The row heading for each kind of operation."""
 LATENCIES: Final = (
     ("mean", "mean ms"), ("p50", "p50"), ("p95", "p95"), ("p99", "p99"), ("p999", "p99.9"), ("max", "max"),
 )  # fmt: skip
-"""The latency columns, as (key in the result, column heading)."""
 TIMELINE_ROWS: Final = 60
-"""The maximum number of rows in the timeline's table. A row may combine several time intervals (bins)."""
 
 
 def write_html(path: str, result: dict[str, Any], title: str) -> None:
-    """Write the report on ``result`` to an HTML file at ``path``.
-
-    Raises:
-        OSError: the file cannot be written.
-    """
     Path(path).write_text(text(result, title), encoding="utf-8")
 
 
 def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None) -> str:
-    """The content of the HTML file.
-
-    Args:
-        result: the output of ``bench --json``.
-        title: the name of the run.
-        about: when and where the run took place, under the keys ``began``, ``commit`` and ``machine``.
-            The default is ``result["about"]``.
-    """
+    """``about`` has the keys ``began``, ``commit`` and ``machine``; by default it is the result's."""
     about = result.get("about", {}) if about is None else about
     by_kind = {"all": result, **result["by_kind"], **result.get("by_operation", {})}
     return templates.render(

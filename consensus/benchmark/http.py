@@ -7,7 +7,6 @@ from typing import Final, NamedTuple, Self
 from urllib.parse import parse_qs, urlsplit
 
 HEAD_BYTES_MAX: Final = 64 << 10
-"""The maximum size of a response's status line and headers together."""
 CONTENT_LENGTH_PREFIX: Final = b"content-length:"
 
 
@@ -16,8 +15,6 @@ class HttpError(Exception):
 
 
 class Site(NamedTuple):
-    """The address of the bank's Django site, and the API token for it."""
-
     host: str
     port: int
     token: str
@@ -30,8 +27,6 @@ class Site(NamedTuple):
 
 
 class Connection:
-    """An HTTP connection that carries one request at a time. Create it with :meth:`open`."""
-
     def __init__(self, site: Site, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
@@ -47,12 +42,7 @@ class Connection:
         return cls(site, reader, writer)
 
     async def post(self, path: str, body: bytes, key: str = "") -> tuple[int, bytes]:
-        """Send a POST request, with ``key`` as its Idempotency-Key if given, and return status and body.
-
-        Raises:
-            HttpError: the response has no Content-Length.
-            OSError, asyncio.IncompleteReadError: the connection broke.
-        """
+        """Send a POST request, with ``key`` as its Idempotency-Key if given, and return status and body."""
         key_line = key and f"Idempotency-Key: {key}\r\n"
         self._writer.write(
             f"POST {path} HTTP/1.1\r\n{key_line}{self._request_headers}{len(body)}\r\n\r\n".encode() + body

@@ -1,20 +1,17 @@
-"""Runs one generator process's share of a benchmark load.
-
-:class:`Load` connects the clients, warms up and measures. The clients are grouped in *streams*, each of which
-has one connection. The *window* is the measured period that follows the warm-up.
-"""
+"""Runs one generator process's share of a load: connects the clients, warms up, and measures a *window*."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from consensus.benchmark import machine
-from consensus.benchmark.feed import Feed
+from consensus.benchmark.due import Due
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
@@ -26,28 +23,26 @@ from consensus.client.errors import SecretError
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.routing import Directory
 from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.transfers import Transfers
 
 READY_TIMEOUT_S: Final = 15.0
 CONNECT_AT_ONCE: Final = 30
-"""The number of connections that are opened at the same time."""
+
+AHEAD_S: Final = 0.05
+WAITING_MAX: Final = 5_000
+"""Maximum number of transfers waiting for a free client, across all streams. The rest stay on disk."""
 
 
 class Share(msgspec.Struct, frozen=True):
-    """One generator process's share of a load.
-
-    Attributes:
-        number: the index of this process, counted from 0.
-        of: the total number of generator processes.
-    """
+    """The share of generator process ``number`` (from 0), among ``of`` processes."""
 
     number: int = 0
     of: int = 1
 
     def size(self, whole: int) -> int:
-        """Divide ``whole`` operations or clients among the processes, and return how many this one gets."""
         return len(range(self.number, whole, self.of))
 
 
@@ -74,27 +69,75 @@ class Window(msgspec.Struct, frozen=True):
 
 
 ConnectionFactory = Callable[[str, int], Any]
-"""A function that creates the connection of a stream, given a name and the stream's number of clients.
+"""Creates a stream's ``BankClient``, or its like, given a name and the stream's number of clients."""
 
-It returns a ``BankClient``, or an object with the same interface.
-"""
+
+class Backlog(Pace):
+    """The transfers that one stream has not started yet, in order of time."""
+
+    def __init__(self, on_take: Callable[[], None]) -> None:
+        super().__init__(())
+        self._transfers: deque[Due] = deque()
+        self._on_take = on_take
+
+    @property
+    def next(self) -> Due | None:
+        return self._transfers[0] if self._transfers else None
+
+    def take(self) -> Due:
+        due = self._transfers.popleft()
+        self._on_take()
+        return due
+
+    def add(self, due: Due) -> None:
+        self._transfers.append(due)
+
+
+class Feed:
+    """Replays recorded transfers by handing each to a stream shortly before it is due.
+
+    Only the next few are in memory, so the file can be much larger than memory.
+    """
+
+    def __init__(self, dues: Iterator[Due], streams: Sequence[Stream], directory: Directory) -> None:
+        self._scheduled_transfers = dues
+        self._directory = directory
+        self._waiting_count = 0
+        self._has_room = asyncio.Event()
+        self._all_streams = [(stream, Backlog(self._on_transfer_started)) for stream in streams]
+        self._streams_by_cluster: dict[ClusterId, list[tuple[Stream, Backlog]]] = {}
+        for stream, backlog in self._all_streams:
+            stream.pace = backlog
+            self._streams_by_cluster.setdefault(stream.cluster, []).append((stream, backlog))
+
+    async def run(self, begin_s: float) -> None:
+        """Hand out every transfer; the first is due at ``begin_s`` on the monotonic clock."""
+        for number, due in enumerate(self._scheduled_transfers):
+            wait_s = begin_s + due.at_s - AHEAD_S - time.monotonic()
+            if wait_s > 0:
+                await asyncio.sleep(wait_s)
+            while self._waiting_count >= WAITING_MAX:
+                self._has_room.clear()
+                await self._has_room.wait()
+            assert due.legs is not None
+            # Any stream can reach any cluster; prefer one that is already connected to the coordinator.
+            coordinator = self._directory.clusters_of(due.legs)[0]
+            candidates = self._streams_by_cluster.get(coordinator, self._all_streams)
+            stream, backlog = candidates[number % len(candidates)]  # round-robin
+            self._waiting_count += 1
+            was_empty = backlog.next is None
+            backlog.add(due)
+            if was_empty:
+                stream.resume()
+
+    def _on_transfer_started(self) -> None:
+        self._waiting_count -= 1
+        if self._waiting_count <= WAITING_MAX // 2:
+            self._has_room.set()
 
 
 class Load:
-    """The load that one process generates, with its streams and its operation counts.
-
-    Args:
-        topology, secret: the bank's topology and secret.
-        options: the validated options of the whole load.
-        share: the part of the load that this process runs.
-        dial: creates the connection of each stream. By default, that is a ``BankClient``.
-
-    Attributes:
-        tally: the operation counts since the window began, or since the last :meth:`take_tally`.
-
-    Raises:
-        LoadError: the bank is too small for the load, or the file in ``options.replay`` cannot be replayed.
-    """
+    """The load of one process. ``tally`` counts since the window began, or since :meth:`take_tally`."""
 
     def __init__(
         self,
@@ -147,12 +190,6 @@ class Load:
     # --- one run -----------------------------------------------------------------------
 
     async def connect(self) -> None:
-        """Open every connection and its session.
-
-        Raises:
-            SecretError: the bank refuses the secret.
-            TimeoutError: a cluster did not answer in time.
-        """
         for batch_start in range(0, len(self._streams), CONNECT_AT_ONCE):
             batch = self._streams[batch_start : batch_start + CONNECT_AT_ONCE]
             for stream in batch:
@@ -173,10 +210,7 @@ class Load:
                 )
 
     async def measure(self, begin_s: float) -> Window:
-        """Warm up, measure, and wait for the last answer.
-
-        The load starts at ``begin_s`` on the monotonic clock.
-        """
+        """Warm up from ``begin_s`` on the monotonic clock, measure, and wait for the last answer."""
         window, error = (
             asyncio.ensure_future(self._measure(begin_s)),
             asyncio.ensure_future(self._errors.get()),
@@ -215,9 +249,7 @@ class Load:
         thread_cpu_s = time.thread_time() - thread_cpu_before_s
         machine_cpu_s = machine.busy_s() - machine_cpu_before_s
         for stream in self._streams:
-            stream.end_measurement(
-                window_end_s
-            )  # records how long its busy clients have gone without a success
+            stream.end_measurement(window_end_s)
             stream.stop()
         await self._all_idle.wait()
         stalled_s = max(client.stalled_s for stream in self._streams for client in stream.clients)
@@ -235,7 +267,6 @@ class Load:
         return previous_tally
 
     async def close(self) -> None:
-        """Close every connection. If the load is still running, it starts no more operations."""
         self.stopping = True
         await asyncio.gather(*(stream.bank_client.close() for stream in self._streams))
 
@@ -309,7 +340,6 @@ class Load:
             stream.pace = Pace(arrivals(rate, options.arrivals, f"{options.seed}/{stream_number}"))
 
     def _open_replay(self) -> Transfers | None:
-        """Open the file of transfers to replay. Returns None if this load is not a replay."""
         path = self.options.replay
         if not path:
             return None

@@ -33,7 +33,6 @@ def commit() -> str:
 
 @cache
 def facts() -> dict[str, Any]:
-    """The processor, cores, memory, operating system and Python version."""
     return {
         "processor": _processor_name(),
         "cores": capacity.cores(),

@@ -1,7 +1,4 @@
-"""Counts the outcomes and latencies of a benchmark's operations, in bounded memory.
-
-Only operations that finish in the *window* are counted. The window is the period after the warm-up.
-"""
+"""Counts the outcomes and latencies of a benchmark's operations, in bounded memory."""
 
 from __future__ import annotations
 
@@ -25,7 +22,6 @@ PLOTTED_PERCENTILES: Final = (
     *map(float, range(0, 90, 5)), *map(float, range(90, 99)),
     99.0, 99.5, 99.9, 99.95, 99.99, 100.0,
 )  # fmt: skip
-"""The percentiles at which the latency distribution is plotted."""
 
 
 class KindCounts(msgspec.Struct, frozen=True):
@@ -66,13 +62,11 @@ class Latencies:
         self._counts[latency_us] = self._counts.get(latency_us, 0) + 1
 
     def merge(self, counts: dict[int, int]) -> None:
-        """Add ``counts``, which maps a latency in µs to an operation count."""
         for latency_us, count in counts.items():
             self._counts[latency_us] = self._counts.get(latency_us, 0) + count
 
     @property
     def counts(self) -> dict[int, int]:
-        """Operation counts by latency in µs."""
         return self._counts
 
     @property
@@ -80,7 +74,6 @@ class Latencies:
         return sum(self._counts.values())
 
     def quantile(self, share: float) -> float | None:
-        """The latency in ms at the quantile ``share`` (0 to 1); None if there were no operations."""
         return self.percentiles([100 * share])[0] if self.count else None
 
     def percentiles(self, wanted: Sequence[float]) -> list[float]:
@@ -103,14 +96,12 @@ class Latencies:
         return values_ms
 
     def histogram(self) -> HdrHistogram:
-        """The latencies as a histogram in microseconds, with three significant digits."""
         histogram = HdrHistogram(1, LATENCY_US_MAX, _SIGNIFICANT_DIGITS)
         for latency_us, count in self._counts.items():
             histogram.record_value(min(max(latency_us, 1), LATENCY_US_MAX), count)
         return histogram
 
     def report(self) -> dict[str, float | None]:
-        """Mean, p50, p95, p99, p999 and max in milliseconds; all None if there were no operations."""
         total = self.count
         if not total:
             return {"mean": None, **{name: None for name, _ in _PERCENTILES}, "max": None}
@@ -121,8 +112,6 @@ class Latencies:
 
 
 class KindMetrics:
-    """The successes and latencies of one kind of operation: intra-cluster, cross-cluster or read."""
-
     def __init__(self) -> None:
         self.succeeded = 0
         self.latency = Latencies()
@@ -164,15 +153,7 @@ class RunMetrics:
     """The results of the operations that finished in the measured window.
 
     A transfer is counted once, under the outcome of its last attempt. Its earlier attempts are counted in
-    ``retried``.
-
-    Attributes:
-        unknown: the number of transfers whose outcome the client did not learn.
-        aborted: the number of aborted transfers, by reason.
-        refused: the number of refused transfers and reads, by reason.
-        intra, cross: the counts of intra-cluster and cross-cluster transfers.
-        outcomes: the latencies of committed transfers and of aborted transfers.
-        started_s: the start of the window on the monotonic clock; 0 until it has started.
+    ``retried``. ``started_s`` is on the monotonic clock, and 0 until the window has started.
     """
 
     def __init__(self) -> None:
@@ -180,20 +161,17 @@ class RunMetrics:
         self.aborted: Counter[str] = Counter()
         self.refused: Counter[str] = Counter()
         self.retried: Counter[str] = Counter()
-        """Attempts that lost a lock conflict and were retried, by reason."""
         self.intra = KindMetrics()
         self.cross = KindMetrics()
         self.reads = KindMetrics()
         self.reads_refused = 0
         self.operations: dict[str, OperationMetrics] = {}
-        """Metrics by kind of operation, for workloads with several kinds."""
         self.outcomes = {COMMITTED: Latencies(), ABORTED: Latencies()}
         self.bins: Counter[int] = Counter()
         """The timeline: the number of successes in each interval of ``BIN_S``."""
         self.started_s = 0.0
 
     def start(self, now_s: float) -> None:
-        """Record the start of the measured window."""
         self.started_s = now_s
 
     @property
@@ -202,17 +180,14 @@ class RunMetrics:
 
     @property
     def finished_count(self) -> int:
-        """The number of operations that ended, with any result."""
         return (
             self.committed + self.reads.succeeded + self.unknown + self.aborted.total() + self.refused.total()
         )
 
     def record_retry(self, result: TxResult) -> None:
-        """Count an attempt that lost a lock conflict and will be retried."""
         self.retried[str(result.reason)] += 1
 
     def record_transfer(self, result: TxResult, latency_ms: float) -> None:
-        """Count a transfer that finished ``latency_ms`` after its scheduled start."""
         outcome = result.outcome
         kind = self.cross if len(result.clusters) > 1 else self.intra
         if outcome == COMMITTED:
@@ -247,7 +222,6 @@ class RunMetrics:
             latencies.merge({int(latency_ms * 1e3): count})
 
     def record_read(self, values: ReadValues, latency_ms: float) -> None:
-        """Count a read that finished ``latency_ms`` after its scheduled start."""
         if values.outcome != "ok":
             self.refused[str(values.reason)] += 1
             self.reads_refused += 1
@@ -272,7 +246,6 @@ class RunMetrics:
         return metrics
 
     def counts(self) -> Counts:
-        """All counts, to be sent to another process."""
         return Counts(
             started_s=self.started_s,
             unknown=self.unknown,
@@ -310,11 +283,9 @@ class RunMetrics:
         self.bins[int((time.monotonic() - self.started_s) / BIN_S)] += count
 
     def latency(self) -> dict[str, float | None]:
-        """The latencies of all operations so far, in ms (see :meth:`Latencies.report`)."""
         return self.all_latencies().report()
 
     def all_latencies(self) -> Latencies:
-        """Latencies of all kinds together."""
         merged = Latencies()
         for kind in self._kinds().values():
             merged.merge(kind.latency.counts)

@@ -26,19 +26,12 @@ VAULT_SHARE: Final = 0.01
 
 
 class AccountSnapshot(NamedTuple):
-    """Version and balance of an account when it was read."""
-
     version: int
     balance: int
 
 
 class Write(NamedTuple):
-    """A transaction, in the form that ``BankClient.submit_nowait`` accepts.
-
-    Attributes:
-        legs: the changes to balances, as a flat tuple (account, delta, account, delta, …).
-        conditions: what must hold for it to commit, as a flat tuple (account, kind of condition, value, …).
-    """
+    """A transaction, with flat ``legs`` and ``conditions`` as ``BankClient.submit_nowait`` accepts them."""
 
     legs: tuple[int, ...]
     conditions: tuple[int, ...] = ()
@@ -62,21 +55,11 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 class Operations(Protocol):
-    """Generates random operations."""
-
     def operation(self) -> Operation: ...
 
 
 class Branch(NamedTuple):
-    """The customer accounts and vault accounts of one cluster.
-
-    Attributes:
-        first: the first customer account; the other customer accounts have consecutive ids.
-        customers: the number of customers.
-        pick: returns the index of a random customer.
-        vault: the first vault account.
-        vaults: the number of vault accounts.
-    """
+    """The customers (from account ``first`` on) and the vaults (from ``vault`` on) of one cluster."""
 
     first: AccountId
     customers: int
@@ -86,18 +69,7 @@ class Branch(NamedTuple):
 
 
 def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[ClusterId, Branch]:
-    """Divide the accounts of each cluster into customers and vaults. Clusters without accounts are left out.
-
-    Args:
-        topology: the initial placement of the accounts.
-        mix: its ``distribution`` and ``skewness`` determine how often each customer of a branch is picked.
-        seed: decides which customers are popular.
-        width: the number of accounts per customer.
-
-    Raises:
-        LoadError: a cluster has too few accounts, or ``mix`` asks for cross-cluster transfers although fewer
-            than two clusters have accounts.
-    """
+    """Divide each cluster's accounts into customers, of ``width`` accounts each, and vaults."""
     branch_by_cluster: dict[ClusterId, Branch] = {}
     for cluster in topology.clusters:
         account_count = cluster.last_account - cluster.first_account + 1
@@ -123,7 +95,6 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
 
 
 def version_conditions(accounts: Sequence[AccountId], seen: Sequence[AccountSnapshot]) -> tuple[int, ...]:
-    """Build transaction conditions that require ``accounts`` to still have the versions in ``seen``."""
     conditions: list[int] = []
     for account, (version, _) in zip(accounts, seen, strict=True):
         conditions += (account, Condition.VERSION_EQUALS, version)

@@ -21,21 +21,18 @@ from consensus.benchmark.parameters import GENERATORS_MAX as GENERATORS_MAX
 from consensus.benchmark.parameters import LEVELS as LEVELS
 from consensus.benchmark.parameters import MIXES as MIXES
 from consensus.benchmark.parameters import POPULATIONS as POPULATIONS
+from consensus.benchmark.parameters import PRESETS as PRESETS
 from consensus.benchmark.parameters import RETRIES as RETRIES
 from consensus.benchmark.parameters import RETRIES_MAX as RETRIES_MAX
 from consensus.benchmark.parameters import SMALLBANK as SMALLBANK
 from consensus.benchmark.parameters import TRANSFERS as TRANSFERS
-from consensus.benchmark.presets import PRESETS as PRESETS
 from consensus.protocol.messages.client import Level
 
 LOAD_PARAMETERS: Final = {parameter.field: parameter for parameter in PARAMETERS if parameter.field}
-"""The parameters that define the load, by their names in :class:`BenchOptions`."""
 DEFAULT_BANK_SIZES: Final = {
     parameter.name: parameter.default for parameter in PARAMETERS if parameter.group == BANK
 }
-"""The default size of the temporary bank that a benchmark starts for itself."""
 ANYBODY: Final = POPULATIONS[0]
-"""The default population, in which any account may pay any other."""
 
 BULK_CLIENTS: Final = 2
 """The default number of clients that send bulk calls: while one call ends, the next keeps the bank busy."""
@@ -49,16 +46,10 @@ def _default(field: str) -> Any:
 
 
 class BenchOptions(msgspec.Struct, frozen=True):
-    """The load to run. :data:`~consensus.benchmark.parameters.PARAMETERS` explains each field.
+    """The load to run. :data:`~consensus.benchmark.parameters.PARAMETERS` explains the fields but two.
 
-    Only the following two fields are not explained there.
-
-    Attributes:
-        replay: the path of a file of transfers, which are run at their recorded times (see
-            :mod:`consensus.benchmark.replay`).
-        population: determines who pays whom. With ``anybody``, both accounts are picked according to
-            ``distribution``. With ``communities``, each account mostly pays the same few accounts (see
-            :mod:`consensus.benchmark.community_load`).
+    ``replay`` is the path of a file of transfers. In the population ``communities``, each account mostly
+    pays the same few accounts, whatever the ``distribution``.
     """
 
     clients: int = _default("clients")
@@ -88,11 +79,6 @@ class BenchOptions(msgspec.Struct, frozen=True):
     cluster_delay_ms: float = _default("cluster_delay_ms")
 
     def check(self) -> None:
-        """Validate each field, then the combinations of fields.
-
-        Raises:
-            LoadError: a value is invalid; the message starts with the option's name.
-        """
         for field, parameter in LOAD_PARAMETERS.items():
             value = getattr(self, field)
             if not parameter.allows(value):
@@ -124,7 +110,6 @@ class BenchOptions(msgspec.Struct, frozen=True):
             )
 
     def connection_count(self, clusters: int) -> int:
-        """The number of connections that the load opens, if ``clusters`` clusters hold accounts."""
         if self.connections:
             return self.generators if self.bulk and self.replay else self.connections
         if self.bulk:
@@ -138,23 +123,17 @@ class BenchOptions(msgspec.Struct, frozen=True):
 
     @property
     def operation_mix(self) -> Mix:
-        """The shares and distributions from which random operations are drawn."""
         return Mix(
             self.read_pct, self.cross_pct, self.distribution, self.skewness, self.amount_max, self.modify_pct
         )
 
     @property
     def level(self) -> Level:
-        """The consistency level of reads."""
         return Level[self.consistency.upper()]
 
 
 def build_options(given: Mapping[str, Any]) -> BenchOptions:
-    """Build the load options. The user's values override the preset, and the preset overrides the defaults.
-
-    ``given`` holds the user's values, by their names in :data:`~consensus.benchmark.parameters.PARAMETERS`.
-    A value of None counts as not given.
-    """
+    """The values in ``given`` that are not None override the preset, and the preset the defaults."""
     preset = PRESETS.get(given.get("preset") or "", {})
     values = {"replay": given.get("replay") or "", **preset}
     values |= {

@@ -16,10 +16,6 @@ ARRIVALS: Final = (POISSON, CONSTANT)
 
 
 def arrivals(rate: float, kind: str, seed: str) -> Iterator[Due]:
-    """Yield start times forever, ``rate`` per second.
-
-    ``kind`` is ``CONSTANT`` for evenly spaced times, or ``POISSON`` for a Poisson process.
-    """
     assert rate > 0
     assert kind in ARRIVALS
     rng = random.Random(seed)
@@ -36,14 +32,7 @@ def arrivals(rate: float, kind: str, seed: str) -> Iterator[Due]:
 
 
 def read_replay(path: str) -> list[Due]:
-    """Read the transfers of a file, sorted by time. The times are shifted so that the first one is 0.
-
-    The file has a header ``time,from,to,amount`` with ``time`` in seconds. The columns may be in any order,
-    and extra columns are ignored. For the other accepted formats, see :mod:`consensus.benchmark.replay`.
-
-    Raises:
-        LoadError: the file cannot be read, or a row is invalid; the message names the line.
-    """
+    """The transfers of a file, sorted by time and shifted so that the first is at 0."""
     # Imported here, since other loads do not need NumPy.
     from consensus.benchmark.replay.trace import open_transfers
 
@@ -51,19 +40,15 @@ def read_replay(path: str) -> list[Due]:
 
 
 class Pace:
-    """Hands out scheduled operations one at a time, in order."""
-
     def __init__(self, source: Iterable[Due]) -> None:
         self._schedule = iter(source)
         self._next_due = next(self._schedule, None)
 
     @property
     def next(self) -> Due | None:
-        """The next operation; None after the last one."""
         return self._next_due
 
     def take(self) -> Due:
-        """Remove the next operation from the schedule and return it."""
         due = self._next_due
         assert due is not None
         self._next_due = next(self._schedule, None)

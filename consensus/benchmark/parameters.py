@@ -1,20 +1,45 @@
-"""The table of all parameters of a benchmark.
+"""The table of all parameters of a benchmark, its presets, and their values in words.
 
 The options of ``manage.py bench``, the site's form, the REST API and its OpenAPI schema are all built from
-this table. A *private bank* is a temporary bank that is started for one benchmark.
+this table.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from consensus.benchmark.distribution import DISTRIBUTIONS, SKEWNESS, UNIFORM
-from consensus.benchmark.engines import ENGINES, PAXOS
+from consensus.benchmark import ycsb
+from consensus.benchmark.distribution import DISTRIBUTIONS, SKEWNESS, UNIFORM, ZIPF
+from consensus.benchmark.engines import ENGINES, PAXOS, TITLES
 from consensus.benchmark.pace import ARRIVALS, POISSON
-from consensus.benchmark.presets import PRESETS
 from consensus.benchmark.replay import numbers, times
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.protocol.messages.client import Level
+
+PRESETS: Final[dict[str, dict[str, Any]]] = {
+    "default": {
+        "transactions": 10_000, "rate": 1_000.0, "clients": 10, "cross_pct": 20.0, "read_pct": 10.0,
+    },
+    "high-throughput": {"transactions": 50_000, "clients": 50},
+    "cross-shard": {
+        "transactions": 20_000, "rate": 500.0, "clients": 20, "cross_pct": 80.0, "read_pct": 10.0,
+    },
+    "stress": {
+        "transactions": 100_000, "rate": 5_000.0, "clients": 100, "cross_pct": 30.0, "read_pct": 20.0,
+    },
+    "read-only": {"transactions": 50_000, "clients": 50, "read_pct": 100.0},
+    "smallbank": {"transactions": 50_000, "clients": 50, "cross_pct": 20.0, "mix": "smallbank"},
+    **{
+        name: {
+            "transactions": 50_000, "clients": 50, "mix": name,
+            "distribution": ZIPF, "skewness": ycsb.SKEWNESS,
+        }
+        for name in ycsb.READ_SHARE  # its keys are the names of the YCSB workloads
+    },
+    "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
+}  # fmt: skip
+"""The first four match those of the course's reference solution."""
+
 
 CLIENTS_MAX: Final = 10_000
 BULK_MAX: Final = 1_000_000
@@ -23,17 +48,14 @@ BULK_IN_FLIGHT_MAX: Final = 2_000_000
 DELAY_MS_MAX: Final = 1_000
 GENERATORS_MAX: Final = 16
 RETRIES: Final = 10
-"""The default number of retries after a lock conflict."""
 RETRIES_MAX: Final = 100
 REPLAY_SPEED_MIN: Final = 0.001
 REPLAY_SPEED_MAX: Final = 1e9
 POPULATIONS: Final = ("anybody", "communities")
-"""The patterns of who pays whom: any account pays any other, or each mostly pays the same few."""
 TRANSFERS: Final = "transfers"
 SMALLBANK: Final = "smallbank"
 LEVELS: Final = tuple(level.name.lower() for level in Level)
 MIXES: Final = (TRANSFERS, *WORKLOADS)
-"""The choices for ``--mix``: plain transfers and reads, or a workload such as SmallBank."""
 
 # The groups of parameters.
 LOAD: Final = "load"  # how much is sent
@@ -46,14 +68,8 @@ class Parameter(NamedTuple):
     """One parameter of a benchmark.
 
     Attributes:
-        name: its name in the API and the form. The ``manage.py bench`` option has the same name, with hyphens
-            for underscores.
-        kind: ``int``, ``float`` or ``str``.
         default: used where neither the user nor a preset gives a value.
-        label: the label of its form field, and of its column when runs are compared.
-        hint: the help text, shown below the form field and in the command's help.
         least, most: the bounds of a number; for a string, ``most`` is the maximum length.
-        choices: the allowed values of a string; empty if any value is allowed.
         zero_means: the text that is shown for 0 or an empty string, if that value has a special meaning.
         field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if that class lacks it.
         group: one of the four groups above; empty for the parameters ``preset`` and ``engine``.
@@ -75,7 +91,6 @@ class Parameter(NamedTuple):
 
     @property
     def flag(self) -> str:
-        """The option of ``manage.py bench``."""
         return f"--{self.name.replace('_', '-')}"
 
     @property
@@ -84,33 +99,28 @@ class Parameter(NamedTuple):
 
     @property
     def requirement(self) -> str:
-        """The allowed range or choices, worded for an error message."""
         if self.choices:
             return f"must be one of {', '.join(self.choices)}"
         number_format = ",d" if self.kind is int else ",g"
         return f"must be {self.least:{number_format}} to {self.most:{number_format}}"
 
     def allows(self, value: Any) -> bool:
-        """Whether a value of the right type is within the range or among the choices."""
         return value in self.choices if self.choices else bool(self.least <= value <= self.most)
 
 
 def _load_parameter(
     name: str, kind: type, default: Any, label: str, hint: str, **attributes: Any
 ) -> Parameter:
-    """A parameter whose ``group`` defaults to ``load``, and whose ``field`` defaults to ``name``."""
     return Parameter(name, kind, default, label, hint, **{"field": name, "group": LOAD, **attributes})
 
 
 def _drawn_parameter(
     name: str, kind: type, default: Any, label: str, hint: str, **attributes: Any
 ) -> Parameter:
-    """A parameter of the group ``drawn`` (how operations are chosen). ``field`` defaults to ``name``."""
     return _load_parameter(name, kind, default, label, hint, **{"group": DRAWN, **attributes})
 
 
 def _bank_parameter(name: str, default: int, label: str, hint: str, least: int, most: int) -> Parameter:
-    """A parameter of the group ``bank`` (the size of a private bank)."""
     return Parameter(name, int, default, label, hint, least, most, group=BANK)
 
 
@@ -375,5 +385,40 @@ BY_NAME: Final = {parameter.name: parameter for parameter in PARAMETERS}
 
 
 def site_parameter_names(group: str) -> tuple[str, ...]:
-    """The names of those parameters in ``group`` that the site offers."""
     return tuple(parameter.name for parameter in PARAMETERS if parameter.group == group and parameter.at_site)
+
+
+LABELS: Final = {
+    # All options of the load, and the site's other parameters except those for reading a replayed file.
+    **{
+        parameter.field or parameter.name: parameter.label
+        for parameter in PARAMETERS
+        if parameter.field or (parameter.at_site and parameter.group != "file")
+    },
+    "replay": "File of transfers",
+    "population": "Who pays whom",
+}
+ZERO_MEANINGS: Final = {
+    "replay": "none",
+    **{
+        parameter.field: parameter.zero_means
+        for parameter in PARAMETERS
+        if parameter.zero_means and parameter.field
+    },
+}
+
+
+def label(name: str) -> str:
+    return LABELS.get(name, name.replace("_", " "))
+
+
+def format_value(name: str, value: Any) -> str:
+    if name == "engine":
+        return TITLES.get(value, str(value))
+    if value in (None, "", 0) and name in ZERO_MEANINGS:
+        return ZERO_MEANINGS[name]
+    if value in (None, ""):
+        return "–"
+    if isinstance(value, float):
+        return f"{value:,.15g}"
+    return f"{value:,}" if isinstance(value, int) else str(value)

@@ -10,28 +10,16 @@ from consensus.benchmark.operations import branches
 from consensus.benchmark.options import SMALLBANK as SMALLBANK  # "X as X" re-exports X
 from consensus.benchmark.options import TRANSFERS as TRANSFERS
 from consensus.benchmark.options import BenchOptions
-from consensus.benchmark.steps import StepClient
-from consensus.benchmark.stream import Client, Stream
+from consensus.benchmark.stream import Client, StepClient, Stream
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
 if TYPE_CHECKING:
-    from consensus.benchmark.community_load import TransferSampler
+    from consensus.benchmark.communities import TransferSampler
 
 
 class Population:
-    """The accounts of a bank, and how often each of them is picked.
-
-    All streams of a run share one population. A *stream* is a group of clients that share a connection.
-
-    Attributes:
-        clusters: the ids of the clusters that hold accounts.
-
-    Raises:
-        LoadError: the bank is too small for the load.
-    """
-
     def __init__(self, topology: Topology, options: BenchOptions) -> None:
         self._topology = topology
         self._options = options
@@ -62,7 +50,7 @@ class Population:
 
     def _community_client_factory(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
         # Imported here, since other loads do not need NumPy.
-        from consensus.benchmark.community_load import CommunityGenerator, TransferSampler
+        from consensus.benchmark.communities import CommunityGenerator, TransferSampler
 
         if self._crowd is None:
             # The communities must be the same in every process, so their seed (``people``) is the seed of the

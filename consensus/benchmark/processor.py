@@ -11,18 +11,12 @@ from typing import Final, NamedTuple, Self
 import psutil
 
 NODE_MODULE: Final = "consensus.node"
-"""A process is a node if its command line contains this text."""
 _CALCULATION_STEPS: Final = 200_000
 _REPETITIONS: Final = 5
 
 
 class ResourceUsage(NamedTuple):
-    """Resources used by a set of processes since they started.
-
-    Attributes:
-        seconds: user and system CPU time, including children that have exited.
-        wakes: how often their main threads slept and woke up, counted as voluntary context switches.
-    """
+    """CPU time, with that of exited children, and how often the main threads slept and woke up."""
 
     seconds: float
     wakes: int
@@ -40,7 +34,6 @@ class Processes:
 
     @classmethod
     def from_process_tree(cls, pid: int) -> Self:
-        """Collect process ``pid`` and all its descendants, and divide them into nodes and others."""
         parent = psutil.Process(pid)
         is_node_by_pid = {
             process.pid: NODE_MODULE in " ".join(process.cmdline())
@@ -51,11 +44,9 @@ class Processes:
         return cls(nodes, others)
 
     def nodes(self) -> ResourceUsage:
-        """The resources that the nodes have used so far."""
         return _total_usage(self._nodes)
 
     def others(self) -> ResourceUsage:
-        """The resources that all other processes of the bank have used so far."""
         return _total_usage(self._others)
 
 

@@ -1,19 +1,12 @@
-"""Runs a benchmark: puts a load on a running bank, measures it, and audits the bank afterwards.
-
-The load is sent by one or more *generator* processes. Each reports a *window*: the period that it measured,
-with its CPU time in that period.
-
-By default, each client sends its next operation as soon as the previous one is answered (a closed loop). If
-the options set a rate, operations start at that rate instead (an open loop).
-"""
+"""Runs a benchmark: puts a load on a running bank, measures it, and audits the bank afterwards."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -26,26 +19,18 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor.audit import audit
 
 PROGRESS_S: Final = 0.5
-"""The interval between progress reports."""
 BOTTLENECK_CPU_SHARE: Final = 0.9
 """A generator that used more than this share of a core may have limited the throughput."""
 
 Result = TypeVar("Result")
 Progress = Callable[[float, RunMetrics, int], None]
-"""A callback that receives the seconds measured so far, the metrics, and the planned number of operations.
-
-The planned number is 0 for a run of fixed duration.
-"""
+"""Gets the seconds measured so far, the metrics, and the planned operations (0 for a fixed duration)."""
 
 
 class Engine(NamedTuple):
     """Another system, such as etcd, that is measured in place of the bank.
 
-    Attributes:
-        dial: creates a client for the system.
-        audit: checks the system after the load.
-        about: a description of the system, to be included in the result.
-        ended: a future that raises an exception if the system stops answering. The run is then aborted.
+    ``about`` describes it in the result. ``ended`` fails if the system stops answering, which aborts the run.
     """
 
     dial: ConnectionFactory
@@ -61,17 +46,9 @@ async def run_bench(
     progress: Progress | None = None,
     engine: Engine | None = None,
 ) -> dict[str, Any]:
-    """Measure a running bank under a load, then check that money is conserved and replicas agree.
+    """Measure a running bank, or else ``engine``, under a load, and audit it.
 
-    If ``engine`` is given, that system is measured instead of the bank.
-
-    Returns:
-        The output of ``bench --json``, without ``parameters``.
-
-    Raises:
-        LoadError: an option is invalid.
-        TimeoutError: a cluster did not open a session in time.
-        GeneratorError: a load generator process failed; the message says how.
+    Returns the output of ``bench --json``, without ``parameters``.
     """
     options.check()
     if engine is not None:
@@ -120,7 +97,6 @@ async def _delayed_links(topology: Topology, secret: str, options: BenchOptions)
 
 
 def generator_usage(windows: Sequence[Window]) -> dict[str, Any]:
-    """The number of generator processes, the CPU usage of each, and whether they were a bottleneck."""
     cpu_shares = [round(window.processor_share, 3) for window in windows]
     return {
         "processes": len(cpu_shares),
@@ -164,17 +140,11 @@ async def _measure_in_this_process(
     dial: ConnectionFactory | None = None,
 ) -> tuple[RunMetrics, list[Window]]:
     load = Load(topology, secret, options, Share(), dial)  # the default share is the whole load
-    progress_task = None
     try:
         await load.connect()
-        if progress is not None:
-            progress_task = asyncio.create_task(
-                _report_progress(progress, lambda: (load.tally, load.until_s), load.operations)
-            )
-        window = await load.measure(time.monotonic())
+        with _reporting(progress, load, load.operations):
+            window = await load.measure(time.monotonic())
     finally:
-        if progress_task is not None:
-            progress_task.cancel()
         await load.close()
     return load.tally, [window]
 
@@ -182,31 +152,25 @@ async def _measure_in_this_process(
 async def _measure_in_child_processes(
     topology: Topology, secret: str, options: BenchOptions, progress: Progress | None
 ) -> tuple[RunMetrics, list[Window]]:
-    progress_task = None
     async with GeneratorPool(topology, secret, options) as pool:
         await pool.ready()
-        if progress is not None:
-            progress_task = asyncio.create_task(
-                _report_progress(progress, lambda: (pool.tally, pool.until_s), options.transactions)
-            )
-        try:
+        with _reporting(progress, pool, options.transactions):
             windows = await pool.measure()
-        finally:
-            if progress_task is not None:
-                progress_task.cancel()
     return pool.tally, windows
 
 
-async def _report_progress(
-    progress: Progress, get_metrics: Callable[[], tuple[RunMetrics, float]], planned_operations: int
-) -> None:
-    """Call ``progress`` periodically, until cancelled.
+@contextmanager
+def _reporting(progress: Progress | None, source: Load | GeneratorPool, planned: int) -> Iterator[None]:
+    async def report() -> None:
+        while progress is not None:
+            await asyncio.sleep(PROGRESS_S)
+            metrics, until_s = source.tally, source.until_s
+            # A report right after the warm-up would cover too short a time to give a meaningful rate.
+            if metrics.started_s and until_s - metrics.started_s >= PROGRESS_S / 2:
+                progress(until_s - metrics.started_s, metrics, planned)
 
-    ``get_metrics`` returns the metrics so far, and the monotonic time up to which they were counted.
-    """
-    while True:
-        await asyncio.sleep(PROGRESS_S)
-        metrics, until_s = get_metrics()
-        # A report right after the warm-up would cover too short a time to give a meaningful rate.
-        if metrics.started_s and until_s - metrics.started_s >= PROGRESS_S / 2:
-            progress(until_s - metrics.started_s, metrics, planned_operations)
+    task = asyncio.create_task(report())
+    try:
+        yield
+    finally:
+        task.cancel()

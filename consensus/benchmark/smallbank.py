@@ -32,21 +32,11 @@ SHARES: Final = {
     "write_check": 15,
     "send_payment": 25,
 }
-"""The share of each kind of transaction, in percent."""
 PENALTY: Final = 1
-"""The fee for a cheque that the customer cannot cover."""
 
 
 class SmallBank:
-    """Generates random operations for the customers of one cluster.
-
-    Args:
-        everywhere: the *branch* of each cluster, that is, its customer and vault accounts.
-        cluster: the cluster of the customers that begin an operation.
-        mix: ``cross_pct`` is the share of payments and amalgamations whose second customer is in another
-            cluster. ``amount_max`` is the maximum amount of a transaction.
-        seed: the same seed gives the same sequence.
-    """
+    """Draws operations for the customers of ``cluster``. ``everywhere`` has the branch of each cluster."""
 
     def __init__(self, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str) -> None:
         self._own_branch = everywhere[cluster]
@@ -66,7 +56,6 @@ class SmallBank:
         )
 
     def operation(self) -> Operation:
-        """Draw the next operation, choosing its kind according to ``SHARES``."""
         index = bisect_right(self._cumulative_shares, self._random() * self._cumulative_shares[-1])
         return self._operation_builders[index]()
 
@@ -128,7 +117,6 @@ class SmallBank:
         return branch.first + ACCOUNTS_PER_CUSTOMER * branch.pick(self._random)
 
     def _draw_two_customers(self) -> tuple[AccountId, AccountId]:
-        """The checking accounts of a payer and of a different customer, the payee."""
         payer = self._draw_checking_account(self._own_branch)
         if self._cross_share and self._random() < self._cross_share:
             other_branch = self._other_branches[int(self._random() * len(self._other_branches))]
@@ -144,13 +132,9 @@ class SmallBank:
 
 
 def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[AccountSnapshot]) -> Write:
-    """Build the transaction that pays a cheque of ``amount`` into ``vault``.
+    """The transaction that pays a cheque. ``seen`` is the checking and the savings account.
 
-    ``seen`` holds the version and balance of the checking account and of the savings account. The money comes
-    from checking first, and any remainder from savings.
-
-    If the amount exceeds both balances together, only ``PENALTY`` is charged. If the customer has no money at
-    all, the transaction aborts with ``insufficient_funds``, and the bank's log records the abort.
+    If the customer has no money at all, it aborts with ``insufficient_funds``.
     """
     (_, checking_balance), (_, savings_balance) = seen
     charge = amount if checking_balance + savings_balance >= amount else PENALTY

@@ -15,10 +15,11 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from consensus.benchmark.metrics import RunMetrics
+from consensus.benchmark.operations import AccountSnapshot, Operation, Operations
 from consensus.benchmark.pace import Pace
 from consensus.client.bank import BankClient, age_now_us
 from consensus.client.results import ABORTED, COMMITTED, ReadValues, TxResult
@@ -33,28 +34,21 @@ RETRY_PAUSE_MAX_S: Final = 0.1
 EARLY_S: Final = 0.0005
 """An operation that is due within this time starts now, because event loop timers have 1 ms resolution."""
 
+CONDITION_FAILED: Final = "condition_failed"
+"""The abort reason if an account changed between the read and the write. The operation is retried."""
+
 
 class OperationSource(Protocol):
-    """Generates random transfers and reads."""
+    def is_read(self) -> bool: ...
 
-    def is_read(self) -> bool:
-        """Draw whether the next operation is a read or a transfer."""
-
-    def account(self) -> AccountId:
-        """Draw the account to read."""
+    def account(self) -> AccountId: ...
 
     def legs(self) -> tuple[int, int, int, int]:
         """Draw a transfer, as (payer, -amount, payee, amount)."""
 
 
 class Run(Protocol):
-    """The state that the streams of a run share.
-
-    Attributes:
-        tally: the counts and latencies so far.
-        measuring: whether the run is in its measured window, the period after the warm-up.
-        stopping: whether the run is over, so that clients must start no more operations.
-    """
+    """The state that the streams of a run share. Once it is ``stopping``, clients start no operation."""
 
     tally: RunMetrics
     measuring: bool
@@ -68,19 +62,7 @@ class Run(Protocol):
 
 
 class Stream:
-    """The clients that share one connection. Their transfers are paid from accounts in one cluster.
-
-    Args:
-        bank_client: the connection to the bank. It is not one of the load's :class:`Client` objects.
-        cluster: the cluster of the paying accounts.
-        run: the state that all streams share.
-        new_client: creates one :class:`Client` of this stream.
-        clients: the number of clients, and thus the maximum number of operations in flight.
-        retries: the maximum number of retries for a transfer that lost a lock conflict.
-        level: the consistency level of reads.
-        bound_ms: how stale a balance may be in a bounded read.
-        seed: seeds the random pauses between retries.
-    """
+    """The ``clients`` that share the connection ``client``. They pay from accounts in one cluster."""
 
     def __init__(
         self,
@@ -102,7 +84,6 @@ class Stream:
         self.level = level
         self.bound_ms = bound_ms
         self.jitter_rng = random.Random(seed)
-        """Generates the random part of the pauses between retries."""
         self.pace: Pace | None = None
         """The schedule of an open loop, which must be set before :meth:`begin`; None for other loads."""
         self.clients = [new_client(self) for _ in range(clients)]
@@ -113,7 +94,6 @@ class Stream:
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self, now_s: float) -> None:
-        """Start every client at ``now_s`` on the monotonic clock."""
         self._started_s = now_s
         if self.pace is None:
             for client in self.clients:
@@ -134,7 +114,6 @@ class Stream:
                 client.update_longest_stall(now_s)
 
     def stop(self) -> None:
-        """End the run: no client begins another operation."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -143,7 +122,6 @@ class Stream:
         self._idle_clients = []
 
     def on_operation_done(self, client: Client, now_s: float) -> None:
-        """Give the next operation to a client that has finished its last one, or mark the client idle."""
         if self.run.stopping:
             self.run.one_idle()
         elif self.pace is None:
@@ -153,7 +131,6 @@ class Stream:
             self._start_due_operations()
 
     def _start_due_operations(self) -> None:
-        """Start due operations on idle clients. If the next operation is not due yet, set a timer."""
         assert self.pace is not None
         while self._idle_clients and (due := self.pace.next) is not None:
             wait_s = self._started_s + due.at_s - time.monotonic()
@@ -174,22 +151,15 @@ class Stream:
 
 
 class Client:
-    """A client with one operation in flight; it tracks its longest stall (time without a success).
+    """A client with one operation in flight. ``generator`` is None if a subclass draws the operations.
 
-    Args:
-        stream: the stream whose connection the client uses.
-        generator: draws transfers and reads; None if a subclass draws them.
-
-    Attributes:
-        last_success_s: the time of its last success; initially the time at which measuring began.
-        stalled_s: the longest time without success in the measured window, excluding idle time.
+    ``stalled_s`` is its longest time without a success in the measured window, excluding idle time.
     """
 
     __slots__ = ("_age_us", "_attempts", "_generator", "_legs", "_on_read", "_on_transfer",
                  "_scheduled_s", "_stream", "last_success_s", "stalled_s")  # fmt: skip
 
     retried = RETRYABLE_REASONS
-    """Abort reasons that cause a retry."""
 
     def __init__(self, stream: Stream, generator: OperationSource | None) -> None:
         self._stream = stream
@@ -199,7 +169,6 @@ class Client:
         self._on_read = self._read_done
         self._legs: tuple[int, int, int, int] = (0, 0, 0, 0)
         self._scheduled_s = 0.0
-        """The scheduled start of the current operation, from which its latency is measured."""
         self._age_us = 0
         """The "age" that retries carry: the timestamp of the first attempt. It is 0 until the first retry."""
         self._attempts = 0
@@ -207,13 +176,7 @@ class Client:
         self.stalled_s = 0.0
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
-        """Begin the next operation.
-
-        Args:
-            meant_s: its scheduled start, on the monotonic clock. The latency is measured from this time, not
-                from the actual start.
-            legs: the transfer to send; None to draw a random operation.
-        """
+        """Begin ``legs``, or a random operation. Its latency counts from ``meant_s``, its scheduled start."""
         stream = self._stream
         self._scheduled_s = meant_s
         if legs is None:
@@ -276,7 +239,6 @@ class Client:
         self._submit()
 
     def _submit(self) -> None:
-        """Send another attempt at the current transfer."""
         self._stream.bank_client.submit_nowait(self._legs, self._on_transfer, age_us=self._age_us)
 
     def _read_done(self, values: ReadValues) -> None:
@@ -290,6 +252,90 @@ class Client:
         self._stream.on_operation_done(self, now_s)
 
     def update_longest_stall(self, now_s: float) -> None:
-        """Update the longest stall; called when an operation succeeds or the measured window ends."""
         self.stalled_s = max(self.stalled_s, now_s - self.last_success_s)
         self.last_success_s = now_s
+
+
+class StepClient(Client):
+    """A client for operations that may read accounts and then build a transaction from them.
+
+    An operation is counted once: as a read if it writes nothing, otherwise as a transfer. It also appears in
+    the counts for its kind, such as ``send_payment``. Its latency includes all its steps and attempts.
+    """
+
+    __slots__ = ("_on_read_step", "_on_read_transaction", "_operation", "_workload")
+
+    retried = RETRYABLE_REASONS | {CONDITION_FAILED}
+
+    def __init__(self, stream: Stream, operations: Operations) -> None:
+        super().__init__(stream, None)
+        self._workload = operations
+        self._operation = Operation("none")  # a placeholder until the first operation starts
+        # The callbacks are bound once, so that no operation allocates a bound method.
+        self._on_read_step = self._read_step_done
+        self._on_read_transaction = self._read_transaction_done
+
+    def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
+        """Begin the workload's next operation, which was due at the monotonic time ``meant_s``."""
+        assert legs is None, "a replay has transfers only"
+        self._scheduled_s = meant_s
+        self._operation = self._workload.operation()
+        self._attempts = 1
+        self._age_us = 0
+        self._submit()
+
+    def _submit(self) -> None:
+        operation = self._operation
+        if not operation.reads:
+            self._stream.bank_client.submit_nowait(operation.legs, self._on_transfer, age_us=self._age_us)
+            return
+        stream = self._stream
+        accounts = operation.reads
+        if len(stream.bank_client.directory.clusters_of_accounts(accounts)) > 1:
+            # A migration has split the customer's accounts over two clusters. Only a transaction can read
+            # both atomically, so send a transaction in which each account has a delta of 0.
+            legs = tuple(value for account in accounts for value in (account, 0))
+            stream.bank_client.submit_nowait(legs, self._on_read_transaction, age_us=self._age_us)
+            return
+        # A read that precedes a write is always linearizable. A plain read uses the configured level.
+        level = Level.LINEARIZABLE
+        versions: tuple[int, ...] = ()
+        if operation.decide is None:
+            level = stream.level
+            if level == Level.RYW:  # read-your-writes
+                versions = tuple(stream.versions.get(account, 0) for account in accounts)
+        stream.bank_client.read_nowait(accounts, self._on_read_step, level, stream.bound_ms, versions)
+
+    def _read_step_done(self, values: ReadValues) -> None:
+        operation = self._operation
+        if operation.decide is None or values.outcome != "ok":
+            self._read_done(values)
+            return
+        state_by_account = values.values
+        self._submit_write([AccountSnapshot(*state_by_account[account]) for account in operation.reads])
+
+    def _read_transaction_done(self, result: TxResult) -> None:
+        if self._operation.decide is None or result.outcome != COMMITTED or result.stored is None:
+            self._transfer_done(result)
+            return
+        state_by_account = result.accounts
+        self._submit_write(
+            [AccountSnapshot(**state_by_account[account]) for account in self._operation.reads]
+        )
+
+    def _submit_write(self, account_states: Sequence[AccountSnapshot]) -> None:
+        assert self._operation.decide is not None
+        legs, conditions = self._operation.decide(account_states)
+        self._stream.bank_client.submit_nowait(legs, self._on_transfer, conditions, age_us=self._age_us)
+
+    def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
+        super()._count_transfer(result, latency_ms)
+        tally = self._stream.run.tally
+        tally.record_operation(self._operation.kind, result.outcome == COMMITTED, latency_ms)
+
+    def _read_done(self, values: ReadValues) -> None:
+        run = self._stream.run
+        if run.measuring:
+            latency_ms = (time.monotonic() - self._scheduled_s) * 1e3
+            run.tally.record_operation(self._operation.kind, values.outcome == "ok", latency_ms)
+        super()._read_done(values)

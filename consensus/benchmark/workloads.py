@@ -21,8 +21,6 @@ class Workload(NamedTuple):
     """One entry of ``WORKLOADS``.
 
     Attributes:
-        operations: creates the operation generator for one cluster. Its four arguments are the accounts of
-            all clusters, this cluster's id, the operation shares and a seed.
         width: the number of accounts per customer.
         sentence: describes the workload to the user, as in "Half of them read a balance". It is shown after
             a sentence about the operations, so it can refer to them as "they" or "them". If it is empty, a

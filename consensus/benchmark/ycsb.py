@@ -19,28 +19,18 @@ from consensus.benchmark.operations import AccountSnapshot, Branch, Operation, W
 from consensus.protocol.types import AccountId, ClusterId
 
 ACCOUNTS_PER_CUSTOMER: Final = 1
-"""The number of accounts per customer."""
 SKEWNESS: Final = 0.99
-"""The Zipf exponent."""
 READ_SHARE: Final = {"ycsb-a": 0.5, "ycsb-b": 0.95, "ycsb-c": 1.0, "ycsb-f": 0.5}
 """The share of reads in each workload; the rest are updates (read-modify-writes in F)."""
 READ_MODIFY_WRITE_WORKLOADS: Final = frozenset(("ycsb-f",))
-"""The workloads whose updates are read-modify-writes."""
 CONFIGURABLE_WORKLOAD: Final = "ycsb"
 """The name of the configurable workload, whose shares come from ``Mix``. YCSB property files use it."""
 
 
 class Ycsb:
-    """Generates random operations on accounts of one cluster.
+    """Draws operations for the customers of ``cluster``.
 
-    Args:
-        name: the name of the workload, which is either ``CONFIGURABLE_WORKLOAD`` or a key of ``READ_SHARE``.
-        everywhere: the *branch* of each cluster, that is, its customer and vault accounts.
-        cluster: the cluster whose customer accounts are read and updated.
-        mix: ``cross_pct`` is the share of updates that use a vault in another cluster, and ``amount_max`` is
-            the maximum amount. The workload ``CONFIGURABLE_WORKLOAD`` also uses ``read_pct`` and
-            ``modify_pct``.
-        seed: the same seed gives the same sequence.
+    ``mix.cross_pct`` is the share of updates that use a vault in another cluster.
     """
 
     def __init__(
@@ -59,7 +49,6 @@ class Ycsb:
         self._amount_max = mix.amount_max
 
     def operation(self) -> Operation:
-        """The next operation."""
         account = self._own_branch.first + self._own_branch.pick(self._random)
         if self._random() < self._read_share:
             return Operation("read", reads=(account,))

@@ -27,7 +27,6 @@ NUMERIC_OPTIONS: Final = {
     "threadcount": "clients",
     "target": "rate",
 }
-"""Maps YCSB properties to the equivalent benchmark options."""
 DISTRIBUTIONS: Final = {"uniform": UNIFORM, "zipfian": ZIPF, "hotspot": HOTSPOT}
 SHARES: Final = {
     "readproportion": 0.95,
@@ -43,9 +42,7 @@ UNSUPPORTED_OPERATIONS: Final = {
     "deleteproportion": "the accounts of a bank are fixed",
     "scanproportion": "the bank has no scans",
 }
-"""The properties of those kinds of operation that the bank cannot run, each with the reason."""
 IDENTIFYING_PROPERTIES: Final = ("recordcount", "operationcount")
-"""A text is recognised as a YCSB property file if it has one of these properties or one from ``SHARES``."""
 DISTRIBUTION_PROPERTY: Final = "requestdistribution"
 _USED_PROPERTIES: Final = (*NUMERIC_OPTIONS, *SHARES, DISTRIBUTION_PROPERTY)
 _MISSPELT_FROM: Final = 0.8
@@ -69,7 +66,6 @@ class PropertyFile(NamedTuple):
     ignored: list[str]
 
     def overridden_by(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the file's options, overridden by the values in ``given`` that are not None."""
         overrides = {name: value for name, value in given.items() if value is not None}
         merged = dict(self.options)
         # "duration" and "transactions" both set the length of the run, so overriding one discards both.
@@ -82,17 +78,10 @@ class PropertyFile(NamedTuple):
 
 
 def read_workload(path: str) -> dict[str, Any]:
-    """Convert a property file to options of ``manage.py bench``.
-
-    Raises:
-        LoadError: the file cannot be read, or needs an operation that the bank lacks; the message names
-            the property.
-    """
     return read_property_file(path).options
 
 
 def read_property_file(path: str) -> PropertyFile:
-    """Like :func:`read_workload`, but the result also names the properties that have no effect."""
     workload = _read_file(path)
     if workload.impossible:
         raise LoadError(f"workload: {path}: {unsupported_message(workload)}")
@@ -100,7 +89,6 @@ def read_property_file(path: str) -> PropertyFile:
 
 
 def unsupported_message(found: PropertyFile) -> str:
-    """The error message for a file that has unsupported properties."""
     return f"{'; '.join(found.impossible)}; change that to run the rest"
 
 
@@ -122,11 +110,6 @@ def is_workload(text: str) -> bool:
 
 
 def parse_workload(text: str) -> PropertyFile:
-    """Convert the text of a property file to benchmark options.
-
-    Raises:
-        LoadError: the text is not a property file, or a value is invalid; the message names the property.
-    """
     if len(text) > FILE_CHARS_MAX:
         raise LoadError(f"it is longer than {FILE_CHARS_MAX:,} characters, which is the limit")
     lines = _parse_properties(text)
@@ -168,11 +151,6 @@ def parse_workload(text: str) -> PropertyFile:
 
 
 def _add_shares(properties: dict[str, str], options: dict[str, Any]) -> list[str]:
-    """Add the share of each kind of operation to ``options``.
-
-    Returns:
-        A message for each kind of operation that the file asks for but the bank cannot run.
-    """
     shares = {name: _numeric_property(properties, name, default) for name, default in SHARES.items()}
     if not sum(shares.values()):
         raise LoadError("all proportions are 0")

@@ -106,7 +106,7 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
 async def _run_postgres(topology: Topology, bench: BenchOptions) -> AsyncIterator[Engine]:
     # Imported here, since the client takes a second to load and may not be installed.
     from consensus.benchmark.engines import postgres
-    from consensus.benchmark.engines.postgres_client import PostgresClient
+    from consensus.benchmark.engines.postgres import PostgresClient
 
     async with postgres.postgres_bank(topology, bench.clients) as bank:
         description = {

@@ -236,7 +236,7 @@ def test_cpu_usage_of_machine_and_generators() -> None:
 
 
 def test_load_description_uses_singular_or_plural_for_clients() -> None:
-    from consensus.benchmark.announce import describe_load
+    from consensus.benchmark.explain import describe_load
     from consensus.benchmark.options import BenchOptions
 
     assert describe_load(BenchOptions(clients=1)).startswith("1 client sends one")

@@ -7,8 +7,7 @@ import pytest
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import BenchOptions
-from consensus.benchmark.parameters import PARAMETERS, Parameter
-from consensus.benchmark.words import format_value
+from consensus.benchmark.parameters import PARAMETERS, Parameter, format_value
 from tests.benchmark.test_command import parse_bench_arguments
 
 # A numeric parameter's `least` and `most` are its inclusive bounds.

@@ -9,8 +9,7 @@ import csv
 import io
 
 from consensus.benchmark import csvfile
-from consensus.benchmark.communities import Traffic
-from consensus.benchmark.community_load import CommunityGenerator, TransferSampler
+from consensus.benchmark.communities import CommunityGenerator, Traffic, TransferSampler
 from consensus.benchmark.generator import Mix
 from consensus.benchmark.metrics import RunMetrics
 

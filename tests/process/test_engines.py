@@ -12,7 +12,7 @@ from consensus.benchmark.engines.missing import MissingError
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.benchmark.smallbank import SHARES
-from consensus.benchmark.steps import CONDITION_FAILED
+from consensus.benchmark.stream import CONDITION_FAILED
 from consensus.cli import bench_engines
 from consensus.supervisor.temporary_bank import topology_of
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
-from consensus.benchmark.words import LABELS
+from consensus.benchmark.parameters import LABELS
 from tests.site.fakes import Site
 
 

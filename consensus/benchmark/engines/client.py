@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, ClassVar
 
 from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN, ReadValues, TxResult
@@ -43,11 +43,9 @@ class EngineClient:
     # --- for subclasses ----------------------------------------------------------------------
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """Open every connection."""
         raise NotImplementedError
 
     async def disconnect(self) -> None:
-        """Close the connections that :meth:`start` opened."""
         raise NotImplementedError
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
@@ -55,7 +53,7 @@ class EngineClient:
 
         ``legs`` is a flat tuple (account, delta, account, delta, …). ``versions`` maps accounts to the
         versions that they must have. If an account has another version, the abort reason is
-        :data:`~consensus.benchmark.steps.CONDITION_FAILED`.
+        :data:`~consensus.benchmark.stream.CONDITION_FAILED`.
         """
         raise NotImplementedError
 
@@ -97,7 +95,6 @@ class EngineClient:
         versions: tuple[int, ...] = (),
         deadline_s: float | None = None,
     ) -> None:
-        """Read accounts. The read is always linearizable, whatever ``level`` is."""
         self._spawn(self._read(accounts, on_done))
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -146,3 +143,16 @@ def _required_versions(conditions: Sequence[int]) -> dict[int, int]:
     accounts, kinds, versions = conditions[::3], set(conditions[1::3]), conditions[2::3]
     assert kinds <= {Condition.VERSION_EQUALS}, f"the engine does not support conditions of kinds {kinds}"
     return dict(zip(accounts, versions, strict=True))
+
+
+async def settled_states(
+    fetch: Callable[[Any], Awaitable[Any]], replicas: Sequence[Any], timeout_s: float, poll_s: float
+) -> list[Any]:
+    """The state of each replica, once all are equal or the time is up."""
+    states = [await fetch(replica) for replica in replicas]
+    for _ in range(round(timeout_s / poll_s)):
+        if len(set(states)) == 1:
+            break
+        await asyncio.sleep(poll_s)
+        states = [await fetch(replica) for replica in replicas]
+    return states

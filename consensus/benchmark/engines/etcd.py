@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from consensus.benchmark.engines.client import settled_states
 from consensus.supervisor.temporary_bank import temporary_folder
 
 # Without this setting, gRPC prints a warning for each subprocess that is started. gRPC reads it on import.
@@ -36,20 +37,15 @@ from consensus.supervisor.ports import free_ports
 
 MEMBERS: Final = 3
 START_TIMEOUT_S: Final = 60.0
-"""How long the members may take to elect a leader."""
 STOP_TIMEOUT_S: Final = 10.0
-"""How long a member may take to exit before it is killed."""
 SETTLE_S: Final = 20.0
 """How long the audit waits for all members to reach the same state."""
 POLL_S: Final = 0.1
 OPERATIONS_MAX: Final = 128
 """etcd's default limit on the number of operations in one transaction."""
 KEYS_PER_PAGE: Final = 10_000
-"""The number of keys that the audit reads in one request."""
 PREFIX: Final = b"a"
-"""The key of an account is this prefix followed by the account's id."""
 KEY_RANGE_END: Final = b"b"
-"""The exclusive end of the key range that holds all accounts."""
 
 
 class EtcdBank(NamedTuple):
@@ -66,12 +62,7 @@ def key_of(account: int) -> bytes:
 
 @asynccontextmanager
 async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
-    """Start three members and create the accounts. On exit, stop the members and delete their data.
-
-    Raises:
-        MissingError: etcd is not installed.
-        RuntimeError: the members did not start; the message includes the tail of a log.
-    """
+    """Start three members and create the accounts. On exit, stop the members and delete their data."""
     program = etcd_path()
     ports = free_ports(2 * MEMBERS)
     client_ports, peer_ports = ports[:MEMBERS], ports[MEMBERS:]
@@ -174,16 +165,8 @@ async def _create_accounts(bank: EtcdBank) -> None:
 
 
 async def audit(bank: EtcdBank) -> dict[str, Any]:
-    """Check that the total money is unchanged, and that all members hold the same accounts.
-
-    The result has the same form as that of :func:`consensus.supervisor.audit.audit`.
-    """
-    states = [await _total_and_digest(port) for port in bank.ports]
-    for _ in range(round(SETTLE_S / POLL_S)):
-        if len(set(states)) == 1:
-            break
-        await asyncio.sleep(POLL_S)
-        states = [await _total_and_digest(port) for port in bank.ports]
+    """The result has the form of :func:`consensus.supervisor.audit.audit`."""
+    states = await settled_states(_total_and_digest, bank.ports, SETTLE_S, POLL_S)
     total, _digest = states[0]
     expected_total = bank.topology.accounts * bank.topology.initial_balance
     members_agree = len(set(states)) == 1
@@ -199,7 +182,6 @@ async def audit(bank: EtcdBank) -> dict[str, Any]:
 
 
 async def _total_and_digest(port: int) -> tuple[int, str]:
-    """Read all accounts from one member's local state; return their total balance and a digest of them."""
     api = EtcdApi(port)
     total, digest, start_key = 0, hashlib.blake2b(), PREFIX
     try:

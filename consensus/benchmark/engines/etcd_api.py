@@ -91,8 +91,6 @@ The comparison tests for equality, because ``Compare.result`` is left at its def
 
 
 class EtcdApi:
-    """gRPC stubs for one etcd member."""
-
     def __init__(self, port: int) -> None:
         self._channel = grpc.aio.insecure_channel(
             f"127.0.0.1:{port}",
@@ -103,7 +101,6 @@ class EtcdApi:
         self.status = self._stub("Maintenance/Status", "Status")
 
     def _stub(self, path: str, name: str) -> Any:
-        """The stub for the RPC at ``path``, whose messages are ``<name>Request`` and ``<name>Response``."""
         return self._channel.unary_unary(
             f"/{_PACKAGE}.{path}",
             request_serializer=_MESSAGE_CLASSES[f"{name}Request"].SerializeToString,

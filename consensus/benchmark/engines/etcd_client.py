@@ -26,7 +26,7 @@ from consensus.benchmark.engines.etcd_api import (
     RequestOp,
     TxnRequest,
 )
-from consensus.benchmark.steps import CONDITION_FAILED
+from consensus.benchmark.stream import CONDITION_FAILED
 from consensus.protocol.types import ClusterId
 
 DEADLINE_S: Final = 3.0
@@ -35,7 +35,11 @@ CONNECTIONS: Final = 4
 
 
 class EtcdClient(EngineClient):
-    """Sends every request to the leader, which saves a hop inside etcd."""
+    """Sends every request to the leader, which saves a hop inside etcd.
+
+    A transfer is an optimistic transaction. It reads its accounts, then writes the new balances on the
+    condition that none has changed since. Otherwise etcd returns the current values, and it tries again.
+    """
 
     failures = (grpc.aio.AioRpcError,)
 
@@ -100,7 +104,6 @@ class EtcdClient(EngineClient):
                 return "lock_conflict"
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        """Read the version and balance of each account in one transaction."""
         txn_response = await next(self._round_robin).txn(TxnRequest(success=_read_requests(accounts)))
         return {
             account: (_account_version(kv), int(kv.value))
@@ -109,7 +112,6 @@ class EtcdClient(EngineClient):
         }
 
     def named(self, failure: Exception) -> str:
-        """Label a failure with its gRPC status code, such as ``unavailable``."""
         assert isinstance(failure, grpc.aio.AioRpcError)
         return str(failure.code().name).lower()
 

@@ -1,7 +1,4 @@
-"""Checks whether PostgreSQL and etcd are installed, so that the bank can be compared with them.
-
-Each of these *engines* needs its server program and its Python client library.
-"""
+"""Checks whether PostgreSQL and etcd are installed, so that the bank can be compared with them."""
 
 from __future__ import annotations
 
@@ -24,11 +21,6 @@ class MissingError(Exception):
 
 
 def postgres_bin_folder() -> Path:
-    """The folder of PostgreSQL's programs.
-
-    Raises:
-        MissingError: PostgreSQL is not installed.
-    """
     # Debian has one folder for each version. Use the newest, or else look on the PATH.
     candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=_postgres_version)
     initdb = str(candidates[-1]) if candidates else shutil.which("initdb")
@@ -44,11 +36,6 @@ def _postgres_version(initdb: Path) -> list[int]:
 
 
 def etcd_path() -> str:
-    """The path of etcd.
-
-    Raises:
-        MissingError: etcd is not installed.
-    """
     path = shutil.which("etcd")
     if path is None:
         raise MissingError("etcd is not installed here; on Debian: apt-get install etcd-server")
@@ -56,11 +43,6 @@ def etcd_path() -> str:
 
 
 def require(engine: str) -> None:
-    """Check that an engine can run here.
-
-    Raises:
-        MissingError: its server, or a Python package of its client, is not installed.
-    """
     if engine == PAXOS:
         return
     missing_packages = [
@@ -71,7 +53,6 @@ def require(engine: str) -> None:
             f"the Python client of {TITLES[engine]} is not installed here: "
             f"pip install {' '.join(missing_packages)}"
         )
-    # Each of these raises MissingError if the server is not installed.
     if engine == POSTGRES:
         postgres_bin_folder()
     else:

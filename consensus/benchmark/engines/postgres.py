@@ -13,16 +13,19 @@ prepare and commit.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import shutil
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import asyncpg
 
+from consensus.benchmark.engines.client import EngineClient, settled_states
 from consensus.benchmark.engines.missing import postgres_bin_folder
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId
@@ -31,7 +34,6 @@ from consensus.supervisor.temporary_bank import temporary_folder
 
 STANDBYS: Final = 2
 START_S: Final = 60.0
-"""How long a server may take to start, and how long the standbys may take to connect."""
 POLL_S: Final = 0.1
 USER: Final = "postgres"
 DATABASE: Final = "postgres"
@@ -69,23 +71,21 @@ version given in ``versions``. It returns the abort reason, or an empty string o
 COUNT_STANDBYS_QUERY: Final = """
 SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'
 """
-"""Counts the standbys that receive a primary's log and can acknowledge its commits."""
 STATE_QUERY: Final = """
 SELECT sum(balance), md5(string_agg(id || ':' || balance || ':' || version, ',' ORDER BY id)) FROM accounts
 """
-"""Selects the total balance and a digest of all rows."""
+
+PAY: Final = "SELECT pay($1::integer[], $2::bigint[], $3::integer[], $4::integer[])"
+READ: Final = "SELECT id, version, balance FROM accounts WHERE id = ANY ($1::integer[])"
+LOCK_ERRORS: Final = (asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError)
 
 
 class Server(NamedTuple):
-    """The port and the data folder of one PostgreSQL server."""
-
     port: int
     folder: Path
 
 
 class Shard(NamedTuple):
-    """The servers that take the place of one cluster of the bank."""
-
     cluster: Cluster
     primary: Server
     standbys: list[Server]
@@ -102,14 +102,7 @@ class PostgresBank(NamedTuple):
 
 @asynccontextmanager
 async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[PostgresBank]:
-    """Start the primaries and standbys, and create the accounts. On exit, stop them and delete their data.
-
-    ``clients`` is the number of concurrent clients that the servers must accept.
-
-    Raises:
-        MissingError: PostgreSQL is not installed.
-        RuntimeError: a server did not start; the message includes the tail of its output.
-    """
+    """Start the primaries and standbys, and create the accounts. On exit, stop them and delete their data."""
     bin_folder = postgres_bin_folder()
     with temporary_folder("paxos-bank-postgres-") as temp_folder:
         temp_folder.chmod(0o755)
@@ -184,7 +177,6 @@ class _ProgramRunner:
 
 
 def _configure(server: Server, temp_folder: Path, clients: int, standby_names: list[str]) -> None:
-    """Append the settings that the benchmark needs to the server's ``postgresql.conf``."""
     # Each client may hold a connection and a prepared transaction on every primary.
     max_connections = clients + 20
     lines = [
@@ -210,9 +202,17 @@ async def connect(socket: Path, port: int) -> Any:
     return await asyncpg.connect(host=str(socket), port=port, user=USER, database=DATABASE)
 
 
-async def _create_accounts(server: Server, temp_folder: Path, cluster: Cluster, balance: int) -> None:
-    connection = await connect(temp_folder, server.port)
+@asynccontextmanager
+async def _connected(socket: Path, port: int) -> AsyncIterator[Any]:
+    connection = await connect(socket, port)
     try:
+        yield connection
+    finally:
+        await connection.close()
+
+
+async def _create_accounts(server: Server, temp_folder: Path, cluster: Cluster, balance: int) -> None:
+    async with _connected(temp_folder, server.port) as connection:
         # The standbys do not exist yet, so commits must not wait for them.
         await connection.execute("SET synchronous_commit = local")
         await connection.execute(SCHEMA)
@@ -223,44 +223,27 @@ async def _create_accounts(server: Server, temp_folder: Path, cluster: Cluster, 
             balance,
         )
         await connection.execute("VACUUM ANALYZE accounts")
-    finally:
-        await connection.close()
 
 
 async def _wait_for_standbys(server: Server, temp_folder: Path) -> None:
-    """Wait until both standbys receive the log."""
-    connection = await connect(temp_folder, server.port)
-    try:
+    async with _connected(temp_folder, server.port) as connection:
         async with asyncio.timeout(START_S):
             while await connection.fetchval(COUNT_STANDBYS_QUERY) < STANDBYS:  # noqa: ASYNC110  (PostgreSQL sends no event)
                 await asyncio.sleep(POLL_S)
-    finally:
-        await connection.close()
 
 
 async def _fetch_version(server: Server, temp_folder: Path) -> str:
-    connection = await connect(temp_folder, server.port)
-    try:
+    async with _connected(temp_folder, server.port) as connection:
         return str(await connection.fetchval("SHOW server_version"))
-    finally:
-        await connection.close()
 
 
 async def audit(bank: PostgresBank) -> dict[str, Any]:
-    """Add up the money of all shards, and compare each standby with its primary.
-
-    The result has the same format as that of :func:`consensus.supervisor.audit.audit`.
-    """
+    """The result has the form of :func:`consensus.supervisor.audit.audit`."""
     total = 0
     cluster_reports: list[dict[str, Any]] = []
     for cluster_id, shard in bank.shards.items():
-        states = [await _fetch_state(bank, server) for server in (shard.primary, *shard.standbys)]
-        # Poll until the standbys have caught up with the primary.
-        for _ in range(round(SETTLE_S / POLL_S)):
-            if len(set(states)) == 1:
-                break
-            await asyncio.sleep(POLL_S)
-            states = [await _fetch_state(bank, server) for server in (shard.primary, *shard.standbys)]
+        servers = (shard.primary, *shard.standbys)
+        states = await settled_states(partial(_fetch_state, bank), servers, SETTLE_S, POLL_S)
         shard_total, _digest, prepared_count = states[0]  # the primary's state
         total += shard_total
         replicas_agree = len(set(states)) == 1 and not prepared_count
@@ -277,10 +260,134 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
 
 async def _fetch_state(bank: PostgresBank, server: Server) -> tuple[int, str, int]:
     """The total balance, a digest of all rows, and the number of transactions that are still prepared."""
-    connection = await connect(bank.socket, server.port)
-    try:
+    async with _connected(bank.socket, server.port) as connection:
         total, digest = await connection.fetchrow(STATE_QUERY)
         prepared_count = await connection.fetchval("SELECT count(*) FROM pg_prepared_xacts")
         return int(total), str(digest), int(prepared_count)
-    finally:
-        await connection.close()
+
+
+class _Part(NamedTuple):
+    """One shard's part of a transfer. The fields are the arguments of the SQL function ``pay``."""
+
+    accounts: list[int]
+    deltas: list[int]
+    read_accounts: list[int]
+    versions: list[int]
+
+
+class _AbortError(Exception): ...
+
+
+async def _skip_reset(connection: Any) -> None:
+    """Skip the pool's connection reset: it costs a query, and transfers leave no transaction open."""
+
+
+class PostgresClient(EngineClient):
+    failures = (asyncpg.PostgresError, OSError, asyncpg.InterfaceError)
+    _transaction_numbers = itertools.count()
+
+    def __init__(self, bank: PostgresBank, clients: int) -> None:
+        super().__init__(bank.topology)
+        self._bank = bank
+        self._pool_size = max(1, clients)
+        self._pools: dict[ClusterId, Any] = {}
+
+    async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
+        """Open all connections in advance, because PostgreSQL starts a process for each one."""
+        for cluster, shard in self._bank.shards.items():
+            self._pools[cluster] = await asyncpg.create_pool(
+                host=str(self._bank.socket),
+                port=shard.primary.port,
+                user=USER,
+                database=DATABASE,
+                min_size=self._pool_size,
+                max_size=self._pool_size,
+                reset=_skip_reset,
+            )
+
+    async def disconnect(self) -> None:
+        await asyncio.gather(*(pool.close() for pool in self._pools.values()))
+
+    async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
+        parts = self._split_by_shard(legs, versions)
+        try:
+            if len(parts) > 1:
+                await self._two_phase_commit(parts)
+                return None
+            ((cluster, part),) = parts.items()
+            async with self._pools[cluster].acquire() as connection:
+                abort_reason: str = await connection.fetchval(PAY, *part)  # empty on success
+                return abort_reason or None
+        except _AbortError as error:
+            return str(error)
+        except LOCK_ERRORS:
+            return "lock_timeout"
+
+    async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
+        """Read each account's (version, balance) in one statement, so that all come from one snapshot."""
+        (cluster,) = self.directory.clusters_of_accounts(accounts)
+        async with self._pools[cluster].acquire() as connection:
+            rows = await connection.fetch(READ, accounts)
+        return {account: (version, balance) for account, version, balance in rows}
+
+    def _split_by_shard(self, legs: tuple[int, ...], versions: dict[int, int]) -> dict[ClusterId, _Part]:
+        parts: dict[ClusterId, _Part] = {}
+
+        def part_for(account: int) -> _Part:
+            (cluster,) = self.directory.clusters_of_accounts((account,))
+            return parts.setdefault(cluster, _Part([], [], [], []))
+
+        for account, delta in zip(legs[::2], legs[1::2], strict=True):
+            shard_part = part_for(account)
+            shard_part.accounts.append(account)
+            shard_part.deltas.append(delta)
+        for account, version in versions.items():
+            shard_part = part_for(account)
+            shard_part.read_accounts.append(account)
+            shard_part.versions.append(version)
+        return parts
+
+    async def _two_phase_commit(self, parts: dict[ClusterId, _Part]) -> None:
+        """Run two-phase commit: prepare on every primary at the same time, then commit on each.
+
+        If a primary fails to prepare, the others roll back, and the first error is raised.
+        """
+        transaction_id = f"p{os.getpid()}-{next(self._transaction_numbers)}"
+        connections = {cluster: await self._pools[cluster].acquire() for cluster in sorted(parts)}
+        try:
+            results = await asyncio.gather(
+                *(
+                    self._prepare(connections[cluster], transaction_id, part)
+                    for cluster, part in parts.items()
+                ),
+                return_exceptions=True,
+            )
+            errors = [result for result in results if isinstance(result, BaseException)]
+            decision = "ROLLBACK" if errors else "COMMIT"
+            prepared_clusters = [
+                cluster
+                for cluster, result in zip(parts, results, strict=True)
+                if not isinstance(result, BaseException)
+            ]
+            await asyncio.gather(
+                *(
+                    connections[cluster].execute(f"{decision} PREPARED '{transaction_id}'")
+                    for cluster in prepared_clusters
+                )
+            )
+            if errors:
+                raise errors[0]
+        finally:
+            for cluster, connection in connections.items():
+                await self._pools[cluster].release(connection)
+
+    async def _prepare(self, connection: Any, transaction_id: str, part: _Part) -> None:
+        await connection.execute("BEGIN")
+        try:
+            reason = await connection.fetchval(PAY, *part)
+            if reason:
+                raise _AbortError(reason)
+            await connection.execute(f"PREPARE TRANSACTION '{transaction_id}'")
+        except BaseException:
+            await connection.execute("ROLLBACK")
+            raise

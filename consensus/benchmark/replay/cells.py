@@ -3,6 +3,9 @@
 A :class:`Block` holds the bytes of the rows, and a cell is a pair of offsets into those bytes. A *word* is
 eight consecutive bytes read as one little-endian 64-bit integer, so one array operation processes eight
 characters of every cell.
+
+Only :mod:`csv` knows the rules for quotes: a block that has one is split by that module first. It does not
+read every block, because a million rows that are parsed cell by cell take more than ten seconds.
 """
 
 from __future__ import annotations
@@ -19,7 +22,6 @@ from consensus.text_files.tables import numbered_rows
 
 T = TypeVar("T")
 IntArray = NDArray[np.int64]
-"""An array of integers, usually byte offsets or row indexes."""
 Flags = NDArray[np.bool_]
 Words = NDArray[np.uint64]
 
@@ -56,7 +58,6 @@ class Cells(NamedTuple):
     ends: IntArray
 
     def select_rows(self, rows: Any) -> Cells:
-        """Select the cells of ``rows``, which is an array of indexes or a boolean mask."""
         return Cells(self.starts[rows], self.ends[rows])
 
     @property
@@ -65,18 +66,9 @@ class Cells(NamedTuple):
 
 
 class Block:
-    """A chunk of complete rows from a table.
+    """Complete rows of a table, which follow ``before`` lines of the file.
 
-    Args:
-        text: lines that end with a line feed.
-        before: the number of lines in the file before this text.
-
-    Attributes:
-        rows: the number of rows, excluding empty ones.
-        lines: the number of lines, including empty ones.
-
-    Raises:
-        QuoteError: a quoted cell is not closed.
+    ``rows`` does not count empty ones, and ``lines`` does.
     """
 
     def __init__(self, text: str, separator: str, before: int = 0) -> None:
@@ -84,21 +76,16 @@ class Block:
         self._row_line_numbers: IntArray | None = None
         self._char_offsets: dict[str, IntArray] = {}
         self._is_ascii = text.isascii()
-        encoded_text = text.encode("utf-8", "surrogateescape")
-        self._has_quotes = '"' in text
-        if self._has_quotes and not self._find_boundaries(encoded_text, ord(separator)):
-            # The quoting is too complex for array operations, so let the csv module split the rows.
-            encoded_text, row_line_numbers = _split_with_csv_module(text, separator, before)
-            self._has_quotes = False
+        if '"' in text:
+            encoded_text, self._row_line_numbers = _split_with_csv_module(text, separator, before)
             self._find_boundaries(encoded_text, ord(DIVIDER))
-            self._row_line_numbers = row_line_numbers
-        elif not self._has_quotes:
-            self._find_boundaries(encoded_text, ord(separator))
+        else:
+            self._find_boundaries(text.encode("utf-8", "surrogateescape"), ord(separator))
+
         # _boundaries now holds the offsets of all separators and line ends. line_ends holds indexes into
         # _boundaries, and each row lies between two consecutive line ends.
         line_ends = np.flatnonzero(self._data[self._boundaries] == NEW_LINE)
-        rows_may_span_lines = self._has_quotes or self._row_line_numbers is not None
-        self.lines = text.count("\n") if rows_may_span_lines else len(line_ends) - 1
+        self.lines = len(line_ends) - 1 if self._row_line_numbers is None else text.count("\n")
         first_boundaries, last_boundaries = line_ends[:-1], line_ends[1:]
         cell_counts = last_boundaries - first_boundaries
         row_lengths = self._boundaries[last_boundaries] - self._boundaries[first_boundaries]
@@ -109,21 +96,13 @@ class Block:
         self.rows = len(self._first_boundaries)
 
     def column(self, index: int) -> Cells:
-        """The cells of column ``index``. A row that is too short contributes an empty cell.
-
-        Raises:
-            RowError: a cell is longer than ``VALUE_BYTES_MAX``.
-        """
+        """The cells of column ``index``. A row that is too short contributes an empty cell."""
         left_boundaries = self._first_boundaries + np.minimum(index, self._cell_counts - 1)
         starts, ends = self._boundaries[left_boundaries] + 1, self._boundaries[left_boundaries + 1]
         starts = np.where(self._cell_counts > index, starts, ends)
         for row in np.flatnonzero(ends - starts > VALUE_BYTES_MAX)[:1].tolist():
             raise self.row_error(row, f"cell {index + 1} has more than {VALUE_BYTES_MAX:,} bytes, the limit")
-        starts, ends = self._trim_spaces(starts, ends)
-        if self._has_quotes:
-            is_quoted = (self._data[starts] == QUOTE) & (ends - starts >= 2)
-            starts, ends = self._trim_spaces(starts + is_quoted, ends - is_quoted)
-        return Cells(starts, ends)
+        return Cells(*self._trim_spaces(starts, ends))
 
     @property
     def widths(self) -> IntArray:
@@ -151,8 +130,7 @@ class Block:
         first_boundary = self._first_boundaries[row_index]
         last_boundary = first_boundary + self._cell_counts[row_index]
         boundaries = self._boundaries[first_boundary : last_boundary + 1].tolist()
-        cells = [self._decode(start + 1, end).strip() for start, end in pairwise(boundaries)]
-        return [cell[1:-1] if self._has_quotes and cell[:1] == '"' else cell for cell in cells]
+        return [self._decode(start + 1, end).strip() for start, end in pairwise(boundaries)]
 
     def line(self, byte_offset: int) -> int:
         """The line number in the file, counted from 1, of the row that contains ``byte_offset``."""
@@ -168,9 +146,6 @@ class Block:
         """Call ``parse`` once for each distinct text among ``cells``.
 
         Returns the list of parsed values and, for each cell, the index of its value in that list.
-
-        Raises:
-            RowError: ``parse`` rejected a cell. The error's ``byte_offset`` is the offset of that cell.
         """
         _, first_occurrences, inverse = np.unique(self.keys(cells), return_index=True, return_inverse=True)
         # Parse in file order, because the first unambiguous number sets the decimal mark for later ones.
@@ -318,11 +293,7 @@ class Block:
             self._char_offsets[char] = offsets
         return offsets[np.searchsorted(offsets, starts)]
 
-    def _find_boundaries(self, encoded_text: bytes, separator: int) -> bool:
-        """Store the padded text, and find the offsets of all separators and line ends in it.
-
-        Returns False if there are quotes inside cells, which only :mod:`csv` can parse.
-        """
+    def _find_boundaries(self, encoded_text: bytes, separator: int) -> None:
         padding = b"\n" * PADDING
         self._bytes = b"".join(
             (padding, encoded_text, b"" if encoded_text.endswith(b"\n") else b"\n", padding)
@@ -333,18 +304,7 @@ class Block:
         self._words: Words = np.ndarray((len(data) - 7,), "<u8", data.data, 0, (1,))
         # Include the last line feed of the front padding: it is the boundary before the first row.
         unpadded = data[PADDING - 1 : len(data) - PADDING]
-        boundaries = np.flatnonzero((unpadded == separator) | (unpadded == NEW_LINE)) + PADDING - 1
-        if self._has_quotes:
-            quote_offsets = np.flatnonzero(data == QUOTE)
-            # The bytes before opening quotes and after closing quotes must all be boundaries.
-            bytes_around_quotes = data[np.concatenate((quote_offsets[::2] - 1, quote_offsets[1::2] + 1))]
-            is_boundary = (bytes_around_quotes == separator) | (bytes_around_quotes == NEW_LINE)
-            if len(quote_offsets) % 2 or not is_boundary.all():
-                return False
-            # A separator or line end after an odd number of quotes is inside a quoted cell.
-            boundaries = boundaries[np.searchsorted(quote_offsets, boundaries) % 2 == 0]
-        self._boundaries = boundaries
-        return True
+        self._boundaries = np.flatnonzero((unpadded == separator) | (unpadded == NEW_LINE)) + PADDING - 1
 
     def _trim_spaces(self, starts: IntArray, ends: IntArray) -> tuple[IntArray, IntArray]:
         while (is_space := (self._data[starts] <= SPACE) & (starts < ends)).any():
@@ -365,7 +325,6 @@ def packed(text: str) -> int:
 _MIDNIGHT: Final = np.uint64(packed("00:00:00"))
 _TIME_OF_DAY_LENGTH: Final = 8
 _UTC_SUFFIXES: Final = np.array(list(map(packed, ("", "Z", " UTC", " GMT"))), np.uint64)
-"""Suffixes of a time that do not change its value."""
 
 
 def _scramble(word: Words) -> Words:
@@ -376,12 +335,11 @@ def _scramble(word: Words) -> Words:
 
 
 def _split_with_csv_module(text: str, separator: str, lines_before: int) -> tuple[bytes, IntArray]:
-    """Use :mod:`csv` to split rows that have quotes inside their cells.
-
-    Returns the rows with :data:`DIVIDER` between their cells, and the line number at which each row starts.
-    """
+    """The rows with :data:`DIVIDER` between their cells, and the line on which each row starts."""
     rows, line_numbers = [], []
-    for row, line_number in numbered_rows(text.replace(DIVIDER, " "), separator, lines_before):
+    if separator != DIVIDER:
+        text = text.replace(DIVIDER, " ")
+    for row, line_number in numbered_rows(text, separator, lines_before):
         # Replace line feeds inside cells, so that each row of the result is one line.
         rows.append(DIVIDER.join(row).replace("\n", " "))
         line_numbers.append(line_number - lines_before)

@@ -32,7 +32,6 @@ from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
 
 VALID: Final = 0
 BLANK_OR_COMMENT: Final = 1
-"""Reason code for a blank row or a comment; these are not counted."""
 NO_AMOUNT: Final = 2
 NEGATIVE: Final = 3
 ZERO: Final = 4
@@ -62,11 +61,7 @@ DATE_LENGTH: Final = len("2017-01-31")
 
 
 class SkippedRows:
-    """Counts skipped rows by reason.
-
-    Attributes:
-        first: a message with the line number of the first skipped row, and the reason. The caller sets it.
-    """
+    """Counts skipped rows by reason. The caller sets ``first``, the line and reason of the first."""
 
     def __init__(self) -> None:
         self.first = ""
@@ -83,7 +78,6 @@ class SkippedRows:
 
     @property
     def by_reason(self) -> dict[str, int]:
-        """The number of rows for each reason, the most frequent first."""
         return {REASONS[reason]: count for reason, count in self._counts.most_common()}
 
 
@@ -96,11 +90,7 @@ class OwnFormatParser:
         self._time_decimal_mark = "." if table.separator == "," else ","
 
     def read(self, block: Block, transfers_max: int) -> NDArray[Any]:
-        """Parse the first ``transfers_max`` transfers of a block, as :data:`.transfers.RECORD`.
-
-        Raises:
-            RowError: a row is invalid; ``byte_offset`` is the offset of its time cell.
-        """
+        """Parse the first ``transfers_max`` transfers of a block, as :data:`.transfers.RECORD`."""
         cells = {field: block.column(index) for field, index in self._columns.items()}
         records = np.zeros(block.rows, RECORD)
         time_digits, powers, is_valid = block.parse_numbers(cells["time"], self._time_decimal_mark)
@@ -131,11 +121,6 @@ class OwnFormatParser:
         return records[keep_row][:transfers_max]
 
     def _parse_unusual(self, row: Sequence[str], byte_offset: int) -> tuple[float, int, int, int, int]:
-        """Parse a row in an unusual notation as (time in seconds, payer, payee, amount digits, power).
-
-        Raises:
-            RowError: the row is not a transfer. The error is fatal, and carries ``byte_offset``.
-        """
         try:
             return self._parse_transfer(row)
         except (RowError, ValueError) as error:
@@ -177,11 +162,7 @@ class OwnFormatParser:
 
 
 class ForeignFormatParser:
-    """Parses tables with arbitrary account names, amounts and times; skips rows that are not transfers.
-
-    Attributes:
-        reversed: the number of deposits, whose payer and payee were swapped (see ``DEPOSIT_TYPES``).
-    """
+    """Skips rows that are not transfers. ``reversed`` counts the deposits (see ``DEPOSIT_TYPES``)."""
 
     def __init__(self, table: Table, numbers: Numbers, times: Times) -> None:
         self._table = table
@@ -197,20 +178,15 @@ class ForeignFormatParser:
         """Parse the first ``transfers_max`` transfers of a block.
 
         In the returned records, payers and payees are indexes into ``accounts``.
-
-        Raises:
-            RowError: a cell is ambiguous, or there are too many accounts.
         """
         payer_cells, payee_cells = (block.column(self._table.columns[field]) for field in ("from", "to"))
         digits, powers, is_number = self._parse_amounts(block)
         at_s = self._parse_times(block)
-        # Each row gets a code: either VALID or the reason for skipping it. Check amounts and times first.
         reasons = np.select(
             [~is_number, digits < 0, digits == 0, ~np.isfinite(at_s)],
             [NO_AMOUNT, NEGATIVE, ZERO, NO_TIME],
             VALID,
         )
-        # Check the account names of the rows that remain.
         rows = np.flatnonzero(reasons == VALID)
         payers, payees = (
             self._name_parser.read(block, cells.select_rows(rows)) for cells in (payer_cells, payee_cells)
@@ -243,7 +219,6 @@ class ForeignFormatParser:
         return records
 
     def _parse_amounts(self, block: Block) -> tuple[IntArray, IntArray, Flags]:
-        """Parse the amounts as (digits, powers, is_number). Without an amount column, every amount is 1."""
         if "amount" in self._table.columns:
             return amounts(block, block.column(self._table.columns["amount"]), self._number_parser)
         return np.ones(block.rows, np.int64), np.zeros(block.rows, np.int64), np.ones(block.rows, np.bool_)
@@ -354,14 +329,7 @@ def is_own_format(table: Table, row: Sequence[str]) -> bool:
 
 
 def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, IntArray, Flags]:
-    """Parse a column of amounts. ``numbers`` is the slower parser.
-
-    Returns three arrays: the digits, the power of ten, and whether the cell is a number at all. For example,
-    12.50 has the digits 1250 and the power -2.
-
-    Raises:
-        RowError: a number is ambiguous.
-    """
+    """Parse a column as (digits, power of ten, is a number). ``numbers`` is the slower parser."""
 
     def split_number(cell: str) -> tuple[int, int]:
         try:
@@ -384,13 +352,7 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, Int
 
 
 def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
-    """Parse a column of times as seconds since a fixed moment. ``times`` is the slower parser.
-
-    The result is NaN for a cell without a time.
-
-    Raises:
-        RowError: a date is ambiguous.
-    """
+    """Parse a column as seconds since a fixed moment, or NaN. ``times`` is the slower parser."""
     if times.unit_s:  # the times are numbers in this unit, not dates
         digits, powers, is_parsed = block.parse_numbers(cells, times.numbers.mark or ".")
         at_s: Seconds = digits * 10.0**powers * times.unit_s

@@ -5,16 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 REPLAY_TARGET_S: Final = 1_800.0
-""":func:`speed_suggestion` suggests a speed at which the replay takes less than this."""
 UNITS: Final = (("days", 86_400.0), ("h", 3_600.0), ("min", 60.0), ("s", 1.0))
-"""The label of each unit and its length in seconds, longest first."""
 
 
 def describe_length(seconds: float, speed: float) -> str:
-    """Describe how long a trace of ``seconds`` lasts, and how long its replay takes at ``speed``.
-
-    If ``speed`` is 1 and the trace lasts a minute or more, the text suggests a higher speed.
-    """
     description = f"{format_duration(seconds)} of trace"
     if speed != 1:
         return f"{description}; --speed {speed:.15g} makes that {format_duration(seconds / speed)}"
@@ -24,7 +18,6 @@ def describe_length(seconds: float, speed: float) -> str:
 
 
 def speed_suggestion(seconds: float) -> str:
-    """Suggest a ``--speed`` option for a long trace. The speed is a power of ten."""
     speed = 10
     while seconds / speed >= REPLAY_TARGET_S:
         speed *= 10
@@ -32,7 +25,6 @@ def speed_suggestion(seconds: float) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Format a duration in the largest unit that gives a value of at least 1."""
     for unit, unit_s in UNITS:
         # Round before comparing, so that 59.9 min is shown as 1 h.
         if round(seconds / unit_s, 1) >= 1 or unit == "s":

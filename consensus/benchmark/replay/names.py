@@ -25,7 +25,6 @@ from consensus.benchmark.replay.rows import DIVIDER, RowError, quote_cell
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
-"""Cell values, in lower case, that mean "no account"."""
 _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 """Matches errors such as #N/A, which a spreadsheet shows for a value that it cannot compute."""
 _ZERO_FRACTION: Final = re.compile(r"(\d+)\.0+")
@@ -39,19 +38,13 @@ HEX_CHARS_MIN: Final = 32
 _MISSING_PACKED: Final = (
     np.array([packed(word) for word in MISSING if word.isascii()], np.uint64) | LOWER_CASE_BITS
 )
-"""The entries of ``MISSING`` that are ASCII, each packed into one 64-bit integer for fast comparison."""
 _MISSING_CHARS_MAX: Final = max(map(len, MISSING))
 INITIAL_SLOTS: Final = 1 << 16
 NO_INDEX: Final = -1
 
 
 class ParsedNames(NamedTuple):
-    """The accounts named in a column of cells.
-
-    Attributes:
-        keys: the key of each cell's account; ``NO_ACCOUNT`` if it has none.
-        numbers: the names as numbers; -1 for a name that is not a number.
-    """
+    """Each cell's key (``NO_ACCOUNT`` if it names none), and its name as a number (or -1)."""
 
     keys: Words
     numbers: IntArray
@@ -61,14 +54,8 @@ class Names:
     def __init__(self) -> None:
         self._all_numeric = True
         self._parsed_by_spelling: dict[str, tuple[int, int]] = {}
-        """Caches an account's key and number for each unusual spelling of its name."""
 
     def read(self, block: Block, cells: Cells) -> ParsedNames:
-        """Parse the names in ``cells``.
-
-        Raises:
-            RowError: a spreadsheet has shortened a name.
-        """
         keys = _keys(block, cells)
         # A real name must not hash to the reserved key.
         keys[keys == NO_ACCOUNT] = 1
@@ -126,11 +113,7 @@ def _hash_name(name: str) -> int:
 
 
 def canonical_name(cell: str) -> str:
-    """Undo the changes that spreadsheets make to an account's name. Returns "" if the cell has no name.
-
-    Raises:
-        RowError: a spreadsheet has removed the last digits of the name.
-    """
+    """Undo the changes that spreadsheets make to an account's name. Returns "" if the cell has no name."""
     name = cell.strip()
     if not name.isascii():
         name = unicodedata.normalize("NFKC", name)
@@ -167,12 +150,7 @@ class Accounts:
         """The account names as integers, in order of index. None once any name is not an integer."""
 
     def add(self, keys: Words, numbers: IntArray) -> IntArray:
-        """Register the keys that are new, and return the account index for every key.
-
-        Args:
-            keys: the keys in order of appearance. ``NO_ACCOUNT``, the key of a missing name, is not allowed.
-            numbers: for each key, the account name as a number; -1 for a name that is not a number.
-        """
+        """Register the keys that are new, and return the account index for every key."""
         while 2 * (self.count + len(keys)) > len(self._keys):
             self._grow()
         slots = self._find_slots(keys)

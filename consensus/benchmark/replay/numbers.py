@@ -13,9 +13,7 @@ from consensus.benchmark.replay.rows import RowError, quote_cell
 POINT: Final = "point"
 COMMA: Final = "comma"
 MARKS: Final = {POINT: ".", COMMA: ","}
-"""The decimal mark for each value of the option ``--decimal``."""
 POWER_MAX: Final = 60
-"""The largest exponent, positive or negative, that is accepted in scientific notation."""
 DIGITS_MAX: Final = 17
 """The number of significant digits that are kept. The bank's largest amount has 16 digits."""
 CHARS_MAX: Final = 80
@@ -28,7 +26,6 @@ _GROUPED_BY_THOUSANDS: Final = {
     ".": re.compile(r"(-?\d{1,3}(?:,\d{3})+)(?:\.(\d+))?"),
     ",": re.compile(r"(-?\d{1,3}(?:\.\d{3})+)(?:,(\d+))?"),
 }
-"""Patterns for numbers with thousands separators, keyed by decimal mark."""
 _SPACE_OR_APOSTROPHE: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
 """A thousands separator as in 1 234 or 1'234."""
 _FLOAT_NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
@@ -38,11 +35,7 @@ NOISE_DIGITS: Final = (15, 18)
 
 
 class Numbers:
-    """Parses the numbers of one file, which all have the same decimal mark.
-
-    Attributes:
-        mark: the decimal mark, ``.`` or ``,``. It is empty until a number in the file reveals it.
-    """
+    """Parses the numbers of one file. Its decimal ``mark`` is empty until a number reveals it."""
 
     def __init__(self, mark: str = "") -> None:
         self.mark = mark
@@ -58,11 +51,7 @@ class Numbers:
                 continue
 
     def parse_digits_and_power(self, cell: str) -> tuple[int, int]:
-        """Parse a number as digits and a power of ten: 12.50 is (1250, -2).
-
-        Raises:
-            RowError: the cell is not a number, or is ambiguous.
-        """
+        """Parse a number as digits and a power of ten: 12.50 is (1250, -2)."""
         text = cell.strip()
         # A fast path for numbers like 1,234.50, a common form of large amounts. The general parser below
         # takes several times as long.
@@ -81,11 +70,7 @@ class Numbers:
         return (-kept_digits if sign else kept_digits), power + excess_digits
 
     def value(self, cell: str) -> Decimal | None:
-        """Parse a number; None if the cell is not a number.
-
-        Raises:
-            RowError: the cell is ambiguous, like 1.234 while the file's decimal mark is still unknown.
-        """
+        """Parse a number; None if the cell is not a number."""
         if _HEXADECIMAL.fullmatch(cell.strip()):
             return Decimal(int(cell, 16))
         match = _NUMBER.fullmatch(_normalise_notation(cell)) if len(cell) < CHARS_MAX else None

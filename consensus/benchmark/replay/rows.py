@@ -11,17 +11,12 @@ DIVIDER: Final = "\x1f"
 
 
 class RowError(ValueError):
-    """A row is not a transfer; the message quotes the offending value.
-
-    Attributes:
-        is_fatal: if true, the whole file is rejected. If false, the row is skipped and counted.
-        byte_offset: the byte offset of the cell in its block of rows (see :mod:`cells`).
-    """
+    """A row is not a transfer. It is skipped and counted, unless ``is_fatal`` rejects the whole file."""
 
     def __init__(self, text: str, *, is_fatal: bool = False) -> None:
         super().__init__(text)
         self.is_fatal = is_fatal
-        self.byte_offset = 0
+        self.byte_offset = 0  # of the cell, in its block of rows
 
 
 def quote_cell(cell: str) -> str:

@@ -73,12 +73,7 @@ class TextSource(Protocol):
 
 
 class ColumnsError(LoadError):
-    """No line has the names of all columns of a transfer.
-
-    Attributes:
-        names: the column names in the line that is most likely the header.
-        found: maps each recognised field (``time``, ``from``, ``to``, ``amount``) to its column name.
-    """
+    """No line names all columns. ``names`` is the likeliest header, and ``found`` its column by field."""
 
     def __init__(self, text: str, names: list[str], found: dict[str, str]) -> None:
         super().__init__(text)
@@ -90,9 +85,7 @@ class Table(NamedTuple):
     """The layout of the table in a file.
 
     Attributes:
-        separator: the character between two cells.
         lines: the number of lines before the first row of data.
-        names: the names of all columns.
         columns: the column index of each field. If ``amount`` is missing, every amount is 1.
         kind: the index of the column with the type of transaction, if there is one.
         clock: the index of a column with the time of day, if the ``time`` column has only the date.
@@ -120,13 +113,7 @@ def read_sample(file: TextSource) -> list[str]:
 
 
 def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str]) -> Table:
-    """Find the table that begins in ``lines``.
-
-    ``user_mapping`` has the column names that the user specified for some fields.
-
-    Raises:
-        ColumnsError: no line names all columns; the message lists the columns of the likeliest header.
-    """
+    """Find the table that begins in ``lines``."""
     # The likeliest header so far, for the error message. Its score is (recognised fields, cells).
     best_score = (0, 0)
     best_names: list[str] = []
@@ -263,11 +250,7 @@ def normalise(name: str) -> str:
 
 
 def parse_mapping(text: str) -> dict[str, str]:
-    """Parse a mapping like ``from=nameOrig,to=nameDest,amount=amount,time=step``. Fields may be omitted.
-
-    Raises:
-        LoadError: the text is not a mapping.
-    """
+    """Parse a mapping like ``from=nameOrig,to=nameDest,amount=amount,time=step``. Fields may be omitted."""
     name_by_field: dict[str, str] = {}
     if not text.strip():
         return name_by_field
@@ -341,7 +324,6 @@ def _contains(name: str, pattern: str) -> bool:
 
 
 def _find_column(names: Sequence[str], normalised_names: Sequence[str], name: str) -> int | None:
-    """Find a column by its name, its normalised name, or its 1-based number."""
     if name in names:
         return names.index(name)
     if normalise(name) in normalised_names:

@@ -29,11 +29,7 @@ def open_text(path: str) -> TextIO:
 
 
 def check_line_count(path: str) -> None:
-    """Reject a file that has too many lines to replay. Reading stops as soon as the answer is clear.
-
-    Raises:
-        LoadError: the file has too many lines.
-    """
+    """Reject a file that has too many lines to replay. Reading stops as soon as the answer is clear."""
     line_count = 0
     try:
         with Path(path).open("rb") as file:
@@ -72,25 +68,15 @@ def is_json_lines(lines: Sequence[str]) -> bool:
 
 
 class ObjectRows:
-    """A file-like view of JSON lines: a header with the keys found in ``lines``, then one row per object.
-
-    Args:
-        lines: the lines that were already read from the file.
-        file: the rest of the file.
-
-    Raises:
-        LoadError: a line is not a JSON object. Both ``read`` and ``readline`` may raise this.
-    """
+    """A file-like view of JSON lines: a header with the keys found in ``lines``, then one row per object."""
 
     def __init__(self, lines: Sequence[str], file: Iterable[str]) -> None:
         self._rows = self._convert_lines(lines, file)
 
     def readline(self, size: int = -1) -> str:
-        """The next row; empty at the end. ``size`` is ignored."""
         return next(self._rows, "")
 
     def read(self, size: int) -> str:
-        """Read complete rows until they total at least ``size`` characters, or the file ends."""
         rows: list[str] = []
         char_count = 0
         for row in self._rows:

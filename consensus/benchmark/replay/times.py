@@ -25,7 +25,6 @@ SECONDS_PER_UNIT: Final = {
     "days": 86_400.0,
     "blocks": 12.0,
 }
-"""The length of each unit in seconds; ``blocks`` are Ethereum blocks."""
 DATES: Final = "dates"
 """The format for dates when it is not known whether the day or the month comes first."""
 DAY_FIRST: Final = "day-first"
@@ -41,7 +40,6 @@ UNIX_TIME_MINIMUMS: Final = (
 YYYYMMDD_RANGE: Final = (19_000_101, 21_001_231)
 """Numbers in this range, such as 20170131, are dates if the column name contains "date"."""
 YYMMDD_RANGE: Final = (100_101, 991_231)
-"""Like ``YYYYMMDD_RANGE``, but for dates without the century, such as 930131."""
 _DATE: Final = re.compile(
     r"(\d{1,4})([-/.])(\d{1,2})\2(\d{1,4})"
     r"(?:[T ,]+(\d{1,2}):(\d\d)(?::(\d\d(?:[.,]\d+)?))?)?\s*([AaPp][Mm])?\s*(?:UTC|GMT|Z)?"
@@ -66,11 +64,7 @@ class Times:
         return f"not a number of {self.form}" if self.unit_s else "not a date like 2017-01-31 13:45"
 
     def read(self, cell: str) -> float:
-        """Parse a time as seconds from a fixed moment; NaN if the cell has no time.
-
-        Raises:
-            RowError: the cell has an ambiguous date.
-        """
+        """Parse a time as seconds from a fixed moment; NaN if the cell has no time."""
         if not self.unit_s:
             return _parse_date(cell, self.form)
         number = self.numbers.value(cell)
@@ -78,13 +72,7 @@ class Times:
 
 
 def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
-    """Detect the format of a column of times.
-
-    Args:
-        column: the name of the column, normalised by ``columns.normalise``.
-        all_columns: the normalised names of all columns in the file.
-        cells: the first cells of the column.
-    """
+    """Detect the format from a column's first ``cells``. The names are those of ``table.normalise``."""
     cells = [cell for cell in cells if cell.strip()]
     for cell in cells:
         if is_date(cell):
@@ -214,7 +202,6 @@ def _parse_date_with_month_name(text: str) -> float:
 
 
 def _parse_numeric_date(text: str, order: str) -> datetime | None:
-    """Parse a date like 31/01/2017 or 930131. ``order`` is ``DATES``, ``DAY_FIRST`` or ``MONTH_FIRST``."""
     match = _DATE.fullmatch(text)
     if match is None:
         try:

@@ -51,9 +51,7 @@ from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3
-"""The number of transfers that a summary shows."""
 BLOCK_CHARS: Final = 1 << 20
-"""The number of characters that are parsed together."""
 QUOTED_LINES_MAX: Final = 1_000
 """Maximum number of extra lines read to complete a quoted cell at the end of a block."""
 
@@ -61,14 +59,7 @@ Progress = Callable[[int], None]
 
 
 class ParseOptions(msgspec.Struct, frozen=True):
-    """The user's options for parsing a file. An option that is left empty is detected from the file.
-
-    Attributes:
-        columns: the column for some or all fields, as in ``from=nameOrig,to=nameDest,amount=amt,time=step``.
-        times: the format of the time column, one of ``times.FORMATS``.
-        decimal: the decimal mark, ``point`` or ``comma``.
-        rows: the number of transfers to read from the beginning of the file, or 0 for all.
-    """
+    """``--columns``, ``--time-format``, ``--decimal`` and ``--transactions``. What is empty is detected."""
 
     columns: str = ""
     times: str = ""
@@ -81,22 +72,14 @@ class Trace(msgspec.Struct, frozen=True):
 
     Attributes:
         path: the file with the transfers in order of time (see :class:`transfers.Transfers`).
-        source: the original file.
-        names: the names of all columns in the original file.
         columns: the name of the column that was used for each of ``time``, ``from``, ``to`` and ``amount``.
-        times: the format of the time column.
-        transfers: the number of transfers.
-        left_out: the number of skipped rows.
         first_left_out: the line number of the first skipped row, and why it was skipped.
         accounts: the number of distinct accounts in the transfers; 0 for the project's own format.
-        highest: the highest account number.
         numbered: whether the accounts were renumbered, in order of first appearance.
         power: the file's amounts were multiplied by ``10**power`` to make them integers.
         rounded: the number of amounts that still had to be rounded after that multiplication.
         balance: an initial balance that is high enough for every payment to succeed.
-        length_s: time from the first transfer to the last.
         first: payer, payee and amount of the first transfers.
-        left_out_for: the number of skipped rows, by reason.
         clock: the column with the time of day, if the time column has only the date.
         reversed: the number of transfers whose payer and payee were swapped, such as cash deposits.
     """
@@ -132,9 +115,7 @@ def prepare(
     """Parse the trace in ``path`` and write its transfers to ``folder``.
 
     Args:
-        path: a text file with a table or with JSON lines. It may be compressed.
         folder: the folder for temporary files, which need two 28-byte records per row.
-        reading: how to parse the file.
         accounts: the number of accounts of the bank. If every account name in the file is a number from 1 to
             ``accounts``, the accounts keep their numbers.
         on_progress: called about once a second with the number of transfers read so far.
@@ -199,7 +180,6 @@ class _Plan(NamedTuple):
 
 
 def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Plan:
-    """Detect the formats of numbers and times from the first lines."""
     rows = [row for row, _ in read_rows(lines[table.lines :], table.separator) if any(map(str.strip, row))]
     row_width = min((len(row) for row in rows if len(row) >= len(table.names)), default=0)
     table = with_time_of_day(table, rows)._replace(row_width=row_width)
@@ -254,11 +234,7 @@ def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objec
 def _write_transfers(
     path: str, plan: _Plan, blocks: Iterator[Block], writer: Writer, limit: int, on_progress: Progress | None
 ) -> None:
-    """Write the transfers of all rows, or only the first ``limit`` if that is not 0.
-
-    Raises:
-        LoadError: a row is wrong or ambiguous, or there are too many rows.
-    """
+    """Write the transfers of all rows, or only the first ``limit`` if that is not 0."""
     last_report_at_s = time.monotonic()
     for block in blocks:
         try:
@@ -318,11 +294,7 @@ def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_acc
 
 
 def open_transfers(path: str) -> Transfers:
-    """Open the transfers of a prepared trace. Any other file is first passed through :func:`prepare`.
-
-    Raises:
-        LoadError: see :func:`prepare`.
-    """
+    """Open the transfers of a prepared trace. Any other file is first passed through :func:`prepare`."""
     if path.endswith(SUFFIX):
         return Transfers(path)
     # The open file stays readable after its folder is deleted.

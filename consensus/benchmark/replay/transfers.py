@@ -31,9 +31,7 @@ SAMPLE_EVERY: Final = 1 << 10
 """Every ``SAMPLE_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
 SUFFIX: Final = ".transfers"
 BLOCK_SIZE: Final = 1 << 17
-"""The number of transfers that are buffered in memory before they are written to disk."""
 READ_BATCH_SIZE: Final = 1 << 12
-"""The number of transfers that are read from disk at a time during a replay."""
 DECIMALS_MIN: Final = 2
 """If a trace has fractional amounts, its unit has at least this many decimal places."""
 STEPS_S: Final = (86_400.0, 3_600.0, 60.0, 1.0)
@@ -48,11 +46,7 @@ class SortedRuns:
         self._sampled_times: list[NDArray[np.float64]] = []
 
     def add(self, run: NDArray[Any]) -> None:
-        """Append a run: an array of transfers that is already sorted by time.
-
-        Raises:
-            OSError: the disk is full or has failed.
-        """
+        """Append an array of transfers that is already sorted by time."""
         self._file.write(run.tobytes())
         self._run_lengths.append(len(run))
         self._sampled_times.append(run["at_s"][::SAMPLE_EVERY].copy())
@@ -96,13 +90,7 @@ class SortedRuns:
 
 
 class Summary(NamedTuple):
-    """The result of sorting.
-
-    Attributes:
-        length_s: time from the first transfer to the last.
-        rounded: the number of amounts that had to be rounded to become integers.
-        balance: the initial balance needed by the account that pays the most.
-    """
+    """``rounded`` counts amounts. ``balance`` is what the account that pays the most needs at first."""
 
     length_s: float
     rounded: int
@@ -137,22 +125,13 @@ class Writer:
         self._steps_s = tuple(steps_s)
 
     def add(self, block: NDArray[Any]) -> None:
-        """Add transfers whose accounts are numbered from 0.
-
-        Raises:
-            OSError: the disk is full, or fails.
-        """
+        """Add transfers whose accounts are numbered from 0."""
         self._buffered_blocks.append(block)
         self.count += len(block)
         if self.count - self._written_count >= BLOCK_SIZE:
             self.flush()
 
     def flush(self) -> None:
-        """Sort the buffered transfers and write them to the intermediate file.
-
-        Raises:
-            OSError: the disk is full, or fails.
-        """
         if self.count == self._written_count:
             return
         block = np.concatenate(self._buffered_blocks)
@@ -190,12 +169,7 @@ class Writer:
         return min(exact_power, int(np.floor(np.log10(factor_max))))
 
     def sort(self, path: Path, power: int, numbers: NDArray[np.int64] | None) -> Summary:
-        """Write the transfers to ``path`` in order of time, the first at 0 s.
-
-        Args:
-            power: the power of ten that amounts are multiplied by.
-            numbers: the account number for each index, or None if the indexes already are account numbers.
-        """
+        """Write the transfers in order of time, the first at 0 s. ``numbers`` maps indexes to accounts."""
         account_numbers = None if numbers is None else numbers.astype(np.int32)
         first_at_s, length_s, rounded_count = math.nan, 0.0, 0
         with path.open("wb") as file:
@@ -227,13 +201,7 @@ class Transfers:
         self.count = Path(path).stat().st_size // RECORD.itemsize
 
     def dues(self, number: int = 0, of: int = 1, speed: float = 1.0) -> Iterator[Due]:
-        """Yield one load generator's share of the transfers, each with the time at which it is due.
-
-        Args:
-            number: the index of this generator, from 0.
-            of: the number of generators. Each one gets every ``of``-th transfer.
-            speed: the recorded times are divided by this factor.
-        """
+        """Yield every ``of``-th transfer from ``number`` on, with its time divided by ``speed``."""
         for block in self.blocks(READ_BATCH_SIZE, number, of):
             for at_s, payer, payee, amount, _ in block.tolist():
                 yield Due(at_s / speed, (payer, -amount, payee, amount))
