@@ -19,7 +19,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.generator_pool import GeneratorError
 from consensus.benchmark.parameters import BANK, BY_NAME, Parameter, site_parameter_names
 from consensus.client.errors import ClientError, OperatorError
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.net.secret import SecretMissingError
 from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.folder import FolderError

@@ -41,7 +41,7 @@ from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.set_run import Rules
 from consensus.course.judge.submissions import Submission, submissions
 from consensus.course.testset.banks import BankSize, remarks_on
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.temporary_bank import to_stderr

@@ -26,10 +26,9 @@ from consensus.cli.command import (
 from consensus.cli.judged_program import PAGE_SUFFIX, WritePage, memory_limit_gb, own_files, resolve_command
 from consensus.course.judge.isolation import SandboxError, sandbox, why_unavailable
 from consensus.course.maelstrom.nemesis import FAULTS, PARTITION
-from consensus.course.maelstrom.network import CONSTANT, EXPONENTIAL, UNIFORM, Conditions, Message
+from consensus.course.maelstrom.network import CONSTANT, EXPONENTIAL, TOPOLOGIES, UNIFORM, Conditions, Message
 from consensus.course.maelstrom.run import WORKLOADS, Plan, run_plan
 from consensus.course.maelstrom.services import services
-from consensus.course.maelstrom.topologies import TOPOLOGIES
 from consensus.course.maelstrom.verdict import Result
 from consensus.course.maelstrom.workloads.base import DEFAULTS, Options
 from consensus.course.maelstrom.workloads.list_order import MODELS

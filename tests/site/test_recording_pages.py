@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from consensus.course.judge.marks import Lost, SetMarks
+from consensus.course.judge.program import now_us
 from consensus.course.judge.protocol import Reply, ResetAnswer, TransferAnswer
 from consensus.course.judge.recording import SetRecording
-from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
 from tests.site.fakes import Site
 

@@ -15,7 +15,7 @@ from rich.table import Table
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import LEVELS, TestSet, read
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport, percentile

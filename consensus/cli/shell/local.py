@@ -23,7 +23,7 @@ from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S, SetRunner

@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from consensus.course.judge.expectations import Expectations
-from consensus.course.judge.possible import Transfer
+from consensus.course.judge.expectations import Expectations, Transfer
 from consensus.course.judge.protocol import (
     ABORTED,
     COMMITTED,
@@ -29,7 +28,6 @@ from consensus.course.judge.protocol import (
 from consensus.course.testset.prints import balances_text
 
 FUNDS: Final = "funds"
-"""The reason that a bank gives when it aborts a transfer for insufficient funds."""
 CHANGED_ACCOUNTS: Final = "the changed accounts of each node"
 ELECTIONS: Final = "the elections, each with a leader from its own cluster"
 VALUES_SHOWN_MAX: Final = 6
@@ -37,13 +35,9 @@ _MAY_BE_LOCKED: Final = "any answer: a transfer that waits for a majority may ho
 
 
 class Wrong(NamedTuple):
-    """A wrong answer.
+    """A wrong answer. ``possible`` describes the right ones, and ``came`` the wrong part of a long one.
 
-    Attributes:
-        possible: a description of the correct answers.
-        again: whether to retry the request. A correct bank may give some wrong answers temporarily, for
-            example during a leader change.
-        came: the incorrect part of an answer that is too long to show in full; otherwise empty.
+    ``again``: retry the request, as a correct bank may give this answer for a while, as in a leader change.
     """
 
     possible: str
@@ -135,7 +129,6 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
 
 
 def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
-    """Judge a transfer that did not commit, although nothing kept its clusters from deciding it."""
     sender_balance_text = _balance_text(expected, transfer.sender)
     correct_answer = f"committed: {sender_balance_text}, and every cluster it needs has a majority"
     if isinstance(reply.value, TransferAnswer) and reply.value.result == ABORTED:
@@ -149,7 +142,6 @@ def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply)
 
 
 def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
-    """Judge the answer to a read, and update ``expected`` with what it reveals about the state."""
     if reply.error == MALFORMED:
         return Wrong("a balance")
     if not expected.members(account):
@@ -163,7 +155,6 @@ def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong |
 
 
 def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
-    """Judge the answer to PrintBalance, which lists the account's balance on each node of its cluster."""
     members = expected.members(account)
     balance_by_node = reply.value.nodes if isinstance(reply.value, PrintBalanceAnswer) else {}
     if all(_is_allowed(expected, node, account, balance_by_node.get(node)) for node in members):

@@ -1,29 +1,37 @@
-"""Checks a *burst*: a test set whose commands are sent by several clients concurrently.
-
-:mod:`~consensus.course.judge.burst_run` sends the commands to a student's bank program. This module checks
-that the program's answers are linearizable.
-"""
+"""Runs a *burst*, a set with concurrent clients and process faults, and checks its linearizability."""
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 import msgspec
+import psutil
 
-from consensus.course.judge.marks import Lost
+from consensus.course.judge import set_run
+from consensus.course.judge.answers import FUNDS, Allowed, Wrong, outcome_of
+from consensus.course.judge.marks import AFTERWARDS, Lost, SetMarks
+from consensus.course.judge.program import Program, ProgramError, now_us
 from consensus.course.judge.protocol import (
+    ABORTED,
     COMMITTED,
     LATE,
     MALFORMED,
     UNKNOWN,
+    UNSUPPORTED,
     BalanceAnswer,
+    PrintBalanceAnswer,
     Reply,
     TransferAnswer,
+    nodes_text,
 )
-from consensus.course.judge.witness import now_us
+from consensus.course.judge.set_run import Attempt, Rules, check, send_transfer, start_bank, transfer_of
 from consensus.course.testset.parser import Command, TestSet
+from consensus.protocol.topology import Topology
 from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.search import order_exists
 
@@ -32,19 +40,16 @@ STATES_MAX: Final = 500_000
 DESCRIBING_STATES_MAX: Final = 20_000
 """The limit for each of the many searches that say which balances were possible."""
 
+ANSWERS_BEFORE_FAULTS: Final = 6
+NODE_PAUSE_S: Final = 1.0
+
 
 class TooManyOrdersError(Exception):
     """The search has given up, so the answers are neither right nor wrong."""
 
 
 class Burst(TestSet, frozen=True):
-    """A set run by several concurrent clients, each of which sends its commands sequentially.
-
-    Attributes:
-        clients: the commands of each client; together they make up the set.
-        killed: the id of the node whose process is killed during the burst; 0 for none.
-        paused: the id of the node whose process is paused during the burst; 0 for none.
-    """
+    """The ``clients`` each send their commands in turn. ``killed`` and ``paused`` are nodes, or 0."""
 
     clients: tuple[tuple[Command, ...], ...] = ()
     killed: int = 0
@@ -85,13 +90,9 @@ class BurstLog:
         return [answer for answer in self._answers if answer.has_unknown_outcome]
 
     def judge(self) -> Lost | None:
-        """Find the first answer that makes the history non-linearizable.
+        """The mark that the first non-linearizable answer loses, if there is one.
 
-        Returns the mark that this answer loses, or None if all answers are linearizable. A later answer
-        cannot resolve an earlier contradiction, so a binary search works.
-
-        Raises:
-            TooManyOrdersError: too many transfers have an unknown outcome.
+        A later answer cannot resolve an earlier contradiction, so a binary search works.
         """
         answers = sorted(self._answers, key=lambda answer: answer.answered_ns)
         is_linearizable = self._is_linearizable(answers, STATES_MAX)
@@ -190,3 +191,172 @@ def _take(step: _Step, balances: dict[int, int]) -> dict[int, int] | None:
 def _may_take_effect(answer: Answer) -> bool:
     value = answer.reply.value
     return answer.has_unknown_outcome or (isinstance(value, TransferAnswer) and value.result == COMMITTED)
+
+
+class BurstRun:
+    def __init__(
+        self, program: Program, burst: Burst, topology: Topology, marks: SetMarks, rules: Rules
+    ) -> None:
+        self._rules = rules
+        self._program = program
+        self._burst = burst
+        self._topology = topology
+        self._marks = marks
+        self._log = BurstLog(burst.accounts, topology.initial_balance)
+        self._answer_count = 0
+        self._faults_due = asyncio.Event()
+
+    async def run(self) -> None:
+        """Run the burst, send one transfer alone, read every account, and judge all answers together."""
+        nodes = list(self._topology.nodes)
+        processes = await start_bank(self._program, self._topology, nodes, self._marks, self._rules)
+        if self._burst.killed and not processes:
+            self._marks.leave_untested(
+                "a killed and a paused process: reset named no process for each node; "
+                "--require pids makes that cost the marks"
+            )
+            return
+        fault_task = asyncio.create_task(self._inject_faults(processes))
+        try:
+            async with asyncio.TaskGroup() as group:
+                for commands in self._burst.clients:
+                    group.create_task(self._run_client(commands))
+        except* ProgramError as errors:
+            raise errors.exceptions[0] from None
+        finally:
+            self._faults_due.set()  # in case there were fewer than ANSWERS_BEFORE_FAULTS answers
+            were_faults_injected = await fault_task
+        if not await self._check_lone_transfer():
+            return
+        balances = await self._read_all()
+        if self._marks.lost:
+            return
+        try:
+            lost_mark = await asyncio.to_thread(self._log.judge)
+        except TooManyOrdersError:
+            self._marks.leave_untested("concurrent clients: too many transfers had an unknown outcome")
+            return
+        if lost_mark is not None:
+            self._marks.lost.append(lost_mark)
+            return
+        self._marks.moved = True
+        await self._check_replicas(balances)
+        if not (were_faults_injected or self._marks.lost):
+            self._marks.leave_untested("a killed and a paused process: one of them had ended by itself")
+
+    async def _check(self, command: str, attempt: Attempt) -> bool:
+        return await check(self._program, self._marks, AFTERWARDS, command, attempt, set_run.RETRY_TIMEOUT_S)
+
+    async def _run_client(self, commands: Sequence[Command]) -> None:
+        for command in commands:
+            await self._send_and_log(command)
+            self._answer_count += 1
+            if self._answer_count == ANSWERS_BEFORE_FAULTS:
+                self._faults_due.set()
+
+    async def _send_and_log(self, command: Command) -> Reply:
+        sent_ns = time.monotonic_ns()
+        if command.kind == "read":
+            reply = await self._program.ask("balance", account=command.accounts[0])
+        else:
+            reply = await send_transfer(self._program, transfer_of(command))
+        self._log.add(command, sent_ns, reply)
+        return reply
+
+    async def _inject_faults(self, processes: Sequence[psutil.Process]) -> bool:
+        """Kill one node's process, and pause another's for a second. Returns False if one had ended."""
+        killed, paused, witness = self._burst.killed, self._burst.paused, self._program.witness
+        if not killed:
+            return True
+        await self._faults_due.wait()
+        try:
+            processes[killed - 1].kill()
+            witness.on_process("node.down", killed)
+            processes[paused - 1].suspend()
+            witness.on_process("node.pause", paused)
+            self._marks.title += f"; n{killed} is killed and n{paused} is paused"
+            await asyncio.sleep(NODE_PAUSE_S)
+            processes[paused - 1].resume()
+            witness.on_process("node.up", paused)
+        except psutil.NoSuchProcess:
+            return False
+        return True
+
+    # --- afterwards -------------------------------------------------------
+
+    async def _check_lone_transfer(self) -> bool:
+        """Any concurrent transfer may abort for a lock, but this one must commit.
+
+        It pays into the killed node's cluster if the burst has an account there.
+        """
+        if not self._topology.initial_balance:
+            return True
+        receiver = max(self._burst.accounts, key=lambda account: self._burst.killed in self._members(account))
+        senders = [account for account in self._burst.accounts if account != receiver]
+        # If all money has ended up with the receiver, it pays.
+        pairs = itertools.cycle([*((sender, receiver) for sender in senders), (receiver, senders[0])])
+        allowed = Allowed("committed: it is the only request, and every cluster has a majority")
+        pair = next(pairs)
+
+        async def attempt() -> tuple[Reply, Allowed, Wrong | None]:
+            nonlocal pair
+            for _ in self._burst.accounts:
+                text = f"({pair[0]}, {pair[1]}, 1)"
+                reply = await self._send_and_log(Command(text, "transfer", 0, 0, accounts=pair, amount=1))
+                if outcome_of(reply) != ABORTED:
+                    break
+                pair = next(pairs)
+                if reply.value.reason != FUNDS:
+                    break
+            return reply, allowed, None if outcome_of(reply) == COMMITTED else Wrong(allowed.text, again=True)
+
+        return await self._check("a transfer of 1", attempt)
+
+    async def _read_all(self) -> dict[int, int]:
+        """Read the accounts one by one; these reads are also checked for linearizability."""
+        balances: dict[int, int] = {}
+        allowed = Allowed("a balance: every cluster has a majority")
+
+        async def attempt(account: int) -> tuple[Reply, Allowed, Wrong | None]:
+            reply = await self._send_and_log(Command(f"({account})", "read", 0, 0, accounts=(account,)))
+            if not isinstance(reply.value, BalanceAnswer):
+                return reply, allowed, Wrong(allowed.text, again=True)
+            balances[account] = reply.value.balance
+            return reply, allowed, None
+
+        for account in self._burst.accounts:
+            if not await self._check(f"balance of {account}", partial(attempt, account)):
+                break
+        return balances
+
+    async def _check_replicas(self, balances: dict[int, int]) -> None:
+        """Check that PrintBalance shows, on every replica, the ``balances`` that the final reads returned.
+
+        An account is skipped if a transfer with an unknown outcome may still change it. It is also skipped if
+        its cluster has a killed node, because the program may wait for that node to answer.
+        """
+        unsettled_accounts = {
+            account for answer in self._log.unknown_transfers() for account in answer.command.accounts
+        }
+
+        async def attempt(account: int) -> tuple[Reply, Allowed, Wrong | None]:
+            balance, members = balances[account], self._members(account)
+            expected_by_node = dict.fromkeys(members, balance)
+            prints = {node: {balance} for node in members}
+            allowed = Allowed(nodes_text(expected_by_node), {account: {balance}}, prints)
+            reply = await self._program.ask("print_balance", account=account)
+            printed_by_node = reply.value.nodes if isinstance(reply.value, PrintBalanceAnswer) else {}
+            if expected_by_node.items() <= printed_by_node.items():
+                return reply, allowed, None
+            return reply, allowed, Wrong(allowed.text, again=reply.error != UNSUPPORTED)
+
+        for account in sorted(balances.keys() - unsettled_accounts):
+            if self._burst.killed in self._members(account):
+                continue
+            if not await self._check(f"PrintBalance({account})", partial(attempt, account)):
+                return
+
+    def _members(self, account: int) -> tuple[int, ...]:
+        cluster = self._topology.initial_owner(account)
+        assert cluster is not None
+        return cluster.members

@@ -19,13 +19,10 @@ class Descendants:
 
     An orphaned process cannot be traced to the program that started it. So only one program may run at a
     time, or one group of programs that are stopped together, such as the nodes of a cluster.
-
-    Attributes:
-        reaped_by_asyncio: the PIDs of children that asyncio started; this class must not reap them.
     """
 
     def __init__(self) -> None:
-        self.reaped_by_asyncio: set[int] = set()
+        self.reaped_by_asyncio: set[int] = set()  # this class must not reap them
         self._this_process = psutil.Process()
         self._preexisting_pids = {child.pid for child in self._this_process.children()}
 

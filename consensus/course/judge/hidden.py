@@ -13,7 +13,6 @@ from consensus.protocol.types import majority
 
 FIRST_NUMBER: Final = 101
 SEQUENTIAL_SETS: Final = 4
-"""Number of sets that run one command at a time."""
 BURST_SETS: Final = 4
 """Number of bursts: sets with concurrent clients. Every second burst kills one node and pauses another."""
 COMMANDS_PER_SET: Final = 30
@@ -52,7 +51,6 @@ def _pick_accounts(random: Random, topology: Topology) -> list[int]:
 
 
 def _generate_sequential_set(number: int, random: Random, topology: Topology) -> TestSet:
-    """Generate transfers and reads on a few accounts, interleaved with node failures and recoveries."""
     accounts, live_nodes = _pick_accounts(random, topology), set(topology.nodes)
     commands: list[Command] = []
     while len(commands) < COMMANDS_PER_SET:
@@ -61,7 +59,6 @@ def _generate_sequential_set(number: int, random: Random, topology: Topology) ->
         for kind, node in _generate_faults(random, cluster, live_nodes):
             letter = "F" if kind == "fail" else "R"
             commands.append(Command(f"{letter}(n{node})", kind, line=0, column=0, node=node))
-    # Lines and columns are 0, because a generated set has no position in a file.
     return TestSet(number, tuple(topology.nodes), commands, line=0, live_column=0)
 
 

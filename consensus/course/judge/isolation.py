@@ -36,9 +36,6 @@ def sandbox(command: Sequence[str], program_path: Path, hidden: Sequence[Path] =
     """Like :func:`isolated`, but makes sure that the sandbox can reach the program and its interpreter.
 
     If root's program is private to root, the sandbox gets a copy, which lasts as long as the block.
-
-    Raises:
-        SandboxError: it cannot reach them.
     """
     with contextlib.ExitStack() as stack:
         source = program_path.resolve()
@@ -56,7 +53,6 @@ def isolated(
     """Wrap the command in a sandbox, where it can write to ``/tmp`` only.
 
     Args:
-        program_path: the program's file or folder.
         hidden: files and folders that appear empty, apart from ``program_path``.
         source: what to show at ``program_path``, if not the original.
     """
@@ -95,7 +91,6 @@ def _pids_by_namespace(pid: int) -> list[int]:
 
 
 def _try(command: list[str]) -> str:
-    """Run a command; returns why it failed, or ""."""
     try:
         probe = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=PROBE_TIMEOUT_S
@@ -179,7 +174,6 @@ def _is_public(path: Path) -> bool:
 
 
 def _tree(path: Path) -> Iterator[Path]:
-    """``path`` and everything below it, parents first, without following links."""
     yield path
     if path.is_dir() and not path.is_symlink():
         for entry in path.iterdir():

@@ -1,7 +1,4 @@
-"""Judges (grades) a student's bank program by running test sets on it, one after the other.
-
-Each set is worth some *marks*, and each wrong answer costs one. A *burst* is a set with concurrent clients.
-"""
+"""Judges (grades) a student's bank program by running test sets on it, one after the other."""
 
 from __future__ import annotations
 
@@ -13,15 +10,13 @@ from typing import Final
 
 import msgspec
 
-from consensus.course.judge.burst import Burst
-from consensus.course.judge.burst_run import BurstRun
+from consensus.course.judge.burst import Burst, BurstRun
 from consensus.course.judge.limits import limited
 from consensus.course.judge.marks import MARKS_MAX, SetMarks
-from consensus.course.judge.program import OnLine, Program, ProgramError, running
+from consensus.course.judge.program import OnLine, Program, ProgramError, Witness, running
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.remarks import Remarks
 from consensus.course.judge.set_run import ControlRequestError, Rules, SetRun
-from consensus.course.judge.witness import Witness
 from consensus.course.report.filling import summary
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.parser import Command, TestSet
@@ -48,11 +43,7 @@ class Bank(msgspec.Struct, frozen=True):
         return size
 
     def topology(self, size: BankSize) -> Topology:
-        """The topology for ``size``, with the number of accounts rounded down so that it divides evenly.
-
-        Raises:
-            TopologyError: the size, the number of accounts or the balance is out of range.
-        """
+        """The topology for ``size``, with the number of accounts rounded down so that it divides evenly."""
         accounts = self.accounts - self.accounts % max(size.clusters, 1)
         return generate(size.clusters, size.nodes, accounts, self.balance)
 
@@ -85,7 +76,6 @@ class Plan(msgspec.Struct, frozen=True):
 
     Attributes:
         again: a function that returns the command line for rerunning a set, given the program's name.
-        memory_gb: the memory limit for all of a program's processes combined.
         minutes: the time limit per program. Once it has passed, no further set begins.
         save: a function that saves the step-by-step recording of a set in which a mark was lost. Its first
             argument is the program's name, and it returns the file name to show to the user.
@@ -118,9 +108,6 @@ async def judge(
 
     A program that loses marks before it has moved any money gets a trial: the simplest possible transfer. If
     that fails too, the other sets are not run, since each would take all its timeouts to end with no marks.
-
-    Args:
-        on_line: called with each line that is sent or received.
     """
     judged, remarks = Judged(name), Remarks()
     remaining_sets = deque(plan.sets)

@@ -35,7 +35,6 @@ from consensus.protocol.types import ClusterId
 from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 
 DURABILITY: Final = "the program decides when it answers committed"
-"""What the benchmark's report says about when the program makes a commit durable."""
 READ_ALL_TIMEOUT_S: Final = 30.0
 """Accounts that have not been read within this time are not checked."""
 SETTLE_S: Final = 12.0
@@ -46,7 +45,6 @@ PRINTED_BALANCES_MAX: Final = 200_000
 """The ``print_db`` request is skipped if it would return more balances than this. Its answer is a single
 line, and the length of a line is limited."""
 ABORT_REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
-"""Maps the program's abort reasons to the names that benchmark results use for Paxos Bank."""
 OUTSTANDING_MAX: Final = 64
 
 
@@ -54,12 +52,7 @@ OUTSTANDING_MAX: Final = 64
 async def program_engine(
     command: Sequence[str], topology: Topology, memory_gb: float
 ) -> AsyncIterator[Engine]:
-    """Start a program and reset it to this topology. All its processes are stopped when the block exits.
-
-    Raises:
-        EngineError: the program cannot be started, or stops answering; the message includes the tail of its
-            standard error.
-    """
+    """Start a program and reset it to this topology. All its processes are stopped when the block exits."""
     name, remarks = shlex.join([Path(command[0]).name, *command[1:]]), Remarks()
     stderr_tail: list[str] = []
     try:
@@ -77,15 +70,7 @@ async def program_engine(
 
 
 async def _reset_and_wrap(program: Program, name: str, topology: Topology, remarks: Remarks) -> Engine:
-    clusters = topology.clusters
-    reply = await program.ask(
-        "reset",
-        clusters=len(clusters),
-        nodes=len(clusters[0].members),
-        accounts=topology.accounts,
-        balance=topology.initial_balance,
-        live=list(topology.nodes),
-    )
+    reply = await program.reset(topology, list(topology.nodes))
     if not isinstance(reply.value, ResetAnswer):
         raise ProgramError(f"it answered reset with {reply}")
     requests, ledger = Requests(program), LoadLedger(topology.initial_balance)
@@ -122,9 +107,6 @@ class LoadCheck:
 
         A field is None if its check could not be made. There are two additional fields. ``balances_right``
         says whether each balance matches the ledger. ``notes`` lists what is wrong or was not checked.
-
-        Raises:
-            ProgramError: the program has exited.
         """
         account_count, initial_balance = self._topology.accounts, self._topology.initial_balance
         balances = await self._read_all()
@@ -181,7 +163,6 @@ class LoadCheck:
         return balances
 
     async def _read_into(self, accounts: Iterable[int], balances: dict[int, int], deadline_s: float) -> None:
-        """Read accounts into ``balances``, with the maximum number of concurrent requests."""
         unread_accounts = iter(accounts)  # shared by all readers
 
         async def read_remaining() -> None:
@@ -200,7 +181,6 @@ class LoadCheck:
                 reader.cancel()
 
     async def _read_balance(self, account: int, deadline_s: float) -> int | None:
-        """Read an account; None if it is not available in time."""
         deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
         while time.monotonic() <= deadline_s:
             reply = await self._requests.ask("balance", account=account)
@@ -264,11 +244,9 @@ class ProgramClient(EngineClient):
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None: ...
 
-    async def disconnect(self) -> None:
-        """Do nothing: ``load_engine`` stops the program when the benchmark is over."""
+    async def disconnect(self) -> None: ...
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
-        """Run a transfer. Returns None if it committed, and otherwise the abort reason."""
         assert not versions, "the judge's protocol has no versions"
         sender, sender_delta, receiver, amount = legs
         assert sender_delta == -amount
@@ -287,7 +265,6 @@ class ProgramClient(EngineClient):
         raise self._error_for(f"the transfer of {amount} from {sender} to {receiver}", reply)
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        """Read one account, and return its (version, balance). The version is always 0."""
         (account,) = accounts
         reply = await self._requests.ask("balance", account=account)
         if isinstance(reply.value, BalanceAnswer):
@@ -297,7 +274,6 @@ class ProgramClient(EngineClient):
         raise self._error_for(f"the balance of {account}", reply)
 
     def named(self, failure: Exception) -> str:
-        """The label under which the benchmark's results count this failure."""
         return str(failure)
 
     def _error_for(self, request: str, reply: Reply) -> Exception:
@@ -317,7 +293,6 @@ class LoadLedger:
         """For each account, the [minimum, maximum] change from transfers with unknown outcomes."""
 
     def record_committed(self, legs: Sequence[int]) -> None:
-        """Record a committed transfer; ``legs`` is the flat sequence (account, change, account, change)."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
             self._committed_change[account] += change
 
@@ -344,7 +319,6 @@ class LoadLedger:
         return committed_balance + min_change, committed_balance + max_change
 
     def balance_error(self, account: int, balance: int) -> str:
-        """Why an account cannot have this balance; empty if it can."""
         lowest, highest = self.bounds(account)
         if lowest <= balance <= highest:
             return ""
@@ -353,13 +327,7 @@ class LoadLedger:
 
 
 class Requests:
-    """Sends requests to a program.
-
-    Requests beyond :data:`OUTSTANDING_MAX` wait until an earlier one has finished.
-
-    Attributes:
-        ended: a future that fails with :class:`ProgramError` once the program cannot answer any more.
-    """
+    """Limits the requests in flight. ``ended`` fails once the program cannot answer any more."""
 
     outstanding_max = OUTSTANDING_MAX
 
@@ -370,11 +338,6 @@ class Requests:
         self._last_answer_at_s = 0.0
 
     async def ask(self, op: str, **fields: Any) -> Reply:
-        """Send a request with :meth:`Program.ask` and wait for its answer.
-
-        Raises:
-            ProgramError: the program has exited or stopped responding.
-        """
         async with self._free_slots:
             sent_at_s = time.monotonic()
             try:
@@ -396,7 +359,6 @@ class Requests:
         return ProgramError(cause)
 
     def end(self, cause: str) -> None:
-        """Kill the program; every pending and future request fails with ``cause``."""
         if not self.ended.done():
             self._program.end(cause)
             self.ended.set_exception(ProgramError(cause))

@@ -40,16 +40,13 @@ class SetMarks(msgspec.Struct):
     Each wrong answer costs one mark. A set that ends early or is forfeited gets none.
 
     Attributes:
-        number, title: the set's number in the test file, and a short description.
         of: the maximum score, as in "7 of 10"; 0 if the set could show nothing, neither right nor wrong.
-        lost: the wrong answers.
         began: whether the program answered the ``reset`` request that opens the set.
         ended: why the set ended early; empty if it did not.
         errors: the last lines of standard error, if the set ended early.
         balances: what the program printed, as account → node → balance.
         reference: the expected balances, in the same form.
         views: the elections that the program reported in answer to the PrintView command.
-        again: a command that runs this set again.
         recording: a file that shows the set step by step; empty if there is none.
         moved: whether a transfer was seen to move money.
         forfeited: why the right answers earn nothing; empty if they count.

@@ -1,8 +1,4 @@
-"""Runs a student's bank program as a subprocess, and exchanges requests and answers with it.
-
-Requests go to its standard input and answers come from its standard output, one JSON object per line
-(:mod:`~consensus.course.judge.protocol`). The tail of its standard error is kept for error reports.
-"""
+"""Runs a student's bank program as a subprocess, and exchanges requests and answers with it."""
 
 from __future__ import annotations
 
@@ -11,12 +7,14 @@ import contextlib
 import errno
 import itertools
 import signal
+import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Final
 
 import msgspec
 import psutil
 
+from consensus.course.judge.answers import Allowed
 from consensus.course.judge.descendants import Descendants
 from consensus.course.judge.isolation import OWN_PIDS, pid_inside
 from consensus.course.judge.protocol import (
@@ -31,7 +29,7 @@ from consensus.course.judge.protocol import (
     read_reply,
 )
 from consensus.course.judge.remarks import Remarks
-from consensus.course.judge.witness import Witness, now_us
+from consensus.protocol.topology import Topology
 
 LINE_MAX: Final = 8 << 20
 """Maximum bytes per answer; ``print_db`` of 9,000 accounts on nine nodes takes about 1 MB."""
@@ -40,12 +38,10 @@ STRAY_BYTES_MAX: Final = 16 << 20
 """The program is stopped if its stray output (anything but answers) exceeds either limit."""
 STDERR_TAIL_BYTES: Final = 64 << 10
 EXCERPT_BYTES: Final = 80
-"""How much of an offending output line is quoted in a remark."""
 _RECENT_IDS_MAX: Final = 1_000
 _GRACE_S: Final = 0.1
 """Extra time after a timeout, in which an answer that has already arrived can still be read."""
 _DRAIN_S: Final = 0.5
-"""How long to keep reading output after the process has exited."""
 _POLL_S: Final = 0.05
 _MACHINE_ERRORS: Final = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.EIO)
 
@@ -58,15 +54,24 @@ OnLine = Callable[[str, str], None]
 """Called with a direction and a line: ``>`` for a line sent to the program, ``<`` for a line received."""
 
 
-class Program:
-    """Sends requests to a program that :func:`running` has started.
+class Witness:
+    """Is told of each answer and each process fault. This base class ignores them."""
 
-    Attributes:
-        remarks: collects notes for the student on protocol rules that the program has broken.
-        descendants: the program's processes.
-        witness: observes every request and answer; it may be replaced at any time.
-        time_factor: stretches every time limit.
-    """
+    def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None: ...
+
+    def on_verdict(self, place: str, allowed: Allowed, is_right: bool) -> None:
+        """The latest answer was judged. A wrong one costs no mark if a retry goes right."""
+
+    def on_process(self, kind: str, node: int) -> None:
+        """A node's process was killed, paused or resumed: ``node.down``, ``node.pause`` or ``node.up``."""
+
+
+def now_us() -> int:
+    return time.time_ns() // 1_000
+
+
+class Program:
+    """Sends requests to a program that :func:`running` has started. ``witness`` may be replaced."""
 
     def __init__(
         self,
@@ -84,10 +89,8 @@ class Program:
         self._on_line = on_line
         self._ids = itertools.count(1)
         self._pending: dict[int, tuple[str, asyncio.Future[Reply]]] = {}
-        """The unanswered requests: request id → (op, future for the answer)."""
         self._answered_ids: dict[int, None] = {}
         self._timed_out_ids: dict[int, None] = {}
-        """These two dicts serve as ordered sets of recent request ids."""
         self._stray_lines = self._stray_bytes = 0
         self._stderr_tail = bytearray()
         self._failure_reason = ""
@@ -98,11 +101,7 @@ class Program:
         ]
 
     async def ask(self, op: str, **fields: Any) -> Reply:
-        """Send a request and wait for its answer; on a timeout, the reply's error is ``LATE``.
-
-        Raises:
-            ProgramError: the program has exited or was killed.
-        """
+        """Send a request and wait for its answer; on a timeout, the reply's error is ``LATE``."""
         timeout_s = ANSWER_S
         if op == "reset":
             node_count = fields.get("clusters", 1) * fields.get("nodes", 1)
@@ -139,6 +138,16 @@ class Program:
             timer.cancel()
             self.witness.on_answer(op, fields, sent_us, reply)
             self._pending.pop(request_id, None)
+
+    async def reset(self, topology: Topology, live: Sequence[int]) -> Reply:
+        return await self.ask(
+            "reset",
+            clusters=len(topology.clusters),
+            nodes=len(topology.clusters[0].members),
+            accounts=topology.accounts,
+            balance=topology.initial_balance,
+            live=live,
+        )
 
     def _send(self, line: bytes) -> None:
         """Write a request without waiting for the program to read it.
@@ -280,13 +289,7 @@ class Program:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        for stream in (self._process.stdout, self._process.stderr):
-            assert stream is not None
-            with contextlib.suppress(TimeoutError):  # asyncio closes a pipe once it is read to its end
-                async with asyncio.timeout(_DRAIN_S):
-                    while await stream.read(LINE_MAX):
-                        pass
-        await self._process.wait()
+        await discard_output(self._process)
 
 
 async def wait_for_exit(process: asyncio.subprocess.Process) -> None:
@@ -295,8 +298,18 @@ async def wait_for_exit(process: asyncio.subprocess.Process) -> None:
         await asyncio.sleep(_POLL_S)
 
 
+async def discard_output(process: asyncio.subprocess.Process) -> None:
+    """Read a killed process's pipes to their end, since only then asyncio closes them, and reap it."""
+    for stream in (process.stdout, process.stderr):
+        assert stream is not None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_DRAIN_S):
+                while await stream.read(LINE_MAX):
+                    pass
+    await process.wait()
+
+
 def how_ended(status: int) -> str:
-    """Describe an exit status as a phrase without a subject, such as ``ended by SIGKILL``."""
     return f"ended by {signal.Signals(-status).name}" if status < 0 else f"ended with exit status {status}"
 
 
@@ -313,12 +326,7 @@ async def running(
     on_line: OnLine = lambda direction, line: None,
     time_factor: float = 1.0,
 ) -> AsyncIterator[Program]:
-    """Run a program during the block; then close its stdin and stop all its processes.
-
-    Raises:
-        ProgramError: the program cannot be started.
-        OSError: the machine cannot start any program.
-    """
+    """Run a program during the block; then close its stdin and stop all its processes."""
     with Descendants.watch() as descendants:
         try:
             process = await asyncio.create_subprocess_exec(

@@ -17,7 +17,6 @@ FIRST_RESET_S: Final = 60.0
 NODE_START_S: Final = 7.0
 """For a large bank, the first reset gets this much time per node, since each node may start a runtime."""
 RESET_S: Final = 15.0
-"""Timeout for every later reset."""
 ANSWER_S: Final = 5.0
 """Timeout for every request other than a reset, and for the program to exit after its stdin is closed."""
 
@@ -30,11 +29,8 @@ UNKNOWN: Final = "unknown"
 UNAVAILABLE: Final = "unavailable"
 UNSUPPORTED: Final = "unsupported"
 LATE: Final = "late"
-"""The value of :attr:`Reply.error` if no answer arrived before the timeout."""
 MALFORMED: Final = "malformed"
-"""The value of :attr:`Reply.error` if a field of the answer is missing or has the wrong type."""
 TEXT_MAX: Final = 200
-"""Text from a program is truncated to this many characters."""
 
 
 class Head(msgspec.Struct):
@@ -68,20 +64,14 @@ class BalanceAnswer(msgspec.Struct):
 
 
 class PrintBalanceAnswer(msgspec.Struct):
-    """Answer to ``print_balance``: one account's balance on each node, as node → balance."""
-
     nodes: dict[int, int]
 
 
 class Database(msgspec.Struct):
-    """Answer to ``print_db``: node → account → balance."""
-
     nodes: dict[int, dict[int, int]]
 
 
 class View(msgspec.Struct):
-    """One election since the last reset: the cluster, and the ballot and leader that won."""
-
     cluster: int
     ballot: Any
     leader: int
@@ -135,11 +125,7 @@ _EMPTY_FOR_NULL: Final[dict[str, Any]] = {"pids": [], "nodes": {}, "views": []}
 
 
 def decode(line: bytes, answer_type: type[_Answer]) -> _Answer:
-    """Decode an answer leniently: 8.0 may stand for 8, and null for an empty or missing value.
-
-    Raises:
-        msgspec.DecodeError: the line is not JSON, a field is missing, or a field has the wrong type.
-    """
+    """Decode an answer leniently: 8.0 may stand for 8, and null for an empty or missing value."""
     try:
         return msgspec.json.decode(line, type=answer_type)
     except msgspec.ValidationError:  # strict decoding failed, so normalize the fields and try again
@@ -165,7 +151,6 @@ def _whole_floats_to_ints(value: Any) -> Any:
 
 
 def read_reply(op: str, line: bytes, head: Head) -> Reply:
-    """Turn the answer to ``op`` into a :class:`Reply`. ``head`` has already been decoded from ``line``."""
     if not head.ok:
         return Reply(error=head.error[:TEXT_MAX] or UNAVAILABLE, text=head.text[:TEXT_MAX])
     try:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from consensus.course.judge.answers import VALUES_SHOWN_MAX, Allowed
 from consensus.course.judge.marks import SetMarks
+from consensus.course.judge.program import Witness, now_us
 from consensus.course.judge.protocol import (
     ABORTED,
     LATE,
@@ -23,7 +24,6 @@ from consensus.course.judge.protocol import (
     TransferAnswer,
     Views,
 )
-from consensus.course.judge.witness import Witness, now_us
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace import events as trace
@@ -32,22 +32,15 @@ from consensus.trace.recorder import write_recording
 EVENTS_MAX: Final = 50_000
 """Beyond this many events, only captions are recorded. A final caption says how many events were left out."""
 TEXT_MAX: Final = 600
-"""Maximum number of characters recorded of an answer or of a line of standard error."""
 NAME_MAX: Final = 100
 JUDGE_ACTOR: Final = "The judge"
 FAULT_EVENTS: Final = {"fail": "node.fail", "recover": "node.recover"}
-"""The kind of trace event for each request that takes a node down or brings it back."""
 _SESSION: Final = KEPT_PREFIX.ljust(16, b"\0").hex()
 """The session id of all recorded transfers. Its prefix means that a transaction is traced in full."""
 
 
 class SetRecording(Witness):
-    """Collects the trace events of one test set while it runs.
-
-    Args:
-        live: the nodes that are up at first.
-        marks: the set's score so far. Each lost mark becomes a caption right after the answer that lost it.
-    """
+    """The trace events of one set. Each lost mark becomes a caption right after the answer that lost it."""
 
     def __init__(self, program: str, topology: Topology, live: Iterable[int], marks: SetMarks) -> None:
         self._topology = topology
@@ -173,11 +166,7 @@ class SetRecording(Witness):
     # --- afterwards -------------------------------------------------------
 
     def write(self, path: Path) -> None:
-        """Write the recording, gzipped, with the result of the set at its end.
-
-        Raises:
-            OSError: the file cannot be written.
-        """
+        """Write the recording, gzipped, with the result of the set at its end."""
         self._add_lost_marks()
         early_end_reason = self._marks.ended
         if early_end_reason:
@@ -227,7 +216,6 @@ def _request_text(op: str, fields: dict[str, Any]) -> str:
 
 
 def _answer_text(reply: Reply) -> str:
-    """Format an answer for display, truncating it if it is long."""
     text = str(reply)
     if isinstance(reply.value, Database):
         node_texts = []

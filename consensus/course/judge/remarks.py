@@ -18,13 +18,11 @@ class Remarks:
         self._example_and_count_by_rule: dict[str, tuple[str, int]] = {}
 
     def add(self, rule: str, example: str = "") -> None:
-        """Count a remark; at most ``RULES_MAX`` distinct rules are kept."""
         first_example, count = self._example_and_count_by_rule.get(rule, (example, 0))
         if count or len(self._example_and_count_by_rule) < RULES_MAX:
             self._example_and_count_by_rule[rule] = first_example, count + 1
 
     def take(self) -> list[str]:
-        """Return the remarks so far as sentences, and clear them."""
         sentences = [
             rule + (f" (first: {example})" if example else "") + (f"; {count} times" if count > 1 else "")
             for rule, (example, count) in self._example_and_count_by_rule.items()

@@ -2,9 +2,6 @@
 
 Each wrong answer costs one of the set's marks. A bank that does nothing gives many right answers, so they
 count only if a transfer was seen to move money.
-
-The final check uses two requests that the course assignment calls PrintBalance and PrintDB. PrintBalance
-shows what each node has stored for one account, and PrintDB shows all changed accounts on each node.
 """
 
 from __future__ import annotations
@@ -33,9 +30,8 @@ from consensus.course.judge.answers import (
     judge_views,
     outcome_of,
 )
-from consensus.course.judge.expectations import Expectations
+from consensus.course.judge.expectations import Expectations, Transfer
 from consensus.course.judge.marks import AFTERWARDS, Lost, SetMarks
-from consensus.course.judge.possible import Transfer
 from consensus.course.judge.program import Program
 from consensus.course.judge.protocol import (
     COMMITTED,
@@ -61,12 +57,10 @@ SHORT_RETRY_TIMEOUT_S: Final = 3.0
 TRIES_MIN: Final = 3
 """Minimum number of attempts before a retryable wrong answer costs a mark, even after the timeout."""
 PAUSE_S: Final = 0.05
-"""The pause before the first retry. It doubles with each retry, up to ``PAUSE_MAX_S``."""
 PAUSE_MAX_S: Final = 1.0
 ACCOUNTS_MAX: Final = 40
 """Maximum number of accounts that are checked after a set. If the set uses more, they are sampled evenly."""
 VIEWS_MAX: Final = 100
-"""Maximum number of entries that are kept from ``print_view``, which lists the elected leaders."""
 
 Attempt = Callable[[], Awaitable[tuple[Reply, Allowed, Wrong | None]]]
 """Sends a request once; returns the reply, the right answers, and what is wrong with the reply."""
@@ -85,11 +79,6 @@ class ControlRequestError(Exception):
 
 
 class SetRun:
-    """Runs one test set on a program that has already been started.
-
-    ``topology`` describes the bank that the program is told to create. The result is stored in ``marks``.
-    """
-
     def __init__(
         self, program: Program, test_set: TestSet, topology: Topology, marks: SetMarks, rules: Rules
     ) -> None:
@@ -107,12 +96,7 @@ class SetRun:
         """The commands run so far, in the format of :class:`Oracle`, the reference model of a bank."""
 
     async def run(self) -> None:
-        """Run the set, stopping early once all its marks are lost.
-
-        Raises:
-            ProgramError: the program has exited.
-            ControlRequestError: the program did not carry out a ``reset``, ``fail`` or ``recover`` request.
-        """
+        """Run the set, stopping early once all its marks are lost."""
         marks = self._marks
         await start_bank(self._program, self._topology, self._initially_live_nodes, marks, self._rules)
         for position, command in enumerate(self._test_set.commands, 1):
@@ -298,21 +282,9 @@ class SetRun:
 async def start_bank(
     program: Program, topology: Topology, live: Sequence[int], marks: SetMarks, rules: Rules
 ) -> list[psutil.Process]:
-    """Reset the program to a new bank. Returns the process of each node, or none if it does not name them.
-
-    Raises:
-        ProgramError: the program has exited.
-        ControlRequestError: the program did not carry out the reset, or did not name required processes.
-    """
+    """Reset the program to a new bank. Returns the process of each node, or none if it does not name them."""
     size = BankSize(len(topology.clusters), len(topology.clusters[0].members))
-    reply = await program.ask(
-        "reset",
-        clusters=size.clusters,
-        nodes=size.nodes,
-        accounts=topology.accounts,
-        balance=topology.initial_balance,
-        live=live,
-    )
+    reply = await program.reset(topology, live)
     marks.began = reply.error != LATE  # a set counts as begun once the reset is answered
     if not isinstance(reply.value, ResetAnswer):
         raise ControlRequestError(f"reset to {size} was answered with {reply}")

@@ -25,11 +25,6 @@ DOWN_POLL_S: Final = 0.05
 
 
 class Client:
-    """Sends requests to nodes and waits for the answers.
-
-    An answer is matched to its request by ``in_reply_to``, which must equal the request's ``msg_id``.
-    """
-
     def __init__(self, name: str, network: Network, remarks: Remarks) -> None:
         self.name = name
         self._network = network
@@ -78,10 +73,6 @@ class Miss(NamedTuple):
 
 class Load:
     """Sends the requests of a workload, and counts their outcomes.
-
-    Args:
-        clock_ns: returns the time since the start of the run.
-        remarks: collects timeouts and error answers, which are reported but do not count as anomalies.
 
     Attributes:
         counts: number of requests by type and outcome: ``ok``, ``fail``, or ``info`` for an unknown outcome.

@@ -1,9 +1,4 @@
-"""Runs the node processes of a Maelstrom test.
-
-Each node writes messages to its standard output and receives messages on its standard input. This module
-starts the processes and connects those pipes to the simulated network. At the end, it kills the processes and
-their children.
-"""
+"""Runs the node processes of a Maelstrom test."""
 
 from __future__ import annotations
 
@@ -20,7 +15,7 @@ import msgspec
 import psutil
 
 from consensus.course.judge.descendants import Descendants
-from consensus.course.judge.program import how_ended, wait_for_exit
+from consensus.course.judge.program import discard_output, how_ended, wait_for_exit
 from consensus.course.maelstrom.network import Message, MessageError, Network
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
@@ -31,7 +26,6 @@ UNREAD_MAX: Final = 64 << 20
 LOG_MAX: Final = 64 << 20
 STDERR_LINES_SHOWN: Final = 8
 EXCERPT_MAX: Final = 120
-"""A node's output line is cut to this length when it is quoted in an error message."""
 _DRAIN_S: Final = 0.5
 """How long to wait for a pipe to empty or close, or for a node to exit once its output has ended."""
 
@@ -48,12 +42,7 @@ class SlowNodeError(NodeError):
 
 
 class Cluster:
-    """The processes of all nodes.
-
-    Attributes:
-        descendants: tracks the nodes' processes and all their child processes.
-        failure: a future whose exception is set to the first :class:`NodeError`. That stops the run.
-    """
+    """The processes of all nodes. ``failure`` gets the first :class:`NodeError`, which stops the run."""
 
     def __init__(
         self, network: Network, descendants: Descendants, command: Sequence[str], logs: Path, on_log: OnLog
@@ -67,12 +56,6 @@ class Cluster:
         self._on_log = on_log
 
     async def start(self, name: str) -> None:
-        """Start a node, or start it again after :meth:`kill`.
-
-        Raises:
-            NodeError: the program cannot be started.
-            OSError: its log cannot be written.
-        """
         with contextlib.ExitStack() as unless_started:
             log_path = self._logs / f"{name}.log"
             log = unless_started.enter_context(log_path.open("ab" if name in self.nodes else "wb"))
@@ -99,7 +82,6 @@ class Cluster:
         return [node.process.pid for node in self.nodes.values() if node.process.returncode is None]
 
     def fail(self, text: str, error_type: type[NodeError] = NodeError) -> None:
-        """Stop the run with the error message ``text``. Only the first failure is reported."""
         if not self.failure.done():
             self.failure.set_exception(error_type(text))
 
@@ -226,13 +208,7 @@ class NodeProcess:
         with contextlib.suppress(ConnectionError, TimeoutError):  # unread input may be left in the pipe
             async with asyncio.timeout(_DRAIN_S):
                 await self._stdin.wait_closed()
-        for stream in (self._stdout, self._stderr):
-            # Discard the remaining output, because asyncio closes a pipe once it has been read to EOF.
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_DRAIN_S):
-                    while await stream.read(LINE_MAX):
-                        pass
-        await self.process.wait()
+        await discard_output(self.process)
         self._log.close()
 
 
@@ -240,12 +216,6 @@ class NodeProcess:
 async def running_cluster(
     command: Sequence[str], names: Sequence[str], network: Network, logs: Path, on_log: OnLog
 ) -> AsyncIterator[Cluster]:
-    """Start one node per name, and kill all their processes when the ``async with`` block is left.
-
-    Raises:
-        NodeError: the program cannot be started.
-        OSError: a log cannot be written.
-    """
     logs.mkdir(parents=True, exist_ok=True)
     with Descendants.watch() as descendants:
         cluster = Cluster(network, descendants, command, logs, on_log)

@@ -20,12 +20,7 @@ LONGEST: Final = 1.5
 
 
 class Nemesis:
-    """Keeps the faults coming, and remembers them.
-
-    Attributes:
-        counts: how often each fault was injected.
-        down: the nodes that were killed and have not yet been initialized again.
-    """
+    """Keeps the faults coming. A killed node is in ``down`` until it has been initialized again."""
 
     def __init__(
         self,
@@ -55,11 +50,7 @@ class Nemesis:
         self._stopping.set()
 
     async def run(self, cluster: Cluster, faults: Collection[str], interval_s: float) -> None:
-        """Inject faults until :meth:`stop`, and return when all are repaired.
-
-        Raises:
-            NodeError: a killed node did not come back.
-        """
+        """Inject faults until :meth:`stop`, and return when all are repaired."""
         # Kills and pauses take turns, since a paused node could not answer `init`. Partitions overlap both.
         series = [[fault for fault in group if fault in faults] for group in ([PARTITION], [KILL, PAUSE])]
         await asyncio.gather(*(self._repeat(cluster, turns, interval_s) for turns in series if turns))

@@ -1,16 +1,14 @@
-"""The simulated network of a Maelstrom run, with delays, message loss and partitions.
-
-It connects three kinds of participants: the nodes under test, the clients, and built-in services such as
-key-value stores.
-"""
+"""The simulated network of a Maelstrom run, with delays, message loss and partitions."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -19,8 +17,6 @@ from consensus.node.faults import Faults
 from consensus.protocol.faults import LinkFault
 
 IN_FLIGHT_BYTES_MAX: Final = 64 << 20
-"""Maximum bytes in flight to one receiver."""
-# The distributions from which delays can be drawn.
 CONSTANT, UNIFORM, EXPONENTIAL = "constant", "uniform", "exponential"
 
 
@@ -49,8 +45,6 @@ class Head(msgspec.Struct):
 
 
 class Conditions(msgspec.Struct, frozen=True):
-    """The network's mean delay in milliseconds, the delay's distribution, and the share of lost messages."""
-
     latency_ms: float = 0.0
     distribution: str = CONSTANT
     loss: float = 0.0
@@ -65,11 +59,6 @@ class Conditions(msgspec.Struct, frozen=True):
 
 
 class Observer(Protocol):
-    """An observer is notified of each message, and of each link that is cut or healed.
-
-    ``kind`` is the ``type`` field of the message's body.
-    """
-
     def sent(self, message: Message, kind: str) -> None: ...
 
     def received(self, message: Message, kind: str) -> None: ...
@@ -85,11 +74,6 @@ class Network:
     """Routes messages by participant name.
 
     Losses and partitions affect only messages between nodes. Messages from or to a client are not delayed.
-
-    Attributes:
-        inter_node_message_count: number of messages that nodes have sent to other nodes.
-        service_message_counts: number of messages that each service was sent.
-        server_message_count: number of messages from and to others than clients.
     """
 
     def __init__(
@@ -119,7 +103,6 @@ class Network:
         self.partition([nodes])  # connect all nodes
 
     def join(self, name: str, receive: Callable[[Message], None], *, is_client: bool = False) -> None:
-        """Register a participant. ``receive`` is called with each message that is delivered to it."""
         self._receivers[name] = receive
         if is_client:
             self._client_names.add(name)
@@ -150,12 +133,7 @@ class Network:
                     self._observer.healed(source, target)
 
     def send(self, message: Message) -> None:
-        """Deliver a message now or after a delay, or drop it.
-
-        Raises:
-            MessageError: the sender or receiver does not exist, or ``IN_FLIGHT_BYTES_MAX`` is exceeded.
-            msgspec.MsgspecError: the body is not a JSON object.
-        """
+        """Deliver a message now or after a delay, or drop it."""
         kind = str(msgspec.json.decode(message.body, type=Head).type)
         if message.dest not in self._receivers or message.src not in self._receivers:
             unknown_name = message.src if message.dest in self._receivers else message.dest
@@ -224,3 +202,54 @@ class Network:
         if self._observer is not None:
             self._observer.received(message, kind)
         self._receivers[message.dest](message)
+
+
+Neighbours = dict[str, list[str]]
+
+
+def _build_neighbours(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
+    """``are_linked`` takes two node indexes, the lower one first."""
+    indexes = range(len(nodes))
+    return {
+        nodes[index]: [
+            nodes[other_index]
+            for other_index in indexes
+            if other_index != index and are_linked(*sorted((index, other_index)))
+        ]
+        for index in indexes
+    }
+
+
+def grid(nodes: Sequence[str]) -> Neighbours:
+    row_length = math.ceil(math.sqrt(len(nodes)))
+
+    def are_linked(low: int, high: int) -> bool:
+        is_below = high == low + row_length
+        is_next_in_row = high == low + 1 and high % row_length != 0
+        return is_below or is_next_in_row
+
+    return _build_neighbours(nodes, are_linked)
+
+
+def line(nodes: Sequence[str]) -> Neighbours:
+    return _build_neighbours(nodes, lambda low, high: high == low + 1)
+
+
+def total(nodes: Sequence[str]) -> Neighbours:
+    return _build_neighbours(nodes, lambda low, high: True)
+
+
+def tree(branches: int, nodes: Sequence[str]) -> Neighbours:
+    """Arrange the nodes level by level, like a heap, in a tree with ``branches`` children per node."""
+    return _build_neighbours(nodes, lambda low, high: (high - 1) // branches == low)
+
+
+TOPOLOGIES: Final[dict[str, Callable[[Sequence[str]], Neighbours]]] = {
+    "grid": grid,
+    "line": line,
+    "total": total,
+    "tree": partial(tree, 2),
+    "tree2": partial(tree, 2),
+    "tree3": partial(tree, 3),
+    "tree4": partial(tree, 4),
+}

@@ -1,8 +1,4 @@
-"""The history of a Maelstrom run, and what the checks find in it.
-
-An :class:`Operation` is one client request with its outcome. :class:`Findings` collects the anomalies, which
-are the ways in which the answers violate the guarantees under test.
-"""
+"""The history of a Maelstrom run, and what the checks find in it."""
 
 from __future__ import annotations
 
@@ -53,7 +49,6 @@ class Operation(msgspec.Struct, eq=False):
         return self.begin_ns if self.end_ns == FOREVER_NS else self.end_ns
 
     def record_answer(self, reply: Body, now_ns: int) -> None:
-        """Record the answer; an error that is not in ``DEFINITE_ERROR_CODES`` leaves the outcome unknown."""
         self.reply = reply
         if reply.get("type") != "error":
             self.outcome, self.end_ns = "ok", now_ns
@@ -61,7 +56,6 @@ class Operation(msgspec.Struct, eq=False):
             self.outcome, self.end_ns = "fail", now_ns
 
     def describe(self) -> str:
-        """Describe the operation in one line, for the evidence of an anomaly."""
         end_text = "no outcome" if self.end_ns == FOREVER_NS else f"{self.end_ns / 1e9:.3f} s"
         request = compact_json(self.request)
         reply = compact_json(self.reply) if self.reply else "nothing"
@@ -101,14 +95,9 @@ class Evidence(Protocol):
 
 
 class Findings:
-    """Collects anomalies, keeping the first few of each kind with their evidence.
+    """Collects anomalies: ``counts`` has all, and ``anomalies`` the first few of each kind.
 
-    Attributes:
-        anomalies: the anomalies that are kept.
-        times_ns: for each of those, the time of the latest event in its evidence; 0 if it has no evidence.
-        counts: the number of anomalies of each kind, including those that are not kept.
-        doubts: what could not be judged, and why.
-        remarks: what is worth knowing but is no violation.
+    ``times_ns`` has the latest event in the evidence of each, or 0. ``doubts`` is what could not be judged.
     """
 
     def __init__(self) -> None:

@@ -20,24 +20,14 @@ from consensus.trace import blocks
 from consensus.trace import events as trace
 
 FIRST_NON_NODE_NUMBER: Final = 1_000
-"""Numbers of services and clients begin here."""
 PARTICIPANTS_MAX: Final = 120
 """Maximum number of participants in a recording. Messages of further clients are left out."""
 EVENTS_MAX: Final = 150_000
-"""Messages after this many events are not recorded."""
 KIND_MAX: Final = 40
 BODY_MAX: Final = 300
 
 
 class Recording:
-    """Collects the events of a run.
-
-    Args:
-        title: the name of the recording, which says what was run.
-        others: the names of the services and clients.
-        clock_ns: returns the time since the start of the run.
-    """
-
     def __init__(
         self, title: str, nodes: Sequence[str], others: Sequence[str], clock_ns: Callable[[], int]
     ) -> None:
@@ -113,11 +103,6 @@ class Recording:
             self._insert_event({"k": "mark", "text": text}, at_ns or self._clock_ns())
 
     def write(self, path: Path) -> None:
-        """Write the trace to a gzipped file, which the site's Recordings page can open.
-
-        Raises:
-            OSError: the file cannot be written.
-        """
         with path.open("wb") as file, blocks.LineWriter(file) as writer:
             writer.write(msgspec.json.encode(self._header) + b"\n")
             for sequence, line in enumerate(self._encoded_events, 1):

@@ -15,14 +15,19 @@ import msgspec
 from consensus.course.judge.limits import limited
 from consensus.course.maelstrom.clients import Client, Load
 from consensus.course.maelstrom.cluster import Cluster, NodeError, OnLog, SlowNodeError, running_cluster
-from consensus.course.maelstrom.machine import LostTime
 from consensus.course.maelstrom.nemesis import KILL, PARTITION, PAUSE, Nemesis
-from consensus.course.maelstrom.network import Conditions, Message, MessageError, Network, OnMessage
+from consensus.course.maelstrom.network import (
+    TOPOLOGIES,
+    Conditions,
+    Message,
+    MessageError,
+    Network,
+    OnMessage,
+)
 from consensus.course.maelstrom.operations import Body, Findings, quantiles_ms, quantiles_text
 from consensus.course.maelstrom.recording import Recording
 from consensus.course.maelstrom.services import services
-from consensus.course.maelstrom.topologies import TOPOLOGIES
-from consensus.course.maelstrom.verdict import Progress, Result
+from consensus.course.maelstrom.verdict import LostTime, Progress, Result
 from consensus.course.maelstrom.workloads.base import Workload
 from consensus.course.maelstrom.workloads.counters import Counter, GrowOnlyCounter
 from consensus.course.maelstrom.workloads.kafka import Kafka
@@ -57,16 +62,12 @@ class Plan(msgspec.Struct, frozen=True):
     """What to run.
 
     Attributes:
-        command: the command line that starts one node.
-        rate: requests per second of all clients together.
         topology: which neighbours the ``broadcast`` workload suggests to each node; a key of ``TOPOLOGIES``.
         availability: the share of requests that must succeed.
         partition_s: the mean duration of a fault; 0 for none.
         faults: those of ``nemesis.FAULTS`` to inject.
         names: of the nodes, if not ``n0``, ``n1`` and so on.
         recovery_s: the wait before the final reads, if not the usual one.
-        logs: the folder for the standard error of the nodes.
-        recorded: whether to keep the messages for a recording.
     """
 
     workload: str
@@ -88,14 +89,6 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 class Run:
-    """The network, clients and services of one run.
-
-    Attributes:
-        clients: the clients that send the load.
-        setup_client: initializes the nodes, and sends the final reads.
-        services: the request handler of each built-in service, such as a key-value store, by name.
-    """
-
     def __init__(
         self,
         plan: Plan,
@@ -182,12 +175,6 @@ class Run:
             )
 
     async def _send_to_all(self, kind: str, bodies: dict[str, Body]) -> None:
-        """Send each node a request of type ``kind`` with its entry of ``bodies``, and wait for all answers.
-
-        Raises:
-            NodeError: a node did not answer, or answered incorrectly.
-        """
-
         async def send_one(node: str, body: Body) -> Body | None:
             reply = await self.setup_client.ask(node, {"type": kind, **body}, START_S)
             self.network.release(node)  # from now on, the node also gets messages from other nodes
@@ -269,13 +256,6 @@ async def run_plan(
     on_log: OnLog,
     on_message: OnMessage = lambda event, message: None,
 ) -> tuple[Result, Recording | None]:
-    """Run the test that ``plan`` describes. ``on_log`` receives each line of the nodes' standard error.
-
-    Returns the result and the recording. The recording is None unless the plan asks for one.
-
-    Raises:
-        OSError: a log cannot be written.
-    """
     run = Run(plan, workload, rng, on_message)
     failure, end_ns = None, 0
     try:

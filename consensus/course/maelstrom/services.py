@@ -1,7 +1,4 @@
-"""The built-in services to which the nodes of a Maelstrom run can send requests.
-
-There are three key-value stores with different consistency levels, and a timestamp oracle.
-"""
+"""The built-in services to which the nodes of a Maelstrom run can send requests."""
 
 from __future__ import annotations
 
@@ -50,16 +47,11 @@ class _Entry(NamedTuple):
 
 
 def _canonical(value: Any) -> bytes:
-    """Encode a JSON value canonically, so that equal values give equal bytes."""
     return msgspec.json.encode(value, order="sorted")
 
 
 def value_after(request: Request, stored_value: bytes | None) -> bytes | None:
-    """The key's value after a request, given its value before. None means that the key does not exist.
-
-    Raises:
-        Refused: the key does not exist, or a ``cas`` expects a different value.
-    """
+    """The key's value after a request, given its value before. None means that the key does not exist."""
     if request.type == "write":
         return _canonical(request.value)
     if stored_value is None and not (request.type == "cas" and request.create_if_not_exists):
@@ -154,7 +146,6 @@ class LastWriteWinsStore(Store):
         self._rng = rng
         self._clocks = [0] * REPLICAS
         self._replicas: list[dict[bytes, _Entry]] = [{} for _ in range(REPLICAS)]
-        """The contents of each replica. ``_clocks`` holds the logical clock of each."""
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
         self._gossip()
@@ -168,7 +159,6 @@ class LastWriteWinsStore(Store):
         return value
 
     def _gossip(self) -> None:
-        """Copy the newer entries of one random replica to another."""
         source, target = self._rng.randrange(REPLICAS), self._rng.randrange(REPLICAS)
         self._clocks[target] = max(self._clocks[target], self._clocks[source])
         replica = self._replicas[target]
@@ -191,7 +181,6 @@ class TimestampOracle:
 
 
 def services(rng: random.Random) -> dict[str, Callable[[str, Body], Body]]:
-    """Create the services. Return the request handler of each, keyed by its address on the network."""
     return {
         "lin-kv": LinearizableStore().answer,
         "seq-kv": SequentialStore(rng).answer,

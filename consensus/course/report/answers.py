@@ -16,7 +16,6 @@ class CaseResult(msgspec.Struct):
     """One filled-in case of the form.
 
     Attributes:
-        case, title: number and name of the case.
         ok: whether the case has everything that the form asks for, and no error.
         wrong: the error messages, a sentence for each error or missing part.
         inputs: the commands and live nodes of the test set, or the options of each benchmark.
@@ -24,7 +23,6 @@ class CaseResult(msgspec.Struct):
         benches: the results of its benchmarks, in the format of ``manage.py bench --json``.
         reshard: the account moves that PrintReshard lists, and the balances of some moved accounts
             afterwards.
-        asks: the parts that the form asks for.
         bank: the size of the bank that it ran on, such as "3 clusters of 3".
         tables: the tables of balances: one from PrintBalance for each cluster, or one from PrintDB.
         views: the output of PrintView, which is the NEW-VIEW message of each new leader. The key ``why``
@@ -75,7 +73,6 @@ def conclude(case: Case, filled: CaseResult, seconds: float) -> None:
 
 
 def _is_complete(table: Table) -> bool:
-    """Whether the table has accounts, and each account has a balance on some node."""
     return bool(table.accounts) and all(
         any(row.balances[i] is not None for row in table.rows) for i in range(len(table.accounts))
     )

@@ -12,10 +12,7 @@ from consensus.benchmark.options import BenchOptions
 
 
 class Part(StrEnum):
-    """An output that the form asks for. The value is the text that names the output in messages.
-
-    PrintBalance, PrintDB, PrintView, PrintReshard and Performance are the course's own names.
-    """
+    """An output that the form asks for. The value is the text that names the output in messages."""
 
     BALANCES = "PrintBalance"
     DATABASE = "PrintDB"
@@ -27,13 +24,7 @@ class Part(StrEnum):
 
 
 class Case(msgspec.Struct, frozen=True):
-    """One case of the form.
-
-    Attributes:
-        parts: the parts that the form asks for.
-        load: the benchmark to run, with the number and mix of operations that the form specifies. If this is
-            None, the case runs the test set that has the same number as the case.
-    """
+    """One case of the form. Without a ``load``, it runs the test set of its own number."""
 
     number: int
     title: str

@@ -22,11 +22,10 @@ from consensus.course.report.prints import (
     accounts_by_cluster,
     print_balances,
     print_database,
+    print_reshard,
     print_views,
 )
-from consensus.course.report.reasons import explain
-from consensus.course.report.resharding import print_reshard
-from consensus.course.report.views import missing_view_errors, with_causes
+from consensus.course.report.reasons import explain, missing_view_errors, with_causes
 from consensus.course.testset.agreement import differences
 from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import TestSet
@@ -41,13 +40,6 @@ DEADLINE_S: Final = 2.0
 
 
 async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: CaseResult) -> None:
-    """Run a case's test set, and collect the outputs that the form asks for.
-
-    The results are compared with those that the oracle, a reference model of the bank, predicts.
-
-    Raises:
-        OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
-    """
     topology = bank.topology
     filled.title = f"Test set {test_set.number}: {summary(test_set, topology)}"
     filled.inputs.append(
@@ -98,12 +90,6 @@ def _printed_balances(tables: Iterable[Table]) -> dict[str, dict[str, int]]:
 
 
 async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: CaseResult) -> None:
-    """Reset the bank and run the load of a case.
-
-    Raises:
-        OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
-        GeneratorError: the load could not be generated.
-    """
     topology = bank.topology
 
     async def measure(options: BenchOptions) -> dict[str, Any]:
@@ -148,7 +134,6 @@ def summary(test_set: TestSet, topology: Topology) -> str:
 
 
 def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
-    """The parameters of a benchmark run, in the format of ``manage.py bench --json``."""
     topology = bank.topology
     return {
         "clusters": len(topology.clusters),

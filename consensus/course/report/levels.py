@@ -19,7 +19,6 @@ LEVEL_DESCRIPTIONS: Final = {
     "eventual": "Any live node answers directly from what it has applied: the read sees a committed state, "
     "which may be old.",
 }
-"""The levels that are compared, and how the bank implements them."""
 
 
 class Round(msgspec.Struct, frozen=True):
@@ -31,14 +30,7 @@ class Round(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """The result of comparing two levels.
-
-    Attributes:
-        differs: whether the same level was faster in every round.
-        text: the conclusion, as a sentence.
-        rounds: the measurements of each level, by the name of the level.
-        how: how the bank implements each level, by the name of the level.
-    """
+    """``differs``: the same level was faster in every round. ``rounds`` and ``how`` are by level."""
 
     differs: bool
     text: str
@@ -49,10 +41,7 @@ class Comparison(msgspec.Struct, frozen=True):
 async def compare(
     load: BenchOptions, measure: Callable[[BenchOptions], Awaitable[dict[str, Any]]]
 ) -> tuple[Comparison, list[dict[str, Any]]]:
-    """Measure both levels in turn. Returns the comparison and the result of each run.
-
-    ``measure`` runs a load and returns its metrics.
-    """
+    """Measure both levels in turn. Returns the comparison and the result of each run."""
     rounds: dict[str, list[Round]] = {level: [] for level in LEVEL_DESCRIPTIONS}
     results = []
     for round_index in range(ROUNDS):

@@ -1,7 +1,4 @@
-"""Explains why commands of a test set failed, and why each node ends up with its balances.
-
-The explanations come from replaying the commands together with their results.
-"""
+"""Explains a test set's failed commands, final balances and leader changes, by replaying its results."""
 
 from __future__ import annotations
 
@@ -24,12 +21,7 @@ DOWN_AT_START_CAUSE = "had failed before the set began and missed"
 
 
 class Reasons(msgspec.Struct, frozen=True):
-    """The explanations, in sentences.
-
-    Attributes:
-        commands: for each command, why it failed; empty if it did not fail.
-        balances: for each account, how its balance on each replica came about.
-    """
+    """For each command why it failed, or ""; for each account how its balances came about."""
 
     commands: list[str]
     balances: dict[AccountId, str]
@@ -44,11 +36,9 @@ def explain(
     """Explain the results of a run of ``test_set``, or the results that are predicted for it.
 
     Args:
-        test_set: the parsed set.
         rows: the results of its commands. Only ``outcome``, ``resolved`` and ``reason`` are read. If a
             command fails the current leader, ``node`` is read too, to learn which node that was.
         balances: account → node → balance after the run. The keys may be integers or strings.
-        topology: the bank's topology, with the initial placement of the accounts.
     """
     replay = _Replay(test_set, topology)
     command_reasons = [
@@ -68,8 +58,6 @@ def explain(
 
 
 class _Replay:
-    """Replays a set: tracks the balances, which nodes are up, and which transfers each node missed."""
-
     def __init__(self, test_set: TestSet, topology: Topology) -> None:
         self._topology = topology
         self._live_nodes = set(test_set.live)
@@ -80,7 +68,6 @@ class _Replay:
             for node in topology.nodes
             if node not in self._live_nodes
         }
-        # The effects of the committed transfers on each account.
         self._changes: dict[AccountId, list[Change]] = {}
 
     def explain_balances(self, account: AccountId, balance_by_node: Mapping[NodeId, int]) -> str:
@@ -102,7 +89,6 @@ class _Replay:
             return ""
         if result.outcome == "ok":  # a successful read
             return ""
-        # ``resolved`` is the final outcome of a transfer whose outcome was unknown at the deadline.
         if COMMITTED not in (result.outcome, result.resolved):
             return self._explain_failure(command, result)
         sender, receiver = command.accounts
@@ -150,3 +136,59 @@ class _Replay:
                 balance_history = history(self._topology.initial_balance, changes)
                 return f"account {sender} had {balance}, less than {command.amount}: {balance_history}"
         return in_words(result.reason or result.outcome)
+
+
+def with_causes(
+    views: list[dict[str, Any]], test_set: TestSet, results: list[CommandResult], topology: Topology
+) -> list[dict[str, Any]]:
+    """Add to each view the cause of its leader change, under the key ``why``. First terms have no view."""
+    failed_nodes = {result.node or command.node for command, result in _successful_faults(test_set, results)}
+    leader_by_cluster = {cluster.id: cluster.first_leader for cluster in topology.clusters}
+    explained_views = []
+    for view in views:
+        previous_leader, new_leader = leader_by_cluster[view["cluster"]], view["leader"]
+        if previous_leader not in test_set.live:
+            cause = f"n{previous_leader}, the initial leader, is not live in this set"
+        elif previous_leader in failed_nodes:
+            cause = f"n{previous_leader}, which led before, failed"
+        else:
+            cause = (
+                f"n{previous_leader} led before and did not fail: its heartbeats came late on a busy machine"
+            )
+        leader_by_cluster[view["cluster"]] = new_leader
+        explained_views.append({**view, "why": cause})
+    return explained_views
+
+
+def missing_view_errors(
+    views: list[dict[str, Any]], test_set: TestSet, results: list[CommandResult], topology: Topology
+) -> list[str]:
+    """Return an error for each cluster that lost its leader and kept a majority, but has no NEW-VIEW."""
+    # Skip a cluster if it has a NEW-VIEW, or if its error is already listed.
+    skipped_clusters = {view["cluster"] for view in views}
+    live_nodes = set(test_set.live)
+    errors = []
+    # The first leader of a cluster is taken to be its live node with the lowest id.
+    first_leaders = {
+        cluster.id: min(live_nodes.intersection(cluster.members), default=0) for cluster in topology.clusters
+    }
+    for command, result in _successful_faults(test_set, results):
+        node = result.node or command.node
+        live_nodes = live_nodes - {node} if command.kind == "fail" else live_nodes | {node}
+        cluster = topology.cluster_by_node.get(node)
+        if cluster is None or cluster.id in skipped_clusters:
+            continue
+        has_leader_failed = node == first_leaders[cluster.id] and node not in live_nodes
+        live_count = sum(member in live_nodes for member in cluster.members)
+        has_majority = live_count >= majority(len(cluster.members))
+        if has_leader_failed and has_majority:
+            errors.append(f"n{node}, which led cluster {cluster.id}, failed, but no other node took over")
+            skipped_clusters.add(cluster.id)
+    return errors
+
+
+def _successful_faults(
+    test_set: TestSet, results: list[CommandResult]
+) -> list[tuple[Command, CommandResult]]:
+    pairs = zip(test_set.commands, results, strict=True)
+    return [(command, result) for command, result in pairs if command.is_fault and result.outcome == "ok"]

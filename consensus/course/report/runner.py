@@ -51,15 +51,11 @@ class Listener(Protocol):
 
 
 class Shape(NamedTuple):
-    """The size and the initial balance of a bank that several cases can share."""
-
     size: BankSize
     balance: int
 
 
 class Stage(NamedTuple):
-    """A group of cases that run on banks of the same shape. ``banks`` is how many banks run concurrently."""
-
     shape: Shape
     banks: int
     cases: list[Case]
@@ -72,9 +68,6 @@ async def fill(
 
     ``accounts`` is the number of accounts in each bank. Errors, such as a bank failing to start, are recorded
     in the result of the affected case.
-
-    Raises:
-        TopologyError: a bank cannot have this many accounts.
     """
     form_runner = _FormRunner({test_set.number: test_set for test_set in sets}, accounts, listener)
     runnable_cases = [case for case in cases if form_runner.can_run(case)]
@@ -93,10 +86,6 @@ async def fill(
 
 
 async def _compile_partitioner(cases: Sequence[Case]) -> None:
-    """Compile the partitioner, which plans the moves of accounts, if a benchmark case reshards.
-
-    The compiled code is cached on disk.
-    """
     if any(case.load is not None and Part.RESHARD in case.parts for case in cases):
         # If compiling fails, the case that reshards fails for the same reason and reports the error.
         with suppress(PlanError):

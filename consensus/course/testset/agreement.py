@@ -12,10 +12,7 @@ ALLOWED_OUTCOMES = {
     "ok": ("ok",),
     "none": ("aborted", "unknown", "refused"),
 }
-"""For each outcome that the oracle expects, the outcomes that a client may see.
-
-The oracle's ``none`` means that the command cannot succeed, for example because a cluster has no majority.
-"""
+"""For each outcome that the oracle expects, the outcomes that a client may see."""
 
 
 def for_oracle(command: Command) -> tuple[str, tuple[int, ...]]:

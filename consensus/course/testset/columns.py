@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from consensus.course.testset.decoding import COMMENT, tidy
+from consensus.course.testset.csvtext import COMMENT, tidy
 from consensus.course.testset.errors import FaultError, Row, cell_error
 from consensus.spreadsheets import whole_number
 
@@ -19,9 +19,7 @@ STANDARD_HEADER: Final = "Set Number,Transactions,Live Nodes"
 TITLE_ROWS_MAX: Final = 100
 """The header must be within this many rows of the top."""
 SAMPLE_ROWS: Final = 300
-"""The number of rows sampled to identify a column by its content."""
 HEAD_ROWS: Final = TITLE_ROWS_MAX + SAMPLE_ROWS
-"""The number of rows, from the top of the file, that are needed to find the columns."""
 
 _NODE_WORD: Final = r"(nodes?|servers?|replicas?|process(es)?|machines?|sites?)"
 _NAME_PATTERNS: Final = {
@@ -39,19 +37,15 @@ _NAME_PATTERNS: Final = {
 }
 """The usual names of the columns, in lower case and without spaces or punctuation."""
 _COMMAND: Final = re.compile(r"[\[{]?\s*(\(|(F|R|FAIL|RECOVER)\s*\(|LF\b|-\s*\d)", re.IGNORECASE)
-"""Matches the start of a command such as ``(1, 2, 3)`` or ``F(n3)``."""
 _NODE_LIST: Final = re.compile(
     r"[\[{]\s*(['\"]?(node|server|replica|n|s)?[\s_-]*\d+\b|[\]}])|(node|server|replica|n|s)[\s_-]*\d+\b",
     re.IGNORECASE,
 )
-"""Matches the start of a list of nodes such as ``[n1, n2]``."""
 _LETTER_ACCOUNT: Final = re.compile(r"[\[{]?\s*\(\s*[A-J]\s*[,)]", re.IGNORECASE)
-"""Matches the start of a command whose first account is a letter, such as ``(A, B, 3)``."""
 _DOWN_COLUMN_NAME: Final = re.compile(
     r"(fail(ed|ing|ures?)?|down|dead|crash(ed|es)?|offline|disconnected|inactive|stopped|faulty|killed)"
     rf"{_NODE_WORD}?(list)?"
 )
-"""Names of a column that lists the nodes which are not live."""
 _HORIZONTAL_RULE: Final = re.compile(r"[\s:=_-]*")
 _BYZANTINE: Final = re.compile("byzantine|malicious|attack")
 
@@ -75,9 +69,6 @@ def find_columns(table: list[Row]) -> Columns:
 
     A column is found by its name or, if the name is missing or unusual, by its content. Rows above the header
     are titles, and are skipped.
-
-    Raises:
-        FaultError: a column is missing or ambiguous, or the file is about Byzantine faults.
     """
     first_title_row: Row | None = None
     for row_index, row in enumerate(table[:TITLE_ROWS_MAX]):
@@ -139,18 +130,12 @@ def _find_named_columns(row: Row) -> dict[str, int]:
 
 
 def _normalize_heading(name: str) -> str:
-    """Reduce a heading to lower-case letters. "#" becomes "number", and text in parentheses is dropped."""
     return re.sub(r"\(.*?\)|[^a-z]", "", name.lower().replace("#", "number"))
 
 
 def _complete_indexes(
     index_by_column: dict[str, int], sample: list[Row], header: Row
 ) -> tuple[int, int, int]:
-    """Return the indexes of all three columns.
-
-    ``index_by_column`` has the columns that were found by name. The other columns are identified by their
-    cells in the ``sample`` rows.
-    """
     width = max(map(len, [header, *sample]))
     indexes_with_heading = [i for i, cell in enumerate(header) if index_by_column and cell.text.strip()]
     texts_by_index = [[tidy(row[i]).text for row in sample if i < len(row)] for i in range(width)]
@@ -219,7 +204,6 @@ def _is_mostly_commands(texts: list[str]) -> bool:
 
 
 def _single_index(indexes: list[int], column: str, header: Row) -> int:
-    """Return the only one of the candidate ``indexes`` for a column; raise if there are none or several."""
     if not indexes:
         raise _missing_column_error(column, header)
     if len(indexes) > 1:

@@ -15,12 +15,26 @@ from typing import Final
 
 import msgspec
 
-from consensus.course.testset.decoding import COMMENT, tidy
+from consensus.course.testset.csvtext import COMMENT, tidy
 from consensus.course.testset.errors import Cell, cell_error, slice_cell
-from consensus.course.testset.node_names import NODE, node_list
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
 from consensus.spreadsheets import whole_number
+
+NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
+"""Matches one node name, if compiled with ``re.IGNORECASE``. The group is the node's number, from 1."""
+
+_NODE_PATTERN: Final = re.compile(NODE, re.IGNORECASE)
+_RANGE_END: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)
+RANGE_NODES_MAX: Final = 1_000
+UNPREFIXED_MAX: Final = 99
+"""The highest node number that is accepted without a prefix such as "n".
+
+A higher number is probably an account, or several nodes written without separators.
+"""
+_NODE_SEPARATORS: Final = re.compile(r"(?:[\s,;'\"|/+&\[\](){}]|and\b)*", re.IGNORECASE)
+_REST_OF_ITEM: Final = re.compile(r"[^,;)}\]]*")
+_BRACKETS: Final = ("[]", "{}", "()")
 
 _FAIL_WORDS: Final = "f|fails?|crash|kill|stop|disconnect|down"
 _RECOVER_WORDS: Final = "r|recovers?|restart|resume|reconnect|up"
@@ -46,7 +60,6 @@ _LEVEL_SYNONYMS: Final = {
     Level.BOUNDED: ("boundedstaleness",),
     Level.LEASE: ("leaderlease",),
 }
-"""Names of these levels in other systems."""
 _LEVELS_WITH_SYNONYMS: Final = LEVELS | {
     name: level for level, names in _LEVEL_SYNONYMS.items() for name in names
 }
@@ -71,7 +84,6 @@ _BARE_TRANSFER: Final = re.compile(r"[\[{<]?\s*\d{1,18}\s*([,;])\s*\d{1,18}\s*\1
 _PRINT_FUNCTION: Final = re.compile(r"print\s*(balance|db|view|log|reshard)|performance", re.IGNORECASE)
 """The course's output functions, such as PrintBalance. They are not allowed in a file."""
 _NO_COMMAND: Final = re.compile(r"-+|n/?a|none|null|nil", re.IGNORECASE)
-"""Cells that stand for no command."""
 _SEPARATORS: Final = re.compile(r"[\s,;]*")
 _FIELD: Final = re.compile(r"[^,;]*")
 _LEVEL_FIELD: Final = re.compile(
@@ -84,13 +96,50 @@ _FIRST_ACCOUNT_IS_LETTER: Final = re.compile(
 )
 
 
+def node_list(cell: Cell) -> tuple[NodeId, ...]:
+    """Parse a list of nodes like ``[n1, n2]`` or ``n1-n9``, with or without brackets."""
+    text = cell.text
+    if not text:
+        raise cell_error(cell, "the live nodes are missing; write them as [n1, n2, …]")
+    if any(text.count(opening) != text.count(closing) for opening, closing in _BRACKETS):
+        raise cell_error(cell, f"a bracket is missing in {text!r:.40}; live nodes are written [n1, n2, …]")
+    offset, end = 0, len(text)
+    nodes: dict[NodeId, None] = {}  # used as an ordered set
+    while (offset := _end_of_match(_NODE_SEPARATORS, text, offset, end)) < end:
+        match = _NODE_PATTERN.match(text, offset, end)
+        if match is None:
+            item_end = max(_end_of_match(_REST_OF_ITEM, text, offset, end), offset + 1)
+            invalid_item = slice_cell(cell, offset, item_end)
+            raise cell_error(
+                invalid_item, f"not a node: {invalid_item.text!r:.40}; live nodes are written [n1, n2, …]"
+            )
+        first_node = last_node = int(match[1])
+        is_bare_number = match.start(1) == offset  # in a range, the first node's prefix counts for both
+        if range_end := _RANGE_END.match(text, match.end(), end):
+            match, last_node = range_end, int(range_end[1])
+        item = slice_cell(cell, offset, match.end())
+        if is_bare_number and last_node > UNPREFIXED_MAX:
+            raise cell_error(item, f"{item.text!r:.40} is not a node; nodes are written n1, n2, …")
+        # A single node counts as a range of one.
+        if not first_node <= last_node < first_node + RANGE_NODES_MAX:
+            raise cell_error(item, f"{item.text!r:.40} is not a range of at most {RANGE_NODES_MAX} nodes")
+        for node in range(first_node, last_node + 1):
+            if node in nodes:
+                raise cell_error(item, f"node {node} occurs twice")
+            nodes[node] = None
+        offset = match.end()
+    return tuple(nodes)
+
+
+def _end_of_match(pattern: re.Pattern[str], text: str, offset: int, end: int) -> int:
+    match = pattern.match(text, offset, end)
+    return offset if match is None else match.end()
+
+
 def parse_fail_or_recover(cell: Cell) -> list[tuple[str, NodeId]] | None:
     """Parse ``F(n3)``, ``R(n3)``, ``LF`` or a synonym into ("fail" or "recover", node); 0 is the leader.
 
     Returns None if the cell holds another kind of command.
-
-    Raises:
-        FaultError: the arguments of the command are not nodes.
     """
     text = cell.text
     if _LEADER_FAILS_PATTERN.fullmatch(text):
@@ -110,9 +159,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
     """One command.
 
     Attributes:
-        text: the text in the file, without surrounding spaces.
         kind: ``transfer``, ``read``, ``fail`` or ``recover``.
-        line, column: its position in the file.
         accounts: (sender, receiver) of a transfer, (account,) of a read.
         node: the node that fails or recovers; 0 for the leader.
     """
@@ -128,10 +175,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_fault(self) -> bool:
-        """Whether the command makes a node fail or recover.
-
-        Such a command never runs concurrently with another.
-        """
+        """Whether the command makes a node fail or recover."""
         return self.kind in ("fail", "recover")
 
     @property
@@ -144,11 +188,6 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
 
 def read_commands(cell: Cell) -> list[Command]:
-    """Parse a cell, which has one command or a list of them.
-
-    Raises:
-        FaultError: the cell is malformed; the line and column point to the invalid field.
-    """
     text, line, column = cell
     match = _USUAL_COMMAND.fullmatch(text)
     if match is not None:
@@ -169,7 +208,7 @@ def read_commands(cell: Cell) -> list[Command]:
     is_bracketed_list = text[:1] + text[-1:] in ("[]", "{}")
     offset, end = (1, len(text) - 1) if is_bracketed_list else (0, len(text))
     commands: list[Command] = []
-    while (offset := _skip_separators(text, offset, end)) < end:
+    while (offset := _end_of_match(_SEPARATORS, text, offset, end)) < end:
         command_match = _ONE_COMMAND.match(text, offset, end)
         command_end = command_match.end() if command_match else end
         commands += _parse_item(slice_cell(cell, offset, command_end))
@@ -186,10 +225,6 @@ def usual_command(
     amount: str | None,
     level_name: str | None,
 ) -> Command | None:
-    """Make a command from the groups of :data:`USUAL_COMMAND_REGEX`.
-
-    Returns None for an unknown ``level_name``.
-    """
     level = Level.LINEARIZABLE if level_name is None else _LEVELS_WITH_SYNONYMS.get(level_name)
     if level is None:
         return None
@@ -200,17 +235,7 @@ def usual_command(
     )
 
 
-def _skip_separators(text: str, offset: int, end: int) -> int:
-    match = _SEPARATORS.match(text, offset, end)
-    return offset if match is None else match.end()
-
-
 def parse_command(cell: Cell) -> Command:
-    """Parse one command.
-
-    Raises:
-        FaultError: the cell has no command, or several; the column points to the invalid field.
-    """
     commands = _parse_item(cell)
     if len(commands) != 1:
         raise cell_error(cell, f"{cell.text!r:.40} is more than one command")

@@ -6,16 +6,10 @@ import re
 from typing import Final, NamedTuple
 
 _UNDECODABLE_BYTE: Final = re.compile("[\udc80-\udcff]")
-"""The surrogate escapes that stand for bytes which are not valid UTF-8."""
 
 
 class FaultError(ValueError):
-    """The file of test sets is malformed.
-
-    Attributes:
-        column: the position of the character in the line, counted from 1.
-        cause: the reason, without the position.
-    """
+    """The file of test sets is malformed. ``column`` is the character in the line, counted from 1."""
 
     def __init__(self, line: int, column: int, cause: str) -> None:
         self.line = line
@@ -36,7 +30,6 @@ Row = list[Cell]
 
 
 def slice_cell(cell: Cell, start: int, end: int) -> Cell:
-    """Return ``cell.text[start:end]`` as a new cell, with the position of that text in the file."""
     text = cell.text
     newlines_before = text.count("\n", 0, start)
     # In a cell of several lines, a column on a later line counts from the preceding newline.

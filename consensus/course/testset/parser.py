@@ -1,7 +1,5 @@
 """Parses a CSV file of test sets.
 
-A set's *live* nodes are those that are up at its start.
-
 The file has three columns, under any names: set number, commands and live nodes. A set's number and live
 nodes appear in its first row, and may be repeated in its other rows.
 
@@ -33,14 +31,13 @@ from consensus.course.testset.commands import (
     LEVELS,
     USUAL_COMMAND_REGEX,
     Command,
+    node_list,
     parse_command,
     read_commands,
     usual_command,
 )
-from consensus.course.testset.csvtext import Table, decode
-from consensus.course.testset.decoding import BYTES_MAX, tidy
+from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
-from consensus.course.testset.node_names import node_list
 from consensus.protocol.types import NodeId
 from consensus.spreadsheets import whole_number
 from consensus.text_files import read_start
@@ -51,7 +48,6 @@ COMMANDS_MAX: Final = 100_000
 TOO_MANY_MESSAGE: Final = f"more than {COMMANDS_MAX:,} commands; split the file"
 
 _SET_NUMBER_PREFIX: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.IGNORECASE)
-"""Matches the text that may precede a set's number, as in ``Test case #3``."""
 
 
 class TestSet(msgspec.Struct, frozen=True):
@@ -79,11 +75,7 @@ def read(path: Path) -> list[TestSet]:
 
 
 def parse(data: bytes) -> list[TestSet]:
-    """Parse a file; returns its sets in file order.
-
-    Raises:
-        FaultError: the first error, with its line and column.
-    """
+    """The sets in file order. The first error raises :class:`FaultError`."""
     text = decode(data)
     if not text.strip():
         raise FaultError(1, 1, "the file is empty")
@@ -113,11 +105,7 @@ def parse(data: bytes) -> list[TestSet]:
 
 
 def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:
-    """Set ``one_cluster`` on every set if any command is LF or names its accounts by letters.
-
-    Raises:
-        FaultError: the file names some accounts by letters and others by numbers.
-    """
+    """Set ``one_cluster`` on every set if any command is LF or names its accounts by letters."""
     commands = [command for test_set in sets for command in test_set.commands]
     one_cluster_commands = [command for command in commands if command.implies_one_cluster]
     if not one_cluster_commands:
@@ -289,12 +277,7 @@ class UsualRows:
         )
 
     def take(self, number: str, live: str) -> Iterator[Command]:
-        """Parse the next rows, as long as they are usual rows and belong to the current set.
-
-        Args:
-            number: the set number in the set's first row; further rows repeat it or leave it empty.
-            live: the live nodes in the first row; further rows repeat them or leave them empty.
-        """
+        """Parse the next rows, as long as they are usual rows and belong to the current set."""
         # In a row of the same set, the cell is missing, is empty, or repeats the value, possibly in quotes.
         accepted_number_cells = (None, "", number, f'"{number}"')
         accepted_live_cells = (None, "", live, f'"{live}"')

@@ -55,10 +55,6 @@ def _parse_into_frames(data: bytes) -> Iterable[Frame]:
 
 
 def split_into_frames(sets: Iterable[TestSet]) -> Iterator[Frame]:
-    """Split sets into frames that are quick to encode and decode.
-
-    :func:`append_frame` reassembles the sets.
-    """
     unsent_sets: list[TestSet] = []
     for test_set in sets:
         unsent_sets.append(msgspec.structs.replace(test_set, commands=[]))
@@ -73,7 +69,6 @@ def split_into_frames(sets: Iterable[TestSet]) -> Iterator[Frame]:
 
 
 def append_frame(sets: list[TestSet], frame: Frame) -> None:
-    """Append the sets and commands of the next frame to ``sets``, in place."""
     sets += frame.sets
     if frame.commands:
         sets[-1].commands.extend(frame.commands)

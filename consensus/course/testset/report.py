@@ -13,9 +13,7 @@ class CommandResult(msgspec.Struct):
     """The result of one command.
 
     Attributes:
-        command: the command's text in the test set file.
         level: the requested consistency level; None if the command fails or recovers a node.
-        kind: ``transfer``, ``read``, ``fail`` or ``recover``.
         outcome: the result as known by the client's deadline. It is ``committed`` or ``aborted`` for a
             decided transfer, and ``ok`` for any other command that succeeded. It is ``unknown`` without a
             final answer, and ``refused`` if the command was rejected and had no effect.
@@ -55,12 +53,6 @@ class SetReport(msgspec.Struct, frozen=True):
     """The report of one set.
 
     Attributes:
-        set: the set's number.
-        live: the nodes that were up at the start.
-        commands: the results, in file order.
-        balances: the final balances, by account and then by node.
-        views: the NEW-VIEW messages of the set.
-        performance: throughput and latency, as returned by :func:`performance`.
         notes: remarks, for example about waits that timed out.
         ended_us: when the last command had taken effect, in microseconds since 1970; 0 if that is not known.
         recording: the id of the site's recording that holds the set; empty if there is none.
@@ -78,10 +70,7 @@ class SetReport(msgspec.Struct, frozen=True):
 
     @property
     def transactions(self) -> list[tuple[AccountId, ...]]:
-        """The accounts of each committed transfer.
-
-        The course's PrintReshard function uses them to decide which accounts to move to another cluster.
-        """
+        """The accounts of each committed transfer."""
         return [
             result.accounts
             for result in self.commands
@@ -101,13 +90,7 @@ class SetReport(msgspec.Struct, frozen=True):
 
 
 def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
-    """Compute the throughput and latency of a set.
-
-    The throughput counts committed transfers and successful reads. The latency covers all answered commands.
-
-    Args:
-        busy_s: the time during which transfers or reads were in progress.
-    """
+    """The throughput counts successes in ``busy_s``. The latency covers all answered commands."""
     answered_commands = [command for command in commands if command.answered]
     success_count = sum(command.outcome in ("committed", "ok") for command in answered_commands)
     sorted_latencies_ms = sorted(
@@ -125,9 +108,6 @@ def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
 
 
 def percentile(ordered: list[float], percent: int) -> float:
-    """The nearest-rank percentile of ``ordered``, which must be sorted in ascending order.
-
-    It is the smallest value that is greater than or equal to at least ``percent`` % of the values.
-    """
+    """The nearest-rank percentile of ``ordered``, which must be sorted in ascending order."""
     rank = -(-len(ordered) * percent // 100)  # division that rounds up; the smallest value has rank 1
     return ordered[max(rank, 1) - 1]

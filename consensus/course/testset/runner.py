@@ -20,7 +20,7 @@ from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport, performance
 from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
@@ -29,7 +29,6 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, majority, transfer_legs
 
 DEADLINE_S: Final = 5.0
-"""The longest time that a command waits for its outcome."""
 NO_MAJORITY_DEADLINE_S: Final = 0.5
 """A shorter deadline for reads that expect no answer, because they need a majority and there is none."""
 LEADER_TIMEOUT_S: Final = 5.0
@@ -48,9 +47,6 @@ def check_nodes_exist(sets: Iterable[TestSet], topology: Topology) -> None:
     """Check that every node named in the sets exists, so that callers can reject a file before running it.
 
     :class:`SetRunner` itself skips missing nodes and notes them in the report.
-
-    Raises:
-        FaultError: a node does not exist. The error locates the first such node in the file.
     """
     for test_set in sets:
         for node in test_set.live:
@@ -66,13 +62,9 @@ def check_nodes_exist(sets: Iterable[TestSet], topology: Topology) -> None:
 
 
 class SetRunner:
-    """Runs sets one after the other on a bank that has no other users.
+    """Runs sets one after the other on a bank that has no other users, and whose nodes all run.
 
-    Args:
-        topology: the bank; every node must be running.
-        deadline_s: how long a command waits for its outcome.
-        on_progress: called after each command with the number of finished commands.
-        traces: have the nodes trace each transfer in full, with the messages of two-phase commit.
+    ``on_progress`` gets the number of finished commands. With ``traces``, each transfer is traced in full.
     """
 
     @renamed.arguments(told="on_progress")
@@ -92,11 +84,7 @@ class SetRunner:
         self._on_progress = on_progress or (lambda _: None)
 
     async def run(self, test_set: TestSet) -> SetReport:
-        """Reset the bank, run one set and return its report. Nodes that are down at the end stay down.
-
-        Raises:
-            OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
-        """
+        """Reset the bank, run one set and return its report. Nodes that are down at the end stay down."""
         async with AdminClient(self.topology, self._secret) as admin:
             try:
                 await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=ELECTION_HOLD_S)
@@ -249,10 +237,7 @@ class _Run:
         return next(iter(leaders.values()), 0)
 
     async def _wait_for_replicas(self, next_step: str) -> None:
-        """Wait until the live replicas of clusters with a majority have applied all answered transactions.
-
-        ``next_step`` is named in the report's note if the wait times out.
-        """
+        """Wait until the live replicas of clusters with a majority have applied all answered transactions."""
         clusters = [
             self._topology.cluster_by_id[cluster] for cluster in sorted(self._clusters_with_majority())
         ]
@@ -302,7 +287,6 @@ class _Run:
             self._concurrency_limit.release()
 
     def _no_majority_reason(self, command: Command) -> str | None:
-        """If the command touches a cluster without a majority, return a text that says so; else None."""
         for account in command.accounts:
             cluster = self._topology.cluster_by_id.get(self._client.directory.cluster_of(account) or 0)
             if cluster is None:
@@ -447,5 +431,4 @@ def segments(commands: Sequence[Command]) -> list[list[Command]]:
 
 
 def nodes_text(nodes: Iterable[NodeId]) -> str:
-    """Format nodes as test set files do: ``n1, n2``."""
     return ", ".join(f"n{node}" for node in nodes)

@@ -34,10 +34,6 @@ async def settle(
     Args:
         clusters: the clusters with a majority among ``live``.
         answered: the ids of the transactions with a final outcome, as text.
-
-    Raises:
-        TimeoutError: a replica did not apply the transactions within ``timeout_s``.
-        OperatorError: a node refused a query.
     """
     live_by_cluster = [[node for node in cluster.members if node in live] for cluster in clusters]
     nodes = [node for members in live_by_cluster for node in members]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from random import Random
 
-from consensus.course.judge.possible import Transfer
+from consensus.course.judge.expectations import Transfer
 from consensus.course.judge.protocol import (
     LATE,
     UNAVAILABLE,

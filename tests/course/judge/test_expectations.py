@@ -17,8 +17,7 @@ from consensus.course.judge.answers import (
     judge_transfer,
     outcome_of,
 )
-from consensus.course.judge.expectations import Expectations
-from consensus.course.judge.possible import PossibleStates, Transfer
+from consensus.course.judge.expectations import Expectations, PossibleStates, Transfer
 from consensus.course.judge.protocol import BalanceAnswer, PrintBalanceAnswer, Reply, TransferAnswer
 from consensus.protocol.topology_file import generate
 from tests.course.judge.random_bank import RandomBank

@@ -12,9 +12,9 @@ import pytest
 from consensus.cli import judge_command
 from consensus.course.judge import set_run
 from consensus.course.judge.marks import SetMarks
+from consensus.course.judge.program import now_us
 from consensus.course.judge.protocol import LATE, PrintBalanceAnswer, Reply, ResetAnswer
 from consensus.course.judge.recording import SetRecording
-from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
 from consensus.trace.checking import validate_recording
 from consensus.trace.contents import contents_of

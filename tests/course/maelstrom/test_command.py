@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from consensus.cli import maelstrom_command
-from consensus.course.maelstrom import machine, run
+from consensus.course.maelstrom import run, verdict
 from consensus.course.maelstrom.workloads.list_order import MODELS
 
 NODE_PROGRAM = Path(__file__).parent / "nodes" / "node.py"
@@ -104,7 +104,7 @@ def test_what_is_not_supported_names_a_remedy(
 def test_run_is_saved_and_printed_as_json(
     tmp_path: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(machine, "LOST_SHARE_MAX", math.inf)
+    monkeypatch.setattr(verdict, "LOST_SHARE_MAX", math.inf)
     options = "--node-count 2 --concurrency 2n --time-limit 0.5 --rate 40 --latency 1 --json --log-net-send"
     program = f"{sys.executable} {NODE_PROGRAM} unique-ids"
     status = run_command(

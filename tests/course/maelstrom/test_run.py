@@ -14,7 +14,7 @@ from typing import Any
 import psutil
 import pytest
 
-from consensus.course.maelstrom import clients, cluster, machine
+from consensus.course.maelstrom import clients, cluster, verdict
 from consensus.course.maelstrom import run as run_module
 from consensus.course.maelstrom.network import Conditions
 from consensus.course.maelstrom.recording import Recording
@@ -44,7 +44,7 @@ MISTAKES = [
 @pytest.fixture
 def never_too_slow(monkeypatch: pytest.MonkeyPatch) -> None:
     """For nodes that are wrong at any speed: a busy machine must not excuse them."""
-    monkeypatch.setattr(machine, "LOST_SHARE_MAX", math.inf)
+    monkeypatch.setattr(verdict, "LOST_SHARE_MAX", math.inf)
 
 
 async def run_briefly(
@@ -160,7 +160,7 @@ async def test_killed_node_loses_what_it_kept_in_memory(tmp_path: Path) -> None:
 async def test_slow_machine_withholds_only_what_depends_on_time(
     workload: str, mistake: str, verdict: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(machine, "LOST_SHARE_MAX", -1.0)
+    monkeypatch.setattr(verdict, "LOST_SHARE_MAX", -1.0)
     result, _ = await run_briefly(tmp_path, workload, [str(NODE_SCRIPT), workload, mistake], seconds=0.5)
     assert result.verdict == verdict
 

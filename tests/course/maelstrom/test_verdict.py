@@ -14,9 +14,8 @@ import pytest
 
 from consensus.course.judge.remarks import Remarks
 from consensus.course.maelstrom.clients import Load, Miss
-from consensus.course.maelstrom.machine import LostTime
 from consensus.course.maelstrom.operations import Findings, Operation
-from consensus.course.maelstrom.verdict import Progress
+from consensus.course.maelstrom.verdict import LostTime, Progress
 from consensus.course.maelstrom.workloads.simple import Echo
 from tests.waiting import until
 

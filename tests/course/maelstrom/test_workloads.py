@@ -15,9 +15,9 @@ from typing import Any
 import pytest
 
 from consensus.course.maelstrom.nemesis import random_partition
+from consensus.course.maelstrom.network import TOPOLOGIES
 from consensus.course.maelstrom.operations import Findings, Operation
 from consensus.course.maelstrom.services import SequentialStore, services
-from consensus.course.maelstrom.topologies import TOPOLOGIES
 from consensus.course.maelstrom.workloads import register_order
 from consensus.course.maelstrom.workloads.base import Options
 from consensus.course.maelstrom.workloads.counters import Counter

@@ -9,7 +9,7 @@ import random
 
 import pytest
 
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
 
 PLAIN = """Set Number,Transactions,Live Nodes

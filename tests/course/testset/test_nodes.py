@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from consensus.course.testset.commands import node_list
 from consensus.course.testset.errors import Cell, FaultError
-from consensus.course.testset.node_names import node_list
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from consensus.course.testset.csvtext import BYTES_MAX, FaultError, rows
+from consensus.course.testset.csvtext import BYTES_MAX, rows
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import Command, parse
 from consensus.protocol.messages.client import Level
 

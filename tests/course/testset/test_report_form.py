@@ -21,10 +21,9 @@ from consensus.course.report import htmlfile, runner
 from consensus.course.report.answers import CaseResult, conclude
 from consensus.course.report.cases import CASES, Case, Part
 from consensus.course.report.levels import ROUNDS, Round, compare_rounds
-from consensus.course.report.prints import Row, Table, accounts_by_cluster
-from consensus.course.report.resharding import why_moved
+from consensus.course.report.prints import Row, Table, accounts_by_cluster, why_moved
+from consensus.course.report.reasons import missing_view_errors, with_causes
 from consensus.course.report.runner import plan_stages
-from consensus.course.report.views import missing_view_errors, with_causes
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.report import CommandResult
 from consensus.protocol.topology_file import generate

@@ -19,7 +19,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.results import ReadValues, TxResult
 from consensus.client.routing import Directory
 from consensus.course.testset import runner
-from consensus.course.testset.csvtext import FaultError
+from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.report import CommandResult, performance
 from consensus.protocol.messages.client import Level, Outcome

@@ -7,6 +7,7 @@ import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import accumulate
 from typing import ClassVar, Final
 
 import msgspec
@@ -41,8 +42,6 @@ class Workload(ABC):
         timeout_s: the request timeout, after which the outcome is unknown.
         availability: the share of requests that must succeed, unless the user names one.
         has_final_reads: whether the nodes get time to converge after the load, for :meth:`read_finally`.
-        concurrency: the number of clients.
-        findings: the anomalies found so far.
     """
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]]
@@ -58,8 +57,7 @@ class Workload(ABC):
         self.findings = Findings()
 
     @abstractmethod
-    def request(self) -> Body:
-        """Generate the body of the next request. The client adds ``msg_id``."""
+    def request(self) -> Body: ...
 
     async def take_turn(self, client: str, ask: Ask) -> None:
         await ask(self.request())
@@ -88,8 +86,7 @@ class Workload(ABC):
             self.unanswered(operation)
 
     @abstractmethod
-    def answered(self, operation: Operation) -> None:
-        """Handle a successful, well-formed answer."""
+    def answered(self, operation: Operation) -> None: ...
 
     def unanswered(self, operation: Operation) -> None:  # noqa: B027  (many workloads do not need this)
         """Handle an operation without a usable answer: an error, a malformed answer or a timeout."""
@@ -102,7 +99,6 @@ class Workload(ABC):
         """Run the checks that need the whole history; called once, after the last operation."""
 
     def figures(self) -> dict[str, str]:
-        """Statistics for the report, as label → formatted value."""
         return {}
 
     def latencies_ms(self) -> dict[str, dict[str, float]]:
@@ -110,7 +106,6 @@ class Workload(ABC):
         return {}
 
     def _check_reply_format(self, operation: Operation) -> bool:
-        """Whether the answer has the expected type and fields. If not, add an anomaly."""
         expected_type = f"{operation.kind}_ok"
         try:
             if operation.reply.get("type") != expected_type:
@@ -126,3 +121,34 @@ class Workload(ABC):
             rule = f"Maelstrom itself refuses a {expected_type} with fields that it does not know"
             self.findings.remarks.add(rule, extra_fields)
         return True
+
+
+class KeyPool:
+    """A few keys at a time, each half as likely as the one before, so that requests meet.
+
+    The values of a key are 1, 2, 3 and so on, so each value names its writer. After ``writes_max`` of them, a
+    new key takes its place.
+    """
+
+    def __init__(self, rng: random.Random, size: int, writes_max: int) -> None:
+        self._rng = rng
+        self._writes_max = writes_max
+        self._keys = list(range(size))
+        self._write_counts = [0] * size
+        self._cumulative_weights = list(accumulate(0.5**place for place in range(size)))
+        self._next_key = size
+
+    def key(self) -> int:
+        return self._keys[self._place()]
+
+    def write(self) -> tuple[int, int]:
+        place = self._place()
+        self._write_counts[place] += 1
+        key, value = self._keys[place], self._write_counts[place]
+        if value == self._writes_max:  # replaced at once, so that the new key may be read while it is empty
+            self._keys[place], self._write_counts[place] = self._next_key, 0
+            self._next_key += 1
+        return key, value
+
+    def _place(self) -> int:
+        return self._rng.choices(range(len(self._keys)), cum_weights=self._cumulative_weights)[0]

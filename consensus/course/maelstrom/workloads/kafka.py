@@ -21,8 +21,7 @@ from typing import Any, ClassVar, Final, NamedTuple
 import msgspec
 
 from consensus.course.maelstrom.operations import Body, Findings, Operation, compact_json
-from consensus.course.maelstrom.workloads.base import DEFAULTS, RETRY_S, Ask, Options, Workload
-from consensus.course.maelstrom.workloads.keys import KeyPool
+from consensus.course.maelstrom.workloads.base import DEFAULTS, RETRY_S, Ask, KeyPool, Options, Workload
 from consensus.course.maelstrom.workloads.sets import Done
 
 REASSIGN_SHARE: Final = 1 / 8

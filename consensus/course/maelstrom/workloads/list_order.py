@@ -116,8 +116,6 @@ class Read(NamedTuple):
 
 
 class ListHistory:
-    """The writers and the reads of each key, collected from the transactions of a run."""
-
     def __init__(self, operations: Sequence[Operation], model: Model, findings: Findings) -> None:
         self.findings = findings
         self.model = model
@@ -253,7 +251,6 @@ def _add_key_edges(
         ordered_writers: the writer of each value that some read shows, in list order.
         unread_writers: the writers of values that no read shows. Under serializability they come after
             ``ordered_writers``, because lists only grow. A weaker model may have lost their values.
-        history: supplies the key's reads and the consistency model.
     """
     model, appended_first = history.model, f"it appended to key {key} first"
     for before, after in pairwise(ordered_writers):

@@ -20,16 +20,13 @@ from consensus.course.maelstrom.workloads.sets import Done
 from consensus.verification.checker.search import order_exists
 
 VALUES: Final = 5
-"""Clients write the integers from 0 up to, but not including, this number."""
 OPERATIONS_MAX: Final = 60
-"""A key is retired after this many operations."""
 UNKNOWN_MAX: Final = 4
 """A key is also retired after this many operations with an unknown outcome."""
 CLIENTS_PER_KEY: Final = 5
 STATES_MAX: Final = 200_000
 """The search for an order of a key's operations gives up after this many states."""
 EVIDENCE_MAX: Final = 12
-"""Maximum number of operations that are shown as evidence for an anomaly."""
 
 
 class RegisterRead(msgspec.Struct):
@@ -37,8 +34,6 @@ class RegisterRead(msgspec.Struct):
 
 
 class Key:
-    """A key in use. ``unknown_count`` counts its requests with an unknown outcome."""
-
     def __init__(self, number: int) -> None:
         self.number = number
         self.request_count = self.unknown_count = 0

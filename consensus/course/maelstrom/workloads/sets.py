@@ -17,8 +17,7 @@ from consensus.course.maelstrom.workloads.base import DEFAULTS, Options, Workloa
 LISTED_MAX: Final = 8
 
 
-class Done(msgspec.Struct):
-    """An answer that has no fields besides its type."""
+class Done(msgspec.Struct): ...
 
 
 class BroadcastRead(msgspec.Struct):
@@ -35,10 +34,8 @@ class GrowOnlySet(Workload):
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]] = {"add": Done, "read": SetRead}
     has_final_reads = True
     add_type = "add"
-    """The type of the request that adds a value."""
     add_field = "element"
     read_field = "value"
-    """The field in the answer to a read that lists all values."""
 
     def __init__(self, rng: random.Random, concurrency: int, options: Options = DEFAULTS) -> None:
         super().__init__(rng, concurrency, options)

@@ -21,8 +21,6 @@ class GenerateOk(msgspec.Struct):
 
 
 class Echo(Workload):
-    """Checks that a node answers with the value that it received."""
-
     replies: ClassVar = {"echo": EchoOk}
     availability = 1.0  # to Maelstrom, an echo that does not come back is a wrong one
 
@@ -35,14 +33,11 @@ class Echo(Workload):
 
 
 class UniqueIds(Workload):
-    """Checks that a node answers with an id that no node has returned before."""
-
     replies: ClassVar = {"generate": GenerateOk}
 
     def __init__(self, rng: random.Random, concurrency: int, options: Options = DEFAULTS) -> None:
         super().__init__(rng, concurrency, options)
         self._node_by_digest: dict[bytes, str] = {}
-        """Maps the digest of each id to the node that returned the id."""
 
     def request(self) -> Body:
         return {"type": "generate"}

@@ -13,8 +13,7 @@ import msgspec
 
 from consensus.course.maelstrom.operations import Body, Operation
 from consensus.course.maelstrom.workloads import register_order
-from consensus.course.maelstrom.workloads.base import DEFAULTS, Options, Workload
-from consensus.course.maelstrom.workloads.keys import KeyPool
+from consensus.course.maelstrom.workloads.base import DEFAULTS, KeyPool, Options, Workload
 from consensus.course.maelstrom.workloads.list_order import STRICT, Model, judge
 
 
