@@ -84,7 +84,6 @@ def start(folder: DataFolder, options: list[str]) -> int:
 
 
 def stop(folder: DataFolder) -> int:
-    """Stop the bank in the folder and wait until its process has exited."""
     pid = folder.running_pid()
     if pid is None:
         print("not running")
@@ -126,7 +125,6 @@ def status(folder: DataFolder) -> int:
 
 
 def read_url(folder: DataFolder) -> str:
-    """The URL that the bank writes to its folder once it is ready, or "starting" before that."""
     try:
         return folder.url_path.read_text(encoding="utf-8").strip()
     except OSError:
@@ -134,7 +132,6 @@ def read_url(folder: DataFolder) -> str:
 
 
 def main(arguments: list[str]) -> int:
-    """Run the subcommand and return its exit status."""
     keep_exit_statuses()  # if SIGCHLD were ignored, the kernel would discard the exit status of runbank
     try:
         match arguments:

@@ -21,7 +21,6 @@ A key is a regex that must match the control's whole description, as this script
 
 
 def unused(report_files: list[Path]) -> list[str]:
-    """The controls that some test saw but no test used, sorted."""
     seen_controls: set[str] = set()
     used_controls: set[str] = set()
     for file in report_files:
@@ -36,7 +35,6 @@ def _needs_no_test(control: str) -> bool:
 
 
 def main(folder: str) -> int:
-    """Print the unused controls. The exit status is 1 if there are any, or if the folder has no reports."""
     report_files = sorted(Path(folder).glob("*.json"))
     if not report_files:
         print("no browser test has reported any control")

@@ -34,7 +34,6 @@ MERMAID_KINDS = (
     "gantt",
 )
 _LINK = re.compile(r"(?<!\\)!?\[(?:[^\]\[]|\[[^\]]*\])*\]\(\s*<?([^)\s>]+)>?(?:\s+\"[^\"]*\")?\s*\)")
-"""Matches a link or an image, such as ``[text](target "title")``. The only group is the target."""
 _INLINE_CODE = re.compile(r"`[^`]*`")
 _SOURCE_PATH = re.compile(
     r"`((?:bankweb|config|consensus|docs|scripts|static|templates|testcases|tests)/[\w./*@-]*"
@@ -46,12 +45,9 @@ _CODE_LINK = re.compile(r"\[`([A-Za-z_][\w.]*)(?<!\.py)`\]\(([^):\s]+\.py)\)")
 READERS_FILES = {"wrapper.py"}
 """Source files that the docs tell the reader to write."""
 _FENCE = re.compile(r"^ {0,3}(`{3,}|~{3,})\s*([\w-]*)")
-"""Matches the line that opens or closes a code fence. The groups are the marker and the language."""
 
 
 class Fence(NamedTuple):
-    """A fenced code block."""
-
     line_number: int
     language: str
     lines: list[str]
@@ -71,11 +67,7 @@ def documents(root: Path = ROOT) -> list[Path]:
 
 
 def split_prose_and_fences(text: str) -> tuple[list[tuple[int, str]], list[Fence], int]:
-    """Split a document into prose and code fences.
-
-    Returns three things: the prose as (line number, line) pairs, the fences, and the line number of an
-    unclosed fence. That number is 0 if all fences are closed.
-    """
+    """The prose as (line number, line), the fences, and the line of an unclosed fence, or 0."""
     prose: list[tuple[int, str]] = []
     fences: list[Fence] = []
     open_marker = ""
@@ -114,7 +106,6 @@ def heading_anchors(text: str) -> set[str]:
 
 
 def problems(path: Path, root: Path = ROOT) -> Iterator[str]:
-    """Yield a message for each problem in one file."""
     text = path.read_text(encoding="utf-8")
     prose, fences, unclosed_at = split_prose_and_fences(text)
     relative_path = path.relative_to(root)
@@ -204,7 +195,6 @@ def orphans(paths: list[Path], root: Path = ROOT) -> Iterator[str]:
 
 
 def link_problem(path: Path, target: str, root: Path = ROOT) -> str:
-    """The reason why the link to ``target`` in the file ``path`` is broken, or "" if the link works."""
     if re.match(r"[a-z][a-z0-9+.-]*:", target, re.IGNORECASE):  # a URL with a scheme is not checked
         return ""
     file_name, _, anchor = target.partition("#")
@@ -256,7 +246,6 @@ def project_problems(paths: list[Path]) -> list[str]:
 
 
 def main() -> int:
-    """Check every document and return the exit status."""
     paths = documents()
     messages = project_problems(paths)
     for line in messages:

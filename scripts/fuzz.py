@@ -47,8 +47,6 @@ LONG_JOB_PATHS: Final = r"/api/(benchmarks|verdicts|testsets|scenarios|redistrib
 
 
 class BankApi:
-    """A REST client for a running bank."""
-
     def __init__(self, url: str) -> None:
         self.base_url, _, self.token = url.partition("/?token=")
 
@@ -74,7 +72,6 @@ def create_sample_resources(bank: BankApi) -> dict[str, str]:
 
 
 def fuzz(bank: BankApi, folder: Path, environment: dict[str, str], *options: str) -> bool:
-    """Run schemathesis once. Returns True if it found no failure."""
     command = [
         str(Path(sys.executable).with_name("schemathesis")),
         "--config-file",

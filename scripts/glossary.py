@@ -15,7 +15,6 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 SOURCE: Final = ROOT / "docs" / "glossary.md"
 TARGET: Final = ROOT / "static" / "js" / "glossary.json"
 _TABLE_ROW: Final = re.compile(r"^\| \*\*(?P<terms>[^*]+)\*\* \| (?P<definition>.*) \|$")
-"""Matches a row of a glossary table: ``| **term, other term** | definition |``."""
 
 TOOLTIP_WORDS: Final = {
     "ballot": ("ballot", "ballots"),
@@ -90,9 +89,6 @@ def build_json() -> str:
 
     Its key ``terms`` maps each term to its definition. Its key ``marked`` maps each word that triggers a
     tooltip to the word's term.
-
-    Raises:
-        KeyError: a term of ``TOOLTIP_WORDS`` is not in the glossary.
     """
     definitions = parse_definitions(SOURCE.read_text(encoding="utf-8"))
     definition_by_term = {term: definitions[term] for term in TOOLTIP_WORDS}

@@ -30,7 +30,6 @@ from packaging.version import Version
 
 ROOT = Path(__file__).resolve().parents[1]
 GROUPS_BY_FILE = {"requirements.txt": [], "requirements-dev.txt": ["dev"]}
-"""The dependency groups of pyproject.toml that each file includes."""
 EXTRAS = ["peers"]
 """Optional dependencies that both files include.
 
@@ -44,10 +43,6 @@ _PIN = re.compile(
 
 
 def declared_ranges(project: dict[str, Any], groups: list[str]) -> list[str]:
-    """The dependencies of one requirements file, each with its version range, such as ``django>=5,<6``.
-
-    ``project`` is the parsed pyproject.toml, and ``groups`` are the dependency groups that the file includes.
-    """
     dependencies: list[str] = list(project["project"]["dependencies"])
     for extra in EXTRAS:
         dependencies += project["project"].get("optional-dependencies", {}).get(extra, [])
@@ -63,7 +58,6 @@ def first_line(project: dict[str, Any], groups: list[str]) -> str:
 
 
 def problems(file_name: str, text: str, project: dict[str, Any], groups: list[str]) -> list[str]:
-    """Return a message for each problem in one requirements file."""
     messages: list[str] = []
     if not text.startswith(first_line(project, groups)):
         messages.append(f"{file_name}: the ranges in pyproject.toml have changed; run 'make requirements'")
@@ -91,7 +85,6 @@ def problems(file_name: str, text: str, project: dict[str, Any], groups: list[st
 
 
 def check() -> int:
-    """Check both files and return the exit status."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     messages: list[str] = []
     texts = {file_name: (ROOT / file_name).read_text(encoding="utf-8") for file_name in GROUPS_BY_FILE}
@@ -111,7 +104,6 @@ def check() -> int:
 
 
 def compile_all(uv_options: list[str]) -> int:
-    """Compile both files with uv and return the exit status."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     for file_name, groups in GROUPS_BY_FILE.items():
         command = [sys.executable, "-m", "uv", "pip", "compile", "pyproject.toml"]
@@ -141,7 +133,6 @@ def compile_all(uv_options: list[str]) -> int:
 
 
 def main(arguments: list[str]) -> int:
-    """Dispatch ``check`` or ``compile [uv options]``."""
     match arguments:
         case ["check"]:
             return check()

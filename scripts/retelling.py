@@ -45,7 +45,6 @@ class ReplayProxy:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[ReplayProxy]:
-        """Run the proxy in a separate thread for the duration of the ``with`` block."""
         listening_event, stop_event = threading.Event(), asyncio.Event()
         thread = threading.Thread(target=lambda: asyncio.run(self._serve(listening_event, stop_event)))
         thread.start()
@@ -112,7 +111,6 @@ class ReplayProxy:
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Copy bytes until either side closes the connection."""
     with contextlib.suppress(ConnectionError):
         while chunk := await reader.read(CHUNK_BYTES):
             writer.write(chunk)
@@ -121,7 +119,6 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def _drain(page: ServerConnection) -> None:
-    """Read and discard the acknowledgements that the page sends for each frame."""
     with contextlib.suppress(ConnectionClosed):
         async for _ in page:
             pass

@@ -31,7 +31,7 @@ from bankweb.lab.step_links import link
 from bankweb.lab.stepping import Player, failed_run_player, player
 from bankweb.observatory import labels, recordings
 from bankweb.rest.problems import Problem
-from consensus.simulation.stepping import hints
+from consensus.simulation.stepping import rules
 from consensus.simulation.stepping.failed_run import FailedRun
 from consensus.simulation.stepping.play import MOVES_MAX
 from consensus.simulation.stepping.process import Request
@@ -71,7 +71,7 @@ async def step(request: HttpRequest) -> HttpResponse:
             _player_for(failed_run).play, _player_request(board, moves, failed_run, keep_rule=keep_rule)
         )
         if is_puzzle and not view.end and request.GET.get("hint") == "1":
-            hint = await asyncio.to_thread(hints.hint, rule_name, moves, partial(_breaks, rule_name))
+            hint = await asyncio.to_thread(rules.hint, rule_name, moves, partial(_breaks, rule_name))
     except Problem as problem:
         error_context = {"rules": RULES, "problem": problem.detail, "start": _step_url(board, [])}
         return render(request, "step.html", error_context, status=503)

@@ -13,7 +13,7 @@ transaction with a new number when a lock conflict has aborted it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 import msgspec
@@ -22,9 +22,12 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.bulk import NOT_RUN, SubmitBulk, changed_accounts
 from consensus.protocol.messages.client import (
     Leads,
+    Level,
     Open,
     Opened,
     Outcome,
+    Read,
+    ReadItem,
     ReadRefused,
     ReadReplies,
     Refusal,
@@ -37,36 +40,205 @@ from consensus.protocol.messages.client import (
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, ClusterId, NodeId
-from consensus.simulation.client_reads import BOUNDS_MS as BOUNDS_MS
-from consensus.simulation.client_reads import OTHER_LEVELS as OTHER_LEVELS
-from consensus.simulation.client_reads import READS_MAX, ClientReads, Frame
-from consensus.simulation.client_reads import PendingRead as PendingRead
 from consensus.simulation.client_requests import ClientRequests, Habits
-from consensus.simulation.client_routes import LONG_AGO_US as LONG_AGO_US
-from consensus.simulation.client_routes import Place, Routes
-from consensus.simulation.invariants import Checker
-from consensus.simulation.reply_checker import Violation
+from consensus.simulation.invariants import Checker, Violation
 from consensus.simulation.seeded_random import SeededRandom
 
 RETRY_QUEUE_MAX: Final = 64
-"""Maximum number of transactions that wait for a retry after losing a lock conflict."""
 SOON_US: Final = 5_000
 """Delay before resending a transaction whose accounts are migrating."""
 FAR_US: Final = 1 << 60
-"""A time later than any that a run reaches."""
+
+LONG_AGO_US: Final = -(1 << 60)
+
+READS_MAX: Final = 8
+OTHER_LEVELS: Final = (Level.EVENTUAL, Level.RYW, Level.BOUNDED, Level.BOUNDED, Level.LEASE)
+"""Reads that are not linearizable get one of these levels. BOUNDED is listed twice to double its share."""
+BOUNDS_MS: Final = (20, 120, 600)
+"""Staleness bounds for bounded reads: too short, sometimes sufficient, and sufficient without faults."""
+Frame = tuple[NodeId, list[Message]]
+
+
+class Place:
+    """The client's state for one cluster. ``target`` is the presumed leader, which gets the requests."""
+
+    __slots__ = ("cluster", "open_sent_us", "opened", "target", "urgent")
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.target: NodeId = cluster.first_leader
+        self.opened = False
+        self.open_sent_us = LONG_AGO_US
+        self.urgent = False
+        """Whether the leader has changed, so that all pending requests must be resent to ``target`` now."""
+
+
+class Routes:
+    def __init__(self, rng: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...]) -> None:
+        self.home = Place(cluster)
+        self.places = {
+            bank_cluster.id: self.home if bank_cluster is cluster else Place(bank_cluster)
+            for bank_cluster in (cluster, *others)
+        }
+        self.by_node = {node: place for place in self.places.values() for node in place.cluster.members}
+        self.urgent = False
+        self._rng = rng
+        self._moved_accounts: dict[AccountId, tuple[int, ClusterId]] = {}
+        """(epoch, owner) of each account that is known to have moved. A later move has a higher epoch."""
+
+    def reset(self) -> None:
+        self._moved_accounts.clear()
+        for place in self.places.values():
+            place.target = place.cluster.first_leader
+
+    def place_of(self, account: AccountId) -> Place:
+        """The place of the cluster that is believed to own ``account``; ``home`` if no cluster owns it."""
+        epoch_and_owner = self._moved_accounts.get(account)
+        if epoch_and_owner is not None:
+            _epoch, owner = epoch_and_owner
+            return self.places[owner]
+        for place in self.places.values():
+            if place.cluster.first_account <= account <= place.cluster.last_account:
+                return place
+        return self.home
+
+    def learn(self, owners: tuple[int, ...]) -> None:
+        """Record new owners of accounts. ``owners`` is a flat tuple of (account, cluster, epoch) triples."""
+        for account, cluster, epoch in zip(owners[::3], owners[1::3], owners[2::3], strict=True):
+            known_epoch, _owner = self._moved_accounts.get(account, (0, 0))
+            if epoch > known_epoch:
+                self._moved_accounts[account] = (epoch, cluster)
+
+    def rotate(self, place: Place) -> None:
+        place.target = self._rng.pick(place.cluster.members)
+
+    def follow(self, node: NodeId, place: Place, leader: NodeId) -> bool:
+        """Follow the hint in a ``not_leader`` refusal from ``node``. Returns whether the target changed.
+
+        ``leader`` is the hinted leader, or 0 if ``node`` knows of none.
+        """
+        if node != place.target or not leader or leader == node:
+            return False
+        return self.set_leader(place, leader)
+
+    def set_leader(self, place: Place, leader: NodeId) -> bool:
+        """Always returns True, which tells the caller to resend the pending requests immediately."""
+        place.target = leader
+        place.urgent = self.urgent = True
+        return True
+
+    def clear_urgent(self) -> None:
+        self.urgent = False
+        for place in self.places.values():
+            place.urgent = False
+
+
+class PendingRead(msgspec.Struct):
+    """An unanswered read. ``least`` holds the oldest version that it may return for each account."""
+
+    item: ReadItem
+    least: tuple[int, ...]
+    sent_us: int
+    place: Place
+
+
+class ClientReads:
+    def __init__(
+        self,
+        rng: SeededRandom,
+        generator: ClientRequests,
+        routes: Routes,
+        habits: Habits,
+        checkers: Mapping[ClusterId, Checker],
+        home: ClusterId,
+    ) -> None:
+        self.pending: dict[int, PendingRead] = {}
+        self.done = 0
+        self._rng = rng
+        self._generator = generator
+        self._routes = routes
+        self._habits = habits
+        self._checkers = checkers
+        self._home_checker = checkers[home]
+        """Tracks the account versions that clients have received. All checkers share this record."""
+        self._last_request_number = 0
+
+    @property
+    def oldest_us(self) -> int:
+        return min([read.sent_us for read in self.pending.values()])
+
+    def begin(self, now_us: int) -> Frame:
+        rng = self._rng
+        self._last_request_number += 1
+        accounts = tuple(dict.fromkeys(self._generator.account() for _ in range(rng.between(1, 4))))
+        place = self._routes.place_of(accounts[0])
+        # A read goes to one cluster, so drop the accounts that other clusters own.
+        accounts = tuple([account for account in accounts if self._routes.place_of(account) is place])
+        level = Level.LINEARIZABLE if rng.chance(0.5) else rng.pick(OTHER_LEVELS)
+        bound_ms = rng.pick(BOUNDS_MS) if level == Level.BOUNDED else 0
+        min_versions = self._home_checker.least_versions(accounts, level, bound_ms, now_us)
+        requested_versions = min_versions if level == Level.RYW else ()
+        item = ReadItem(self._last_request_number, accounts, level, bound_ms, requested_versions)
+        read = self.pending[self._last_request_number] = PendingRead(item, min_versions, now_us, place)
+        return self._pick_node(read), [Read([item])]
+
+    def resend_overdue(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
+        """Resend the reads that have timed out, or whose cluster has a new leader (``place.urgent``).
+
+        ``busy`` lists the clusters in which the client has open transactions.
+        """
+        cutoff_us = now_us - self._habits.retry_us
+        timed_out_reads = [read for read in self.pending.values() if read.sent_us <= cutoff_us]
+        if not timed_out_reads and not self._routes.urgent:
+            return []
+        for place in self._routes.places.values():
+            # After a timeout, rotate to another node, with two exceptions. A leader that was just discovered
+            # is kept. In a busy cluster, the client already rotates when a transaction times out.
+            may_rotate = not place.urgent and place.cluster.id not in busy
+            if may_rotate and any(read.place is place for read in timed_out_reads):
+                self._routes.rotate(place)
+        frames: list[Frame] = []
+        due_reads = [read for read in self.pending.values() if read.place.urgent or read in timed_out_reads]
+        for read in due_reads:
+            read.sent_us = now_us
+            frames.append((self._pick_node(read), [Read([read.item])]))
+        return frames
+
+    def _pick_node(self, read: PendingRead) -> NodeId:
+        """Pick a node. Linearizable and lease reads usually go to the leader, other reads to any member."""
+        needs_leader = read.item.level in (Level.LINEARIZABLE, Level.LEASE)
+        if needs_leader and not self._rng.chance(self._habits.stray_reads):
+            return read.place.target
+        return self._rng.pick(read.place.cluster.members)
+
+    def replied(self, now_us: int, place: Place, message: ReadReplies) -> None:
+        for result in message.results:
+            read = self.pending.pop(result.request, None)
+            if read is not None:
+                self.done += 1
+                self._checkers[place.cluster.id].check_read(read.item, result, read.least)
+                self._home_checker.record_seen_versions(read.item.accounts, result.values, now_us)
+
+    def refused(self, node: NodeId, place: Place, message: ReadRefused) -> bool:
+        """Handle reads that ``node`` refused. Returns whether the client must resend immediately."""
+        if message.reason == Refusal.NOT_LEADER:
+            return self._routes.follow(node, place, message.leader)
+        if message.reason == Refusal.VERSION_UNKNOWN:
+            raise Violation(
+                "versions that clients have seen are there", f"n{node} refuses {message.requests}"
+            )
+        if message.reason == Refusal.WRONG_OWNER:
+            self._routes.learn(message.owners)
+            for request in message.requests:
+                self.pending.pop(request, None)
+        return False
 
 
 class Transaction(msgspec.Struct):
-    """An open transaction.
+    """An open transaction. ``again_us``, if nonzero, is the time of a resend before the usual timeout.
 
-    Attributes:
-        item: the transaction as it is submitted, with its number and legs.
-        place: where the transaction is sent: the cluster, its presumed leader, and whether the client's
-            session is open there.
-        resolving: whether the client now asks for the final outcome instead of submitting the transaction.
-        again_us: if nonzero, the time of an early resend that does not wait for the usual timeout. This is
-            used, for example, while the accounts are migrating.
-        bulk: the request, if this is a bulk. ``item`` then has no legs, and ``place`` never changes.
+    ``resolving``: the client asks for the final outcome instead of submitting it. If it is a ``bulk``,
+    ``item`` has no legs, and ``place`` never changes.
     """
 
     item: Item
@@ -105,14 +277,11 @@ class SimClient:
         self.sessions_lost = 0
         self.restarts = 0
         self.cross_cluster_commits = 0
-        """Number of committed cross-cluster transactions."""
         self.conflicts = 0
         self.slowest_us = 0
         """Longest time that a cross-cluster transaction took from its first attempt to its commit."""
         self.bulk_commits = 0
-        """Number of transfers that committed in bulks."""
         self._left_out: list[tuple[AccountId, AccountId, int]] = []
-        """The transfers that the last bulk did not run."""
         self._checkers = checkers
         self._retry_queue: list[tuple[int, Item]] = []
         """Transactions that lost a lock conflict, as (time of the retry, transaction) pairs."""
@@ -137,9 +306,7 @@ class SimClient:
         If so, it resolves the open transactions instead of submitting them again.
         """
         self._next_number = 0
-        """The number of the next transaction in this session."""
         self._open_by_number: dict[int, Transaction] = {}
-        """The open transactions by number."""
 
     @property
     def idle(self) -> bool:
@@ -159,18 +326,13 @@ class SimClient:
         return sorted(self._open_by_number)
 
     def tick(self, now_us: int) -> tuple[list[Frame], int]:
-        """Start new requests and resend overdue ones.
-
-        Returns the frames to send and the microseconds until the next tick. A frame is a pair of a node and
-        the messages for that node.
-        """
+        """Start new requests and resend overdue ones. Returns frames, and the time until the next tick."""
         frames: list[Frame] = []
         habits, rng = self.habits, self._rng
         new_txs: list[Transaction] = []
         if not self._home.opened:
             self._open_session_in(self._home, now_us, frames)
         else:
-            # ``habits.restarts``, ``habits.new_session`` and ``habits.reads`` are probabilities per tick.
             if habits.restarts and self._open_by_number and not self.draining and rng.chance(habits.restarts):
                 self._restart(now_us)
             if not self._is_ending_session and habits.new_session > 0 and rng.chance(habits.new_session):
@@ -179,7 +341,6 @@ class SimClient:
                 self._begin_session()
             else:
                 new_txs = self._begin(now_us)
-        # ``urgent`` means that a leader has changed, so requests must be resent without waiting.
         if self._routes.urgent or now_us >= self._next_resend_us:
             self._resend_due(now_us, new_txs, frames)
         elif new_txs:
@@ -303,7 +464,6 @@ class SimClient:
         now_us: int,
         frames: list[Frame],
     ) -> None:
-        """Append one frame for ``place`` that submits or resolves the given transactions."""
         if not (overdue or new_txs):
             return
         to_resolve: list[Item] = []
@@ -385,7 +545,6 @@ class SimClient:
             self._retry_later(now_us, tx.item, outcome.status)
         else:
             self.committed += 1
-            # Tell the checker which account versions the client has seen. ``legs[::2]`` are the accounts.
             self.checker.record_seen_versions(tx.item.legs[::2], outcome.legs, now_us)
             # ``age_us`` is not a duration, but the time of the first attempt. It is 0 unless the
             # transaction is cross-cluster.
@@ -409,13 +568,11 @@ class SimClient:
         if status not in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT) or not item.age_us:
             return
         self.conflicts += 1
-        # ``habits.insists`` is the probability of a retry.
         if len(self._retry_queue) < RETRY_QUEUE_MAX and self._rng.chance(self.habits.insists):
             wait_us = self._rng.between(self.habits.back_off_us, 2 * self.habits.back_off_us)
             self._retry_queue.append((now_us + wait_us, item))
 
     def _on_refused(self, now_us: int, node: NodeId, place: Place, message: Refused) -> bool:
-        """Handle a refusal. Returns whether the client must tick immediately."""
         reason = message.reason
         if reason == Refusal.NOT_LEADER:
             return self._routes.follow(node, place, message.leader)

@@ -12,7 +12,6 @@ from consensus.protocol.types import AMOUNT_MAX, AccountId
 from consensus.simulation.seeded_random import SeededRandom
 
 _MISSING_ACCOUNT: Final = 10**9
-"""An account that does not exist in any simulated bank."""
 
 
 class Habits(msgspec.Struct, frozen=True):
@@ -22,7 +21,6 @@ class Habits(msgspec.Struct, frozen=True):
     """
 
     window: int = 8
-    """Maximum number of open transactions per client."""
     tick_min_us: int = 1_000
     tick_max_us: int = 10_000
     retry_us: int = 120_000
@@ -64,13 +62,7 @@ class Habits(msgspec.Struct, frozen=True):
 
 
 class ClientRequests:
-    """Generates the transactions of one client, based on the initial account placement.
-
-    ``draws`` is the random number generator. ``cluster`` is the client's *home* cluster, and ``others`` are
-    the remaining clusters.
-
-    An :class:`Item` stores its legs in a flat tuple: (account, delta, account, delta, ...).
-    """
+    """Generates the transactions of one client, based on the initial account placement."""
 
     def __init__(
         self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
@@ -81,7 +73,6 @@ class ClientRequests:
         self._habits = habits
 
     def generate_transaction(self, number: int, now_us: int) -> Item:
-        """Generate a random transaction. ``number`` is its sequence number in the client's session."""
         rng = self._rng
         if self._habits.alone:
             self._home_cluster, *others = sorted(
@@ -151,7 +142,6 @@ class ClientRequests:
         return sender, receiver
 
     def _edge_case(self, number: int) -> Item:
-        """Generate a transaction that is invalid, has zero deltas, has conditions, or has many legs."""
         rng = self._rng
         sender, receiver = self._pick_two_accounts()
         kind = rng.below(9)

@@ -21,16 +21,12 @@ FAULTS_UNTIL_US: Final = 120_000_000
 """Faults are generated up to this virtual time. That suffices, since runs reach their step limit earlier."""
 BATCH_DELAYS_MS: Final = (0.0, 2.0, 2.0, 5.0)
 TURNS_US: Final = (0, 0, 200, 2_000)
-"""The values from which ``Config.turn_us`` is picked."""
 LAZY_SHARE: Final = 0.7
 """Share of the runs in which ``Config.lazy`` is set, so that nodes defer heartbeats as real nodes do."""
 
 
 class Config(msgspec.Struct, frozen=True):
-    """Everything that determines a run, besides the code.
-
-    ``profile`` describes the network's behaviour, and ``habits`` the clients' behaviour.
-    """
+    """Everything that determines a run, besides the code."""
 
     seed: int
     topology: Topology
@@ -40,11 +36,9 @@ class Config(msgspec.Struct, frozen=True):
     """Number of clients per cluster."""
     schedule: list[Fault] = []
     segment_bytes: int = 8_192
-    """Size of one file of a node's journal."""
     sync_us: int = 300
     """Minimum duration of a disk sync."""
     drift_ppm: int = 0
-    """Maximum clock drift."""
     hash_every: int = 1
     """Interval, in slots, at which the state hashes of the replicas are compared.
 
@@ -55,10 +49,7 @@ class Config(msgspec.Struct, frozen=True):
     checkpoint_rows: int = 20
     """Number of rows of a checkpoint that are written at a time."""
     tight: dict[str, int] = {}
-    """Reduced values for some limits in ``consensus.core``, by the name of the constant.
-
-    See :mod:`consensus.simulation.small_limits`.
-    """
+    """Reduced values for some limits in ``consensus.core``, by the name of the constant."""
     audit_every_us: int = 0
     """Interval between audits, which sum the money in all clusters; 0 disables them."""
     move_every_us: int = 0
@@ -72,10 +63,7 @@ class Config(msgspec.Struct, frozen=True):
     left_down: bool = False
     """Whether the final liveness check first runs with a minority of the nodes down, then with all up."""
     lazy: bool = False
-    """Whether nodes defer idle messages until they have other work (ADR 78).
-
-    An idle message is a heartbeat that only shows that its sender is alive.
-    """
+    """Whether nodes defer idle heartbeats until they have other work (ADR 78)."""
 
 
 def topology_of(
@@ -87,10 +75,7 @@ def topology_of(
     lease: bool = False,
     batch_delay_ms: float = Timings().batch_delay_ms,
 ) -> Topology:
-    """Build a topology of equal clusters, each with ``nodes`` replicas and ``accounts`` accounts.
-
-    ``balance`` is the initial balance of every account. ``lease`` enables leader leases.
-    """
+    """Build a topology of equal clusters, each with ``nodes`` replicas and ``accounts`` accounts."""
     cluster_list: list[Cluster] = []
     for index in range(clusters):
         members = tuple(Node(index * nodes + i, "simulated", i) for i in range(1, nodes + 1))
@@ -109,9 +94,7 @@ def topology_of(
 
 
 def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
-    """Generate the configuration for ``seed``. If ``schedule`` is given, it replaces the random faults."""
     rng = SeededRandom(seed, "config")
-    # A value that is listed several times is picked more often.
     node_count = rng.pick((3, 3, 3, 3, 3, 5, 5, 1))
     account_count, initial_balance = rng.pick((12, 40, 130)), rng.pick((5, 60, 1_000))
     limits = _draw_limits(rng)
@@ -122,8 +105,6 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     )
     profile = _draw_network_profile(rng)
     small_limits = draw_small_limits(rng)
-    # SESSION_LIMIT_NAMES lists the constants that limit the number of sessions. They are all lowered, or none
-    # is.
     has_small_session_limit = SESSION_LIMIT_NAMES[0] in small_limits
     habits = _draw_client_habits(rng, many_sessions=has_small_session_limit)
     chance_per_kind = rng.pick((0.1, 0.3, 0.7))

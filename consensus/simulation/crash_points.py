@@ -22,19 +22,15 @@ from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrep
 from consensus.protocol.types import NodeId, Slot
 
 BETWEEN_CLUSTERS = (TxPrepare, TxVote, TxDecision, TxAck, TxResolve, TxPending)
-"""The messages of two-phase commit, which clusters send to each other."""
 ENTRY_NAMES = {CrossPrepare: "P", PartPrepare: "P", Decide: "CA", PartDecide: "CA", Finish: "F"}
 """Labels of log entries: P is prepare, CA is commit or abort, and F is finish."""
 
 
 class Moment(NamedTuple):
-    """An instant at which the simulator calls its hook: before, during or after an operation of a node.
+    """An instant at which the simulator calls its hook.
 
-    Attributes:
-        act: the operation, which is "send", "receive" or "persist".
-        phase: "before" or "after". For "persist", it may also be "during".
-        about: the message that is sent or received, or the list of records that are persisted.
-        other: the peer that receives or sent the message; 0 for "persist".
+    ``act`` is "send", "receive" or "persist", and ``phase`` "before", "after" or (for "persist") "during".
+    ``about`` is the message or the list of records, and ``other`` the peer.
     """
 
     act: str
@@ -45,11 +41,7 @@ class Moment(NamedTuple):
 
 
 class Point(NamedTuple):
-    """A crash point: the ``nth`` occurrence of a :class:`Moment`, counted from 1.
-
-    ``label`` describes the message or the records, such as "TxPrepare" or "Accept P". The other fields are
-    those of the moment.
-    """
+    """The ``nth`` occurrence, from 1, of a :class:`Moment`. ``label`` is like "TxPrepare" or "Accept P"."""
 
     act: str
     phase: str
@@ -74,9 +66,7 @@ class CrashPoints:
         self._on_point = act
         self._cluster_by_node = cluster_of
         self._occurrences: Counter[tuple[str, str, NodeId, NodeId, str]] = Counter()
-        """How often each moment has occurred. The key is a :class:`Point` without its ``nth``."""
         self._slot_labels: dict[tuple[int, Slot], str] = {}
-        """Labels of a slot's entries (see ``ENTRY_NAMES``), by cluster and slot."""
 
     def moment(self, moment: Moment) -> None:
         """Handle one :class:`Moment`. Assign this method to ``World.hook``."""

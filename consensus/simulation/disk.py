@@ -40,21 +40,16 @@ INCARNATION: Final = 1
 
 
 class Write(NamedTuple):
-    """A write to a segment."""
-
     data: bytes
     parts: list[bytes]
     """The parts of ``data``: the head record if this write starts a segment, then each record."""
     records: list[Record]
     position: Position
-    """Position of the last record."""
     enter: SegmentId | None
     """The new segment that these bytes start; None if they continue the current one."""
 
 
 class Disk:
-    """Durable files of a node, and its write in flight."""
-
     def __init__(self, seed: int, node: NodeId, segment_bytes: int) -> None:
         self.node = node
         self._rng = SeededRandom(seed, "disk", node)
@@ -65,19 +60,15 @@ class Disk:
         self._staged_rows: list[Row] = []
         """Rows of the checkpoint in progress, which are not durable yet."""
         self.writing: Write | None = None
-        """The write in flight."""
         self._queued_writes: deque[Write] = deque()
         self._nonce = 0
         self.crashes_writing = 0
-        """Number of crashes during a write."""
         self.crashes_torn = 0
-        """Number of crashes in which only part of the write reached the disk."""
         self.segments_dropped = 0
 
     # --- lifecycle -----------------------------------------------------------------
 
     def format(self, promised: Ballot) -> None:
-        """Create the data folder of a new bank, with ``promised`` as the initial promise."""
         self._create_journal(SegmentHeadState(promised, watermark=0, learner=False))
 
     def wipe(self, life: int = 0) -> None:
@@ -131,7 +122,6 @@ class Disk:
         self._position_before_segment: Position = 0
         """Position of the last record before the current segment; 0 until this process starts a segment."""
         self.synced: Position = 0
-        """Position of the last synced record."""
 
     def crash(self) -> list[Record]:
         """Simulate a crash. Returns the records of the write in flight that recovery will find.
@@ -176,7 +166,6 @@ class Disk:
     # --- appending -------------------------------------------------------------------
 
     def append(self, appends: list[Append]) -> None:
-        """Add records to the next write."""
         for appended in appends:
             record, slot = appended.record, appended.slot
             data = encode_record(record, self._checksum_seed)
@@ -198,7 +187,6 @@ class Disk:
 
     @property
     def dirty(self) -> bool:
-        """Whether any appended record is not synced."""
         return self.writing is not None or bool(self._unwritten_parts or self._queued_writes)
 
     def start_write(self) -> bool:
@@ -247,7 +235,6 @@ class Disk:
         self._position_before_segment = self._position
 
     def _switch_segment(self, segment_id: SegmentId) -> None:
-        """Create the file of a new segment, and direct further writes to it."""
         self._files.close(self._fd)
         self._fd = segments.prepare(self._files, _FOLDER, segment_id, self._segment_bytes)
         segments.publish(self._files, _FOLDER, segment_id.number)
@@ -342,7 +329,6 @@ class MemoryFiles(Files):
         self._next_fd = 3  # after stdin, stdout and stderr
 
     def open(self, path: Path) -> int:
-        """Create the file, or truncate it if it exists."""
         fd = self._next_fd
         self._next_fd += 1
         self._content_by_fd[fd] = self.content[path] = bytearray()
@@ -390,5 +376,4 @@ class MemoryFiles(Files):
         self.content.pop(path, None)
 
     def names(self, path: Path) -> list[str]:
-        """The names of the files in the folder ``path``."""
         return sorted(file.name for file in self.content if file.parent == path)

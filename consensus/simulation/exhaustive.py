@@ -5,7 +5,7 @@ campaign once each, at any time. A message may arrive at any time after it was s
 never. A state of the search consists of:
 
 * the *local state* of each node (:mod:`consensus.simulation.small_world`);
-* the sent messages that can still have an effect (:mod:`consensus.simulation.stale_messages`);
+* the sent messages that can still have an effect (:mod:`consensus.simulation.exhaustive`);
 * the *votes*, which are the accepted values that nodes have synced to their disks.
 
 The search is breadth first, so it finds a shortest path to a violation. It stores only a 64-bit hash of each
@@ -31,13 +31,30 @@ import msgspec
 from consensus import renamed
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.paxos import Accept, Commit, Heartbeat, NewViewNotice
+from consensus.protocol.messages.paxos import (
+    Accept,
+    Accepted,
+    Chosen,
+    Commit,
+    Fetch,
+    Heartbeat,
+    NewViewNotice,
+    Prepare,
+    Promise,
+)
 from consensus.protocol.types import Ballot, NodeId, Slot, majority
 from consensus.simulation.config import topology_of
-from consensus.simulation.small_invariants import ViolationError as ViolationError
-from consensus.simulation.small_invariants import check_chosen, check_node, find_chosen_values
-from consensus.simulation.small_world import EventEffect, NodeSnapshot, Vote, act, begin
-from consensus.simulation.stale_messages import REQUEST_TYPES, is_answer_unneeded, spent
+from consensus.simulation.small_world import (
+    EventEffect,
+    NodeSnapshot,
+    Vote,
+    act,
+    begin,
+    check_chosen,
+    check_node,
+    find_chosen_values,
+)
+from consensus.simulation.small_world import ViolationError as ViolationError
 
 NODES: Final = (1, 2, 3)
 MAJORITY: Final = majority(len(NODES))
@@ -142,28 +159,22 @@ class Search:
         self.found = Found(scope.name)
         self.forgetful = forgetful
         self.way: list[Event] = []
-        """The shortest path to a violation."""
         self._scope = scope
         self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
         self._node_states: list[NodeSnapshot] = []
-        """All distinct local states. A ``local_id`` is an index into this list."""
         self._local_ids: dict[object, int] = {}
         self._move_cache: list[dict[tuple[int | str, bool], Move | None]] = []
         self._messages: list[tuple[NodeId, NodeId, Message]] = []
-        """All distinct (source, target, message) triples. A ``message_id`` is an index into this list."""
         self._message_ids: dict[tuple[NodeId, NodeId, object], int] = {}
         self._messages_to = dict.fromkeys(NODES, 0)
-        """For each node, the bit set of the messages that are addressed to it."""
         self._question_mask = 0
-        """Bit set of the messages that request an answer (Fetch and Prepare)."""
         self._accept_mask = 0
         self._stale_cache: dict[tuple[int, bool], tuple[int, int]] = {}
         """Maps (local_id, may_restart) to (number of messages examined, bit set of the stale ones)."""
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
         self._chosen_cache: dict[int, dict[Slot, bytes]] = {}
-        """Cache of the chosen values, by bit set of votes."""
         self._predecessors, self._arrival_steps = array("L", [0]), array("L", [0])
         """For each state, in the order of visits: its predecessor, and the id of the step between the two."""
         self._step_ids: dict[Step, int] = {}
@@ -292,7 +303,6 @@ class Search:
         return stale_mask
 
     def _possible_steps(self, state: State) -> Iterator[Step]:
-        """All steps that are possible in a state."""
         scope = self._scope
         local_states = [self._node_states[local_id] for local_id in state[:3]]
         may_restart = sum(local_state.budget.restarts for local_state in local_states) < scope.restarts
@@ -315,7 +325,6 @@ class Search:
     # --- moves -----------------------------------------------------------------------------
 
     def _move(self, local_id: int, event: int | str, crash: bool) -> Move | None:
-        """The effect of ``event`` on the local state ``local_id``; None if nothing changes."""
         cache = self._move_cache[local_id]
         # The cache itself is the marker for a miss, because None is a valid cached result.
         cached_move = cache.get((event, crash), cache)
@@ -368,7 +377,6 @@ class Search:
         check_node(local, done.after, done.votes, restarted)
 
     def _check(self, state: State, node: NodeId) -> None:
-        """Check the local state of ``node`` against the values that the votes of ``state`` have chosen."""
         vote_mask = state[4]
         chosen = self._chosen_cache.get(vote_mask)
         if chosen is None:
@@ -376,7 +384,6 @@ class Search:
         check_chosen(self._node_states[state[node - 1]], chosen)
 
     def _chosen_values(self, vote_mask: int) -> dict[Slot, bytes]:
-        """Chosen values by slot."""
         votes = [self._votes[vote_id] for vote_id in _bits(vote_mask)]
         chosen, is_chosen_in_two_ballots = find_chosen_values(votes, MAJORITY)
         self.found.chosen += is_chosen_in_two_ballots
@@ -420,8 +427,59 @@ def meaning_of(message: Message) -> object:
 
 
 def _bits(mask: int) -> Iterator[int]:
-    """Indexes of the bits that are set."""
     while mask:
         bit = mask & -mask  # the lowest bit that is set
         mask ^= bit
         yield bit.bit_length() - 1
+
+
+def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -> bool:
+    """Whether the arrival of ``message`` can no longer matter, at ``target`` or through a reply.
+
+    This assumes that a node's promise, accepted ballots and watermark never decrease. The search verifies
+    that, and ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
+    With ``again``, the receiver may still restart, and so forget which slots are chosen.
+    """
+    may_restart = again
+    match message:
+        case Accept():
+            is_already_accepted = target.promised == message.ballot == target.accepted.get(message.slot)
+            return message.ballot < target.promised or (
+                is_already_accepted and _knows_watermark(message.watermark, target, may_restart)
+            )
+        case Commit() | Heartbeat() | NewViewNotice():
+            is_repeat = message.ballot == target.promised and _knows_watermark(
+                message.watermark, target, may_restart
+            )
+            return message.ballot < target.promised or is_repeat
+        case Prepare():
+            return message.ballot < target.promised
+        case Promise():
+            is_collecting_promises = message.ballot == target.preparing
+            return not is_collecting_promises or source in target.promises
+        case Accepted():
+            acceptors = target.counting.get(message.slot)  # None unless votes for the slot are being counted
+            return message.ballot != target.ballot or acceptors is None or source in acceptors
+        case Chosen():
+            knows_all_entries = all(entry.slot in target.chosen for entry in message.entries)
+            return knows_all_entries and not may_restart and message.checkpoint <= target.watermark
+    return False
+
+
+def is_answer_unneeded(message: Message, target: NodeSnapshot, sender: NodeSnapshot, again: bool) -> bool:
+    """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs."""
+    match message:
+        case Fetch():
+            has_all_requested_slots = message.last <= sender.watermark
+            return has_all_requested_slots and not again
+        case Prepare():
+            has_stopped_preparing = sender.preparing != message.ballot
+            return has_stopped_preparing and target.promised == message.ballot
+    return False
+
+
+REQUEST_TYPES: Final = (Fetch, Prepare)
+
+
+def _knows_watermark(watermark: Slot, target: NodeSnapshot, may_restart: bool) -> bool:
+    return watermark <= (0 if may_restart else target.watermark)

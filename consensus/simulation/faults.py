@@ -30,8 +30,6 @@ SLOW_DISK_FACTOR: Final = 200
 
 
 class FaultyWorld(Protocol):
-    """What faults act on; see :class:`~consensus.simulation.world.World`."""
-
     config: Config
     now_us: int
     network: Network
@@ -47,11 +45,7 @@ class FaultyWorld(Protocol):
 
 
 class Injector:
-    """Injects the faults of one run.
-
-    ``done`` counts the injected faults by kind. ``left_out`` counts the faults that were skipped because they
-    were impossible, such as a crash of a node that is already down. ``ended`` is set by :meth:`end_all`.
-    """
+    """Injects the faults of one run. ``left_out`` counts by kind those that were impossible."""
 
     def __init__(self, world: FaultyWorld) -> None:
         self.world = world
@@ -61,7 +55,6 @@ class Injector:
         self.ended = False
 
     def inject(self, fault: Fault) -> None:
-        """Inject ``fault`` now, if it is possible."""
         if self.ended:
             return
         kind = fault.kind
@@ -80,7 +73,6 @@ class Injector:
             self.left_out[fault.kind] += 1
 
     def end_all(self) -> None:
-        """End all faults, and inject no more."""
         self.ended = True
         world = self.world
         world.network.heal_all()
@@ -130,7 +122,6 @@ class Injector:
         return world.nodes[newest_leader]
 
     def _schedule_end(self, fault: Fault, callback: Callable[[Any], None], argument: Any) -> None:
-        """Schedule ``callback(argument)`` for the time at which ``fault`` ends."""
         self.world.push(self.world.now_us + max(1, fault.for_us), callback, argument)
 
     def _peers(self, node: SimNode) -> list[int]:
@@ -164,7 +155,6 @@ class Injector:
         return True
 
     def _fail(self, node: SimNode, fault: Fault) -> bool:
-        """Freeze the node: its process keeps running, but sends and receives nothing until it is thawed."""
         if not node.up or node.frozen:
             return False
         self.world.step(node, node.freeze())
@@ -179,7 +169,6 @@ class Injector:
     # --- links -------------------------------------------------------------------------
 
     def _cut(self, node: SimNode, fault: Fault) -> bool:
-        """Drop all messages between the node and its peer ``fault.other``."""
         return self._cut_links([(node.id, fault.other), (fault.other, node.id)], fault)
 
     def _cut_one_way(self, node: SimNode, fault: Fault) -> bool:

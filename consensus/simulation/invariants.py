@@ -10,12 +10,16 @@ A node is *rebuilt* once it has caught up and is no longer a learner.
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Mapping
 from typing import Final
 
 from consensus.core.bank.audit import AuditReport
+from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Level, Outcome, ReadItem, ReadResult, Status
 from consensus.protocol.messages.paxos import (
     Accept,
     Accepted,
@@ -35,17 +39,119 @@ from consensus.protocol.types import (
     AccountId,
     Ballot,
     NodeId,
+    SessionId,
     Slot,
+    TxId,
     majority,
 )
 from consensus.simulation.model import Bank
 from consensus.simulation.model_state import ModelError
-from consensus.simulation.reply_checker import DRIFT_ALLOWED as DRIFT_ALLOWED
-from consensus.simulation.reply_checker import ReplyChecker, Violation, had_state_at
-from consensus.simulation.state_checker import check_at_rest, check_locks
 from consensus.simulation.whole_bank import WholeBank, WholeBankError
 
+DRIFT_ALLOWED: Final = 1.01
+"""A bounded read may be 1 % staler than its bound, since the nodes' clocks drift by up to 0.5 %."""
+
 VOTES: Final = (Promise, Accepted, HeartbeatAck)
+
+
+class Violation(AssertionError):
+    def __init__(self, invariant: str, detail: str) -> None:
+        super().__init__(f"{invariant}: {detail}")
+        self.invariant = invariant
+        self.detail = detail
+
+
+class ReplyChecker:
+    """Checks the replies of one cluster, and raises :class:`Violation` if one is wrong."""
+
+    def __init__(self, bank: Bank, whole: WholeBank) -> None:
+        self.bank = bank
+        self.whole = whole
+        self.acknowledged: dict[TxId, Outcome] = {}
+
+    def check_outcome(self, session: SessionId, number: int, outcome: Outcome) -> None:
+        """Check an outcome that a client received. It must follow from the log, and match earlier replies."""
+        tx = TxId(session, number)
+        verdict = self.bank.verdict_by_tx.get(tx)  # the outcome according to the model
+        if verdict is None:
+            raise Violation("no outcome without a chosen entry", f"{tx}: {outcome}")
+        if (outcome.status, outcome.slot, outcome.legs) != verdict:
+            raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {verdict}")
+        if outcome.statuses != (statuses := self.bank.statuses_by_bulk.get(tx, b"")):
+            raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {list(statuses)}")
+        first_outcome = self.acknowledged.setdefault(tx, outcome)
+        if first_outcome != outcome:
+            raise Violation("one outcome per transaction", f"{tx}: {outcome} after {first_outcome}")
+        if outcome.status != Status.INVALID:
+            # All clusters must report the same outcome, because outcomes migrate with the paying account.
+            # Invalid transactions are exempt, because they have no paying account.
+            try:
+                self.whole.outcome_received(tx, verdict)
+            except WholeBankError as error:
+                raise Violation("one outcome per transaction", str(error)) from error
+
+    def record_seen_versions(
+        self, accounts: tuple[AccountId, ...], values: tuple[int, ...], now_us: int
+    ) -> None:
+        """Record versions that a client has received; later linearizable reads must not return older ones.
+
+        ``values`` is a flat tuple of (version, balance) pairs.
+        """
+        sightings_by_account = self.whole.seen_versions
+        for account, version in zip(accounts, values[::2], strict=False):
+            sightings = sightings_by_account.setdefault(account, [(0, 0)])  # (time, version) pairs
+            _, newest_version = sightings[-1]
+            if version > newest_version:
+                sightings.append((now_us, version))
+
+    def least_versions(
+        self, accounts: tuple[AccountId, ...], level: Level, bound_ms: int, now_us: int
+    ) -> tuple[int, ...]:
+        """The oldest version of each account that a read may return if it starts now."""
+        if level == Level.EVENTUAL:
+            return (0,) * len(accounts)
+        staleness_us = int(bound_ms * 1_000 * DRIFT_ALLOWED) if level == Level.BOUNDED else 0
+        return tuple(self._newest_version_at(account, now_us - staleness_us) for account in accounts)
+
+    def _newest_version_at(self, account: AccountId, at_us: int) -> int:
+        """The newest version that any client had received by simulated time ``at_us``."""
+        sightings = self.whole.seen_versions.get(account, [])
+        index = bisect_right(sightings, at_us, key=lambda time_and_version: time_and_version[0])
+        if not index:
+            return 0
+        _, version = sightings[index - 1]
+        return version
+
+    def check_read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
+        """Check the result of a read. ``least`` has the oldest acceptable version of each account."""
+        for i, account in enumerate(item.accounts):
+            version, balance = result.values[2 * i], result.values[2 * i + 1]
+            if not had_state_at(self.bank.history[account], version, balance, result.slot):
+                raise Violation(
+                    "reads show the state of one slot",
+                    f"account {account} at slot {result.slot}: v{version} = {balance}",
+                )
+            if version < least[i]:
+                level_name = Level(item.level).name.lower()
+                raise Violation(
+                    f"{level_name} reads", f"account {account}: v{version}, but v{least[i]} was known"
+                )
+
+
+def had_state_at(history: list[tuple[Slot, int]], version: int, balance: int, slot: Slot) -> bool:
+    """Whether an account with this history had this version and balance at ``slot``.
+
+    ``history`` is indexed by version. Each item is (the slot that created the version, the balance).
+    """
+    if version >= len(history):
+        return False
+    created_in_slot, expected_balance = history[version]
+    if expected_balance != balance or created_in_slot > slot:
+        return False
+    if version + 1 == len(history):
+        return True
+    replaced_in_slot, _ = history[version + 1]
+    return replaced_in_slot > slot
 
 
 class Watched:
@@ -109,7 +215,6 @@ class Checker(ReplyChecker):
         self.chosen: dict[Slot, bytes] = {}
         self._chosen_in_ballot: dict[Slot, Ballot] = {}
         self.chosen_to: Slot = 0
-        """Every slot up to this one is chosen."""
         self.max_chosen_slot: Slot = 0
         """The highest chosen slot. There may be gaps below it."""
         self._changed_accounts: dict[Slot, set[AccountId]] = {}
@@ -120,7 +225,6 @@ class Checker(ReplyChecker):
         self._ever_damaged: set[NodeId] = set()
         self.state_transfers = 0
         self.rebuilt = 0
-        """Number of times that a node was rebuilt."""
         self._leader_by_ballot: dict[Ballot, int] = {}
         self._state_hashes: dict[Slot, bytes] = {}
         self._hash_every = hash_every
@@ -134,7 +238,6 @@ class Checker(ReplyChecker):
     # --- disks -----------------------------------------------------------------------
 
     def formatted(self, node: NodeId, promised: Ballot) -> None:
-        """Note that the new disk of ``node`` starts with the promise ``promised``."""
         self._watched[node].synced_promise = promised
 
     def appended(self, record: Record) -> None:
@@ -148,7 +251,6 @@ class Checker(ReplyChecker):
                 )
 
     def synced(self, node: NodeId, records: list[Record]) -> None:
-        """Note that ``node`` has synced these records."""
         observed = self._watched[node]
         for record in records:
             record_type = type(record)
@@ -187,7 +289,6 @@ class Checker(ReplyChecker):
                 raise Violation("money and sessions", str(error)) from error
 
     def lost(self, node: NodeId) -> None:
-        """Record that the disk of ``node`` was damaged."""
         self._watched[node].damaged = True
         self._ever_damaged.add(node)
 
@@ -325,7 +426,6 @@ class Checker(ReplyChecker):
                 raise Violation("replicas equal at equal slots", f"n{node} at slot {slot}")
 
     def _check_audit_report(self, report: AuditReport) -> None:
-        """Check this cluster's part of an audit, which sums the bank's money on a consistent snapshot."""
         try:
             self.whole.check_cut(report)
         except WholeBankError as error:
@@ -416,3 +516,56 @@ class Checker(ReplyChecker):
     def at_rest(self, replicas: dict[NodeId, Replica]) -> None:
         """Check that every replica equals the model completely. Call this once all activity has ceased."""
         check_at_rest(self.bank, replicas)
+
+
+def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
+    """Check that a replica has the prepared transactions, locks and undo records that its log implies."""
+    expected = bank.held_at(state.slot)  # what the model held after the replica's last applied slot
+    two_phase = state.cross
+    actual_prepared = {
+        tx: (prepared.coordinator, prepared.attempt_slot, prepared.legs)
+        for tx, prepared in two_phase.prepared.items()
+    }
+    if actual_prepared != expected.prepared:
+        detail = f"n{node} at {state.slot}: {actual_prepared}, not {expected.prepared}"
+        raise Violation("prepared follows from the log", detail)
+    if two_phase.locks != expected.locks:
+        raise Violation("no lock without a prepared transaction", f"n{node}: {two_phase.locks}")
+    if two_phase.undo != expected.undo:
+        raise Violation("undo records are the prepared deltas", f"n{node}: {two_phase.undo}")
+
+
+def check_at_rest(bank: Bank, replicas: Mapping[NodeId, Replica]) -> None:
+    for node, replica in replicas.items():
+        _check_replica(bank, node, replica.machine.state)
+    digests = {replica.machine.state.digest() for replica in replicas.values()}
+    if len(digests) > 1:
+        raise Violation("replicas identical at rest", "hashes differ")
+
+
+def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
+    if state.slot != bank.slot:
+        raise Violation("replicas identical at rest", f"n{node} is at {state.slot} of {bank.slot}")
+    if state.accounts.keys() != bank.balances.keys():
+        raise Violation("replicas identical at rest", f"n{node}: owned accounts")
+    if state.moves.batches or state.moves.migrating or bank.moves.outgoing_batches:
+        raise Violation("batches of accounts come to an end", f"n{node}: {state.moves.batches}")
+    for account, balance in bank.balances.items():
+        replica_account = state.accounts[account]
+        if (replica_account.balance, replica_account.version) != (balance, bank.versions[account]):
+            raise Violation("replicas identical at rest", f"n{node}: account {account}")
+    if set(state.sessions) != set(bank.sessions):
+        raise Violation("replicas identical at rest", f"n{node}: sessions")
+    for session_id, session in state.sessions.items():
+        model_session = bank.sessions[session_id]
+        outcomes = {
+            number: (outcome.status, outcome.slot, outcome.legs)
+            for number, outcome in session.outcomes.items()
+        }
+        if (session.settled_below, outcomes) != (model_session.settled_below, model_session.verdicts):
+            raise Violation("replicas identical at rest", f"n{node}: session {session_id.hex()}")
+    if state.views_total != bank.views:  # the number of views (leader terms) that the log records
+        raise Violation("replicas identical at rest", f"n{node}: views")
+    two_phase = state.cross
+    if two_phase.prepared or two_phase.locks or two_phase.undo or two_phase.unfinished or bank.unfinished:
+        raise Violation("locks and undo records drain", f"n{node}")

@@ -16,11 +16,10 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Refused, Replies
 from consensus.protocol.topology import Cluster, Limits, Topology
 from consensus.protocol.types import NodeId, SessionId
-from consensus.simulation.clock import Clock
 from consensus.simulation.config import topology_of
 from consensus.simulation.disk import Disk
 from consensus.simulation.invariants import Checker
-from consensus.simulation.node import FAR_US, SimNode
+from consensus.simulation.node import FAR_US, Clock, SimNode
 from consensus.simulation.whole_bank import WholeBank
 
 ROUNDS_MAX = 100_000
@@ -28,8 +27,6 @@ ROUNDS_MAX = 100_000
 
 
 class Flight(NamedTuple):
-    """A message in flight."""
-
     source: NodeId
     target: NodeId
     message: Message
@@ -63,13 +60,10 @@ class ManualCluster:
         self.topology = topology or topology_of(nodes, accounts=10, balance=100, limits=limits)
         self.now_us = 1_000_000
         self.in_flight: list[Flight] = []
-        """Messages that were sent and not yet delivered, oldest first."""
         self.dropped: list[Flight] = []
         """Messages dropped by cut links, for tests that deliver them later."""
         self.answers: dict[int, list[Message]] = {}
-        """All replies that were sent on each client connection, oldest first."""
         self.watch: Callable[[Note], None] = lambda note: None
-        """Called for each input and output of a node, so that a test can observe them."""
         self.intercept: Callable[[Flight], bool] = lambda flight: True
         """Called for each message that is sent. If it returns False, the message is dropped."""
         self.stuck: set[NodeId] = set()
@@ -77,11 +71,9 @@ class ManualCluster:
         self.stuck_checkpoints: set[NodeId] = set()
         """Nodes whose checkpoints are not written."""
         self.stopped: set[NodeId] = set()
-        """Nodes whose process is paused."""
         self._cut_links: set[tuple[NodeId, NodeId]] = set()
         self._held_links: set[tuple[NodeId, NodeId]] = set()
         self.whole = WholeBank(self.topology)
-        """Checks the invariants that span all clusters."""
         self.checkers: dict[int, Checker] = {}
         self.nodes: dict[NodeId, SimNode] = {}
         for cluster in self.topology.clusters:
@@ -97,14 +89,12 @@ class ManualCluster:
                 self._run_first_step(node)
 
     def make_checker(self, topology: Topology, cluster: Cluster) -> Checker:
-        """Create the invariant checker of one cluster."""
         return Checker(topology, cluster, self.whole)
 
     # --- inspection ------------------------------------------------------------------
 
     @property
     def checker(self) -> Checker:
-        """Checker of the first cluster."""
         return next(iter(self.checkers.values()))
 
     def replica(self, node: NodeId) -> Any:
@@ -121,7 +111,6 @@ class ManualCluster:
         ]
 
     def replies(self, connection: int, kind: type[Message]) -> list[Any]:
-        """All replies of one type on ``connection``."""
         return [message for message in self.answers.get(connection, []) if type(message) is kind]
 
     def outcomes(self, connection: int, session: SessionId) -> dict[int, int]:
@@ -166,7 +155,6 @@ class ManualCluster:
             self.in_flight.append(flight)
 
     def request(self, node: NodeId, *messages: Message, connection: int = 1) -> None:
-        """Deliver a client's ``messages`` to ``node``, together in one frame."""
         if self._can_receive(node):
             self.step(node, Requests(connection, list(messages)))
 
@@ -261,7 +249,6 @@ class ManualCluster:
         raise AssertionError(f"infinite loop at {self.now_us} µs")
 
     def _run_one_event(self) -> bool:
-        """Run one event that is due. Returns False if there is none."""
         # Crash tests call this hundreds of thousands of times. So the loop checks cheap conditions first,
         # although ``sync``, ``wake`` and ``checkpoint`` would find out themselves that nothing is due.
         for node, sim_node in self.nodes.items():
@@ -300,11 +287,7 @@ class ManualCluster:
         self.run_due_events()
 
     def run_until(self, condition: Callable[[], bool], within_ms: float = 10_000) -> None:
-        """Run, 5 ms at a time, until ``condition`` holds.
-
-        Raises:
-            AssertionError: it does not hold within ``within_ms``.
-        """
+        """Run, 5 ms at a time, until ``condition`` holds."""
         end_us = self.now_us + int(within_ms * 1000)
         self.run_due_events()
         while not condition():
@@ -314,13 +297,11 @@ class ManualCluster:
     # --- faults ------------------------------------------------------------------------
 
     def cut(self, source: NodeId, target: NodeId, both: bool = True) -> None:
-        """Drop all messages from ``source`` to ``target``. With ``both``, drop the reverse direction too."""
         self._cut_links.add((source, target))
         if both:
             self._cut_links.add((target, source))
 
     def isolate(self, node: NodeId) -> None:
-        """Cut a node off from all others; clients still reach it."""
         for other in self.nodes:
             if other != node:
                 self.cut(node, other)
@@ -341,7 +322,6 @@ class ManualCluster:
         self.nodes[node].crash()
 
     def restart(self, node: NodeId) -> None:
-        """Start a crashed node again, from the data on its disk."""
         self.nodes[node].boot()
         self._run_first_step(self.nodes[node])
 
@@ -356,10 +336,7 @@ class ManualCluster:
         self.nodes[node].checker.lost(node)
 
     def fail(self, node: NodeId) -> None:
-        """Freeze the node: it keeps its state, but sends and receives nothing.
-
-        This is what the ``F`` command of a test set does.
-        """
+        """Freeze the node: it keeps its state, but sends and receives nothing."""
         self.step(node, self.nodes[node].freeze())
 
     def recover(self, node: NodeId) -> None:

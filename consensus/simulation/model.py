@@ -65,11 +65,7 @@ class Bank(ModelState):
         self.moves = ModelMigration(self)
 
     def apply(self, slot: Slot, batch: Batch) -> set[AccountId]:
-        """Apply a slot. Returns the changed accounts.
-
-        Raises:
-            ModelError: the chosen entries break a rule, for example a transaction runs twice.
-        """
+        """Apply a slot. Returns the changed accounts."""
         if slot != self.slot + 1:
             raise ModelError(f"slot {slot} after {self.slot}")
         self.slot = slot
@@ -149,7 +145,6 @@ class Bank(ModelState):
                 self._record_outcome(session_id, session, number, Verdict(reason, self.slot, ()))
 
     def _is_owned_elsewhere(self, payer: AccountId) -> bool:
-        """Whether another cluster owns ``payer``."""
         return payer not in self.balances and 1 <= payer <= self.accounts_total
 
     def _record_outcome(
@@ -186,7 +181,6 @@ class Bank(ModelState):
                 raise ModelError(f"slot {self.slot}: account {account} is at {self.balances[account]}")
 
     def _versions_and_balances(self, legs: dict[AccountId, int]) -> tuple[int, ...]:
-        """The current state of the accounts, as (version, balance, version, balance, ...)."""
         return tuple(
             [value for account in legs for value in (self.versions[account], self.balances[account])]
         )
@@ -465,7 +459,6 @@ class Bank(ModelState):
 
 
 def _legs_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> dict[AccountId, int]:
-    """The delta by account, for the legs whose accounts ``cluster`` owns."""
     triples = zip(legs[::2], legs[1::2], homes, strict=False)
     return {account: delta for account, delta, home in triples if home == cluster}
 

@@ -129,11 +129,8 @@ class ModelState:
     ) -> None:
         self.sessions_max = sessions_max
         self.cluster_id = own
-        """The id of this cluster."""
         self.whole = whole
-        """Checks the invariants that span all clusters."""
         self.slot: Slot = 0
-        """The last slot that was applied."""
         self.accounts_total = accounts_total
         self.balances = dict.fromkeys(range(first, last + 1), balance)
         self.versions = dict.fromkeys(self.balances, 0)
@@ -147,7 +144,6 @@ class ModelState:
         self.statuses_by_bulk: dict[TxId, bytes] = {}
         whole.verdicts_by_cluster[own] = self.verdict_by_tx
         self.views = 0
-        """Number of NewView entries applied."""
         self.history: dict[AccountId, list[tuple[Slot, int]]] = {
             account: [(0, balance)] for account in self.balances
         }
@@ -159,11 +155,9 @@ class ModelState:
         self.migrating: dict[AccountId, int] = {}
         """Migrating accounts, with the number of their batch."""
         self.held: dict[TxId, Held] = {}
-        """The prepared transactions."""
         self.unfinished: set[TxId] = set()
         """Transactions that this coordinator has decided or cancelled. A Finish entry removes them."""
         self.audit = 0
-        """The highest audit number in the log so far."""
         self._decided_attempts: dict[TxId, tuple[ClusterId, Slot, bool]] = {}
         """For each transaction in which this cluster is a participant, the last attempt that was decided.
 
@@ -176,11 +170,9 @@ class ModelState:
         """The first slot at which each snapshot is valid."""
 
     def held_at(self, slot: Slot) -> Snapshot:
-        """The prepared transactions after ``slot``."""
         return self._snapshots[bisect_right(self._snapshot_slots, slot) - 1]
 
     def owned_at(self, account: AccountId, slot: Slot) -> bool:
-        """Whether the account was owned here after ``slot``."""
         changes = self.ownership_history.get(account, [])
         index = bisect_right(changes, (slot, True))
         if not index:

@@ -6,19 +6,15 @@ from typing import Final
 
 import msgspec
 
-from consensus.protocol.topology import Limits
+from consensus.protocol.topology import Limits, Topology
 from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.schedule import KINDS, Fault, draw
 from consensus.simulation.seeded_random import SeededRandom
 
 FAULTS_UNTIL_US: Final = 20_000_000
-"""Faults are scheduled up to this simulated time."""
 MULTI_CLUSTER_SHARE: Final = 0.9
-"""Share of the runs with more than one cluster."""
 MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
-"""Each run picks one of these as the interval between account migrations."""
 RESTART_PROBABILITIES: Final = (0.0, 0.0, 0.01, 0.05)
-"""Each run picks one of these as the probability per tick that a client restarts."""
 FIRST_BULK_SEED: Final = 32
 """From here on, two seeds in three have bulks. Stored regressions rely on the runs of the others."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
@@ -70,13 +66,7 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         )
     gap_us = rng.pick((100_000, 400_000))
     if schedule is None:
-        # Each cluster draws its faults from a separate seed, made of the run's seed and the cluster id.
-        faults = [
-            fault
-            for cluster in topology.clusters
-            for fault in draw(seed << 8 | cluster.id, cluster.members, fault_kinds, gap_us, FAULTS_UNTIL_US)
-        ]
-        schedule = sorted(faults, key=lambda fault: fault.at_us)
+        schedule = draw_for_clusters(seed, topology, fault_kinds, gap_us)
     cross_cluster_share = rng.pick((0.3, 0.8))
     client_habits = msgspec.structs.replace(base_config.habits, cross=cross_cluster_share)
     return msgspec.structs.replace(
@@ -86,3 +76,13 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         habits=client_habits,
         audit_every_us=rng.pick((20_000, 100_000)),
     )
+
+
+def draw_for_clusters(seed: int, topology: Topology, kinds: tuple[str, ...], gap_us: int) -> list[Fault]:
+    """Each cluster draws its faults from a separate seed, made of the run's seed and the cluster id."""
+    faults = [
+        fault
+        for cluster in topology.clusters
+        for fault in draw(seed << 8 | cluster.id, cluster.members, kinds, gap_us, FAULTS_UNTIL_US)
+    ]
+    return sorted(faults, key=lambda fault: fault.at_us)

@@ -20,10 +20,7 @@ End = int
 
 
 class Profile(msgspec.Struct, frozen=True):
-    """The network's behaviour without injected faults.
-
-    Probabilities are per message, and times are in microseconds.
-    """
+    """The network's behaviour without injected faults."""
 
     loss: float = 0.0
     duplicate: float = 0.0
@@ -35,7 +32,6 @@ class Profile(msgspec.Struct, frozen=True):
 
 
 QUIET: Final = Profile()
-"""A network with short delays, which neither loses nor duplicates messages."""
 
 
 class Link:
@@ -48,9 +44,7 @@ class Link:
         """The link's random number generator. Every message consumes two numbers, even if it is lost."""
         self.cut = False
         self.delay_us = 0
-        """Additional delay caused by a fault."""
         self.loss = 0.0
-        """Additional loss probability caused by a fault."""
 
 
 class Network:
@@ -94,10 +88,7 @@ class Network:
         return (delay_us,)
 
     def _roll_to_delay_us(self, roll: float) -> int:
-        """Map ``roll``, a uniform random number in [0, 1), to a delay.
-
-        Rolls below ``profile.tail`` give the rare long delays.
-        """
+        """Map ``roll``, a uniform random number in [0, 1), to a delay."""
         profile = self.profile
         if roll < profile.tail:
             return profile.delay_min_us + profile.delay_spread_us + int(roll / profile.tail * profile.tail_us)
@@ -106,7 +97,6 @@ class Network:
     # --- faults ----------------------------------------------------------------
 
     def cut(self, source: End, target: End) -> None:
-        """Drop all messages from ``source`` to ``target``; the other direction is another link."""
         self.link(source, target).cut = True
 
     def heal(self, source: End, target: End) -> None:

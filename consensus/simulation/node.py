@@ -9,7 +9,7 @@ It handles the replica's outputs by the same rules as a real node:
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import (
@@ -25,13 +25,41 @@ from consensus.core.step_io import (
 )
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import Ballot, NodeId
-from consensus.simulation.clock import Clock
 from consensus.simulation.disk import Disk
 from consensus.simulation.invariants import Checker
 from consensus.simulation.seeded_random import key_of
 
+PPM: Final = 1_000_000
+"""The rate of an exact clock, in parts per million."""
+
 FAR_US = 1 << 60
-"""A time later than any that a run reaches."""
+
+
+class Clock:
+    """A node's clock, ``drift_ppm`` too fast. *World time* is the simulator's; *local time* is this clock's.
+
+    The replica sees only local time, which is monotonic like a real CLOCK_MONOTONIC.
+    """
+
+    __slots__ = ("drift_ppm", "offset_us", "paused_until_us")
+
+    def __init__(self, offset_us: int = 0, drift_ppm: int = 0) -> None:
+        self.offset_us = offset_us
+        self.drift_ppm = drift_ppm
+        self.paused_until_us = 0
+        """World time until which the process is paused, as by SIGSTOP or an overloaded host."""
+
+    def local(self, world_us: int) -> int:
+        return self.offset_us + world_us * (PPM + self.drift_ppm) // PPM
+
+    def world(self, local_us: int) -> int:
+        """The earliest world time at which the node's clock shows ``local_us`` or more."""
+        elapsed_local_us = local_us - self.offset_us
+        # The inverse of local(), rounded up: -(-a // b) is the ceiling of a / b.
+        return -(-elapsed_local_us * PPM // (PPM + self.drift_ppm))
+
+    def pause(self, until_us: int) -> None:
+        self.paused_until_us = max(self.paused_until_us, until_us)
 
 
 class Idle(NamedTuple):
@@ -65,7 +93,6 @@ class SimNode:
         self.life = 0
         self.replica: Replica | None = None
         self.capture: Capture | None = None
-        """The checkpoint that is being written."""
         self.wake_us = FAR_US
         """When the node's next timer fires, on the simulator's clock."""
         self.wake_due_us = FAR_US
@@ -79,9 +106,7 @@ class SimNode:
         self.inbox: list[Input] = []
         """Inputs that arrived in the current event-loop iteration. The next step processes them."""
         self.idle: list[Idle] = []
-        """The deferred idle messages, oldest first."""
         self._waiting_sends: list[Send] = []
-        """Outgoing messages that are held back until their records are synced."""
 
     @property
     def up(self) -> bool:
@@ -100,7 +125,6 @@ class SimNode:
         self.checker.formatted(self.id, first_ballot)
 
     def boot(self, bootstrap: bool = False) -> None:
-        """Start a process from what is on the disk."""
         assert self.replica is None
         self.life += 1
         recovered_state, _ = self.disk.recover(bootstrap)
@@ -113,7 +137,6 @@ class SimNode:
         self.checker.booted(self.id, self.replica)
 
     def crash(self) -> None:
-        """Kill the process; unsynced data is lost."""
         assert self.replica is not None
         surviving_records = self.disk.crash()  # from a write that was in progress
         self.checker.synced(self.id, surviving_records)
@@ -195,5 +218,4 @@ class SimNode:
         return Freeze()
 
     def thaw(self) -> Thaw:
-        """Return the input that unfreezes the replica."""
         return Thaw()

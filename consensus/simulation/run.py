@@ -14,19 +14,21 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import NodeId
 from consensus.simulation.config import Config
-from consensus.simulation.liveness import recover, settle
+from consensus.simulation.invariants import Violation
 from consensus.simulation.multi_cluster import draw_run
+from consensus.simulation.network import QUIET
 from consensus.simulation.node import FAR_US
-from consensus.simulation.reply_checker import Violation
 from consensus.simulation.scenarios import scenario_config
 from consensus.simulation.schedule import Fault, shrink, to_plain
 from consensus.simulation.small_limits import tightened
 from consensus.simulation.tracing import Tracer, tracing
+from consensus.simulation.whole_bank import WholeBankError
 from consensus.simulation.world import World
 
 ContextFactory = Callable[[], AbstractContextManager[None]]
-"""A factory for the context manager that wraps the run of each seed."""
 STEPS: Final = 5_000
 """Number of replica steps during which faults are injected. Recovery afterwards takes additional steps."""
 COMMITS: Final = 100
@@ -35,6 +37,9 @@ SHRINK_SLACK_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
 _GC_THRESHOLD: Final = 50_000
 """The garbage collector's threshold. It can be high, because a run creates few reference cycles."""
+
+RECOVER_US: Final = 120_000_000
+SETTLE_US: Final = 30_000_000
 
 
 class Failure(msgspec.Struct, frozen=True):
@@ -60,7 +65,6 @@ class Run(msgspec.Struct, frozen=True):
 
     seed: int
     nodes: int
-    """Number of nodes in all clusters."""
     steps: int
     seconds: float
     trace_hash: str
@@ -102,8 +106,92 @@ def play(
     return world, None
 
 
+def recover(world: World, commits: int) -> None:
+    """End all faults, and run until ``commits`` transactions have committed in total."""
+    world.injector.end_all()
+    world.network.profile = QUIET  # a network without faults
+    if not world.run_until(lambda: world.committed >= commits, RECOVER_US):
+        raise Violation(
+            "liveness",
+            f"{world.committed} of {commits} commits {RECOVER_US // 1_000_000} s after the faults",
+        )
+
+
+def settle(world: World) -> None:
+    """End all faults, and run until the bank is *at rest*.
+
+    Then every request is answered, no transaction is in doubt, and each cluster's replicas are identical.
+    With ``Config.left_down``, the bank must first come to rest with only a majority of each cluster up.
+    """
+    recover(world, commits=0)
+    for client in world.clients.values():
+        client.draining = True  # finish the open requests, and start no new ones
+    if world.config.left_down:
+        world.injector.take_minorities_down()
+        _run_to_rest(world)
+        world.injector.start_all()
+    _run_to_rest(world)
+
+
+def _run_to_rest(world: World) -> None:
+    """Run until the bank is at rest. Then check the state of every replica, and the total of all balances."""
+    if not world.run_until(lambda: not unrest_reason(world), SETTLE_US):
+        raise Violation(
+            "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest_reason(world)}"
+        )
+    for cluster in world.config.topology.clusters:
+        replicas = {
+            member: replica
+            for member in cluster.members
+            if (replica := world.nodes[member].replica) is not None
+        }
+        world.checkers[cluster.id].at_rest(replicas)
+    total_balance = sum(sum(checker.bank.balances.values()) for checker in world.checkers.values())
+    try:
+        world.whole.at_rest(total_balance)
+    except WholeBankError as error:
+        raise Violation("money of the whole bank", str(error)) from error
+
+
+def unrest_reason(world: World) -> str:
+    """The reason why the bank is not at rest; an empty string if it is at rest."""
+    for client in world.clients.values():
+        if not client.idle:
+            return f"client {client.number} waits for {client.open_numbers}"
+    for cluster in world.config.topology.clusters:
+        if reason := _unrest_in(world, cluster):
+            return reason
+    return ""
+
+
+def _unrest_in(world: World, cluster: Cluster) -> str:
+    highest_chosen_slot = world.checkers[cluster.id].max_chosen_slot
+    replicas = {
+        member: replica for member in cluster.members if (replica := world.nodes[member].replica) is not None
+    }
+    for member, replica in replicas.items():
+        if replica.acceptor.learner:  # it is still rebuilding lost data
+            return f"n{member} is a learner: {replica.learner.reason}"
+        if replica.machine.state.slot != highest_chosen_slot:
+            return f"n{member} has applied {replica.machine.state.slot} of {highest_chosen_slot}"
+        cross = replica.machine.state.cross  # the cross-cluster transactions
+        if cross.prepared or cross.unfinished:
+            return f"n{member} has {len(cross.prepared)} prepared, {len(cross.unfinished)} unfinished"
+        migrations = replica.machine.state.moves
+        if migrations.migrating or migrations.batches:
+            return f"n{member} has unfinished migrations: {sorted(migrations.batches)}"
+        if replica.leads and replica.leader is not None and replica.leader.in_flight:
+            return f"n{member} has slots in flight"
+    leaders: list[NodeId] = [member for member, replica in replicas.items() if replica.leads]
+    if len(leaders) != 1:
+        return f"leaders: {leaders}"
+    followed_leaders = {replica.acceptor.leader for replica in replicas.values()}
+    if followed_leaders != set(leaders):
+        return f"nodes follow {sorted(followed_leaders)}, but {leaders} leads"
+    return ""
+
+
 def config_of(seed: int, schedule: list[Fault] | None = None, scenario: str = "") -> Config:
-    """The configuration for ``seed``. It is fully random, unless ``scenario`` names a scenario."""
     return scenario_config(scenario, seed, schedule) if scenario else draw_run(seed, schedule)
 
 
@@ -179,11 +267,7 @@ def _infrequent_gc() -> Iterator[None]:
 def record(
     seed: int, path: Path, steps: int = STEPS, schedule: list[Fault] | None = None, scenario: str = ""
 ) -> Violation | None:
-    """Run a seed and write its trace to ``path`` (schema v1, gzip). Returns the violation, if there is one.
-
-    Raises:
-        OSError: the file cannot be written.
-    """
+    """Run a seed and write its trace to ``path`` (schema v1, gzip). Returns the violation, if there is one."""
     config = config_of(seed, schedule, scenario)
     with tracing(path, config.topology, seed) as tracer:
         world, violation = play(config, steps, tracer, COMMITS)
@@ -201,10 +285,7 @@ def _shrink_schedule(
     scenario: str,
     until_us: int,
 ) -> tuple[list[Fault], World, Violation]:
-    """Find a smaller schedule that breaks the same invariant.
-
-    Returns that schedule, and the world and violation of its run.
-    """
+    """Find a smaller schedule that breaks the same invariant."""
 
     def still_fails(candidate: list[Fault]) -> bool:
         nonlocal world, violation
@@ -227,10 +308,7 @@ def run_seeds(
     scenario: str = "",
     around: ContextFactory = nullcontext,
 ) -> Iterator[Run]:
-    """Run the seeds in ``jobs`` processes, and yield the results in order.
-
-    Each seed runs inside the context manager that ``around()`` returns.
-    """
+    """Run the seeds in ``jobs`` processes, each inside ``around()``. The results come in order."""
     if jobs <= 1 or len(seeds) <= 1:
         old_threshold = gc.get_threshold()
         _freeze_gc()
@@ -324,7 +402,6 @@ def report(runs: list[Run]) -> dict[str, Any]:
 
 
 def _steps_per_second(runs: list[Run]) -> int:
-    """Mean steps per second of one process."""
     seconds = sum(run.seconds for run in runs)
     return round(sum(run.steps for run in runs) / seconds) if seconds else 0
 

@@ -12,14 +12,13 @@ import msgspec
 from consensus.protocol.topology import Limits
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, topology_of
-from consensus.simulation.multi_cluster import FAULTS_UNTIL_US, cross_config
+from consensus.simulation.multi_cluster import cross_config, draw_for_clusters
 from consensus.simulation.network import QUIET, Profile
-from consensus.simulation.schedule import Fault, draw
+from consensus.simulation.schedule import Fault
 
 ROUGH: Final = Profile(
     loss=0.03, duplicate=0.05, delay_min_us=100, delay_spread_us=4_000, tail=0.02, tail_us=200_000
 )
-"""A network that often loses, duplicates, delays and reorders messages."""
 UNEVEN: Final = Profile(delay_min_us=20, delay_spread_us=400, tail=0.1, tail_us=10_000)
 """A network that loses nothing, but in which a message is often overtaken by a whole transaction."""
 
@@ -31,22 +30,15 @@ class Scenario(msgspec.Struct, frozen=True):
     """
 
     about: str
-    """A description for the user."""
     kinds: tuple[str, ...] = ()
     gap_us: int = 300_000
     nodes: int = 3
     profile: Profile = QUIET
-    """How the network behaves apart from the faults. By default, it loses nothing."""
     move_every_us: int = 0
-    """The interval between account migrations, or 0 for no migrations."""
     drift_ppm: int = 0
-    """The maximum drift of a node's clock, in parts per million."""
     cross: float = 0.5
-    """The share of transactions that cross clusters."""
     restarts: float = 0.0
-    """Probability per tick that a client's process restarts."""
     alone: bool = False
-    """Whether there is a single client, which sends one transaction after the other."""
 
 
 SCENARIOS: Final[dict[str, Scenario]] = {
@@ -98,25 +90,13 @@ SCENARIOS: Final[dict[str, Scenario]] = {
 
 
 def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -> Config:
-    """The configuration for ``seed`` in a scenario. ``schedule`` replaces the random faults.
-
-    Raises:
-        KeyError: there is no such scenario.
-    """
+    """The configuration for ``seed`` in a scenario. ``schedule`` replaces the random faults."""
     scenario = SCENARIOS[name]
     base_config = cross_config(seed, schedule=[])
     limits = Limits(checkpoint_slots=60, retain_slots=30)
     topology = topology_of(scenario.nodes, accounts=12, balance=1_000, limits=limits, clusters=3)
     if schedule is None:
-        # Each cluster draws its faults from a separate seed, made of the run's seed and the cluster id.
-        faults = [
-            fault
-            for cluster in topology.clusters
-            for fault in draw(
-                seed << 8 | cluster.id, cluster.members, scenario.kinds, scenario.gap_us, FAULTS_UNTIL_US
-            )
-        ]
-        schedule = sorted(faults, key=lambda fault: fault.at_us)
+        schedule = draw_for_clusters(seed, topology, scenario.kinds, scenario.gap_us)
     client_habits = msgspec.structs.replace(
         base_config.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts
     )
@@ -135,5 +115,5 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
         drift_ppm=scenario.drift_ppm,
         audit_every_us=base_config.audit_every_us,
         move_every_us=scenario.move_every_us,
-        lazy=base_config.lazy,  # whether nodes defer messages that only show that the sender is alive
+        lazy=base_config.lazy,
     )

@@ -20,12 +20,9 @@ from consensus.spreadsheets import NoTextError, decode_file
 from consensus.text_files import read_start, strict_json
 
 KINDS: Final = names(SIMULATION)
-"""The names of all kinds of fault that the simulator supports."""
 DAMAGE: Final = ("lose_disk", "flip_bit", "damage_checkpoint")
-"""The kinds of fault that destroy data on a disk."""
 
 TRIES_MAX: Final = 150
-"""How many runs :func:`shrink` may make."""
 FILE_BYTES_MAX: Final = 64 << 20
 
 
@@ -46,8 +43,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True):
     strength: float = 0.0
 
 
-class ScheduleError(ValueError):
-    """The file is not a valid schedule."""
+class ScheduleError(ValueError): ...
 
 
 BURST_PROBABILITY: Final = 0.5
@@ -84,7 +80,6 @@ def _draw_fault(rng: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str
 
 
 def to_plain(faults: list[Fault]) -> list[dict[str, Any]]:
-    """Convert faults to dicts that can be written as JSON."""
     fault_dicts: list[dict[str, Any]] = msgspec.to_builtins(faults)
     return fault_dicts
 
@@ -111,9 +106,6 @@ def load(path: Path) -> Replay:
 
     The file may hold a list of faults, a :class:`Replay`, or the output of ``simulate --json``. From that
     output, the first failure is used.
-
-    Raises:
-        ScheduleError: the file cannot be read, or is in none of these formats.
     """
     try:
         content = read_start(path, FILE_BYTES_MAX)

@@ -21,10 +21,7 @@ T = TypeVar("T")
 
 
 def key_of(seed: int, *name: object) -> int:
-    """Hash ``seed`` and a stream's name into a 64-bit seed for that stream.
-
-    The name is a sequence of strings and integers, such as ``"link", 1, 2``.
-    """
+    """Hash ``seed`` and a stream's name into a 64-bit seed for that stream."""
     text = repr((seed, name)).encode()
     return int.from_bytes(blake2b(text, digest_size=8).digest(), "little")
 
@@ -35,15 +32,12 @@ def stream(seed: int, *name: object) -> Callable[[], float]:
 
 
 class SeededRandom:
-    """One stream, with methods that draw integers, booleans, choices and bytes from it."""
-
     __slots__ = ("_next",)
 
     def __init__(self, seed: int, *name: object) -> None:
         self._next = stream(seed, *name)
 
     def below(self, bound: int) -> int:
-        """A uniformly random integer from 0 to ``bound - 1``."""
         assert bound > 0
         return int(self._next() * bound)
 
@@ -52,7 +46,6 @@ class SeededRandom:
         return low + int(self._next() * (high - low + 1))
 
     def chance(self, probability: float) -> bool:
-        """Return True with the given probability."""
         return self._next() < probability
 
     def pick(self, choices: Sequence[T]) -> T:
@@ -63,7 +56,6 @@ class SeededRandom:
         return [choice for choice in choices if self._next() < probability]
 
     def raw(self, size: int) -> bytes:
-        """Return ``size`` random bytes."""
         chunk_count = (size + _CHUNK_BYTES - 1) // _CHUNK_BYTES
         chunk_bound = 1 << (8 * _CHUNK_BYTES)
         chunks = [self.below(chunk_bound).to_bytes(_CHUNK_BYTES, "little") for _ in range(chunk_count)]

@@ -41,7 +41,6 @@ def draw_small_limits(draws: SeededRandom) -> dict[str, int]:
     Half of the runs lower only a few limits, and the other half lower most of them.
     """
     probability_per_limit = draws.pick((0.1, 0.6))
-    # ``choices[:-1]`` leaves out the production value.
     small_limits = {
         name: draws.pick(choices[:-1])
         for name, choices in CHOICES.items()
@@ -55,7 +54,6 @@ def draw_small_limits(draws: SeededRandom) -> dict[str, int]:
 
 @contextmanager
 def tightened(values: dict[str, int]) -> Iterator[None]:
-    """Patch constants for the duration of the ``with`` block. ``values`` is keyed by ``module:constant``."""
     originals: list[tuple[ModuleType, str, int]] = []
     try:
         for name, value in values.items():

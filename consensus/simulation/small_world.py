@@ -10,14 +10,14 @@ an event on that state only once.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, NamedTuple, Protocol
 
 from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.recovery import rebuild
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Input, Persisted, Receive, Recovered, Requests, Send, Wake
-from consensus.protocol.codec import encode
+from consensus.protocol.codec import decode_batch, encode
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open
 from consensus.protocol.messages.paxos import HeartbeatAck, Nack, PreVote, PreVoteReply
@@ -38,8 +38,6 @@ case.
 
 
 class Vote(NamedTuple):
-    """A synced acceptance: ``node`` has accepted ``value`` for ``slot`` in ``ballot``."""
-
     node: NodeId
     slot: Slot
     ballot: Ballot
@@ -47,8 +45,6 @@ class Vote(NamedTuple):
 
 
 class EventEffect(NamedTuple):
-    """Effect of an event: the new state, the messages sent, and the synced votes."""
-
     after: NodeSnapshot
     sent: list[tuple[NodeId, Message]]
     votes: list[Vote]
@@ -74,7 +70,6 @@ class NodeSnapshot:
         accepted: the ballot of each accepted value, by slot.
         chosen: values that the node considers chosen, by slot.
         ballot: the ballot in which the node leads; None if it does not lead.
-        key: identifies the state.
     """
 
     def __init__(self, run: ReplicaDriver, budget: Budget, disk: bool) -> None:
@@ -131,7 +126,6 @@ class ReplicaDriver:
         self.fresh = fresh
         self.now_us = START_US
         self.records_at_start = records
-        """The journal as it was when the process started."""
         self.records = records
         self.inputs: list[tuple[int, Input]] = []
         self.sends: list[Send] = []
@@ -155,7 +149,6 @@ class ReplicaDriver:
         synced_position = replica.ctx.synced
         output = replica.step(self.now_us, input)
         self.sends += output.sends
-        # ``send.after`` is the journal position that must be synced before the message may leave.
         self.unsynced_sends += [send for send in output.sends if send.after <= synced_position]
         for append in output.persist:
             record = append.record
@@ -166,7 +159,6 @@ class ReplicaDriver:
             self._step(Persisted(replica.position))
 
     def wake_until(self, condition: Callable[[], bool]) -> None:
-        """Advance time from timer to timer until ``condition`` holds."""
         for _ in range(WAKES_MAX):
             if condition():
                 return
@@ -175,10 +167,7 @@ class ReplicaDriver:
 
 
 def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> EventEffect:
-    """Start a node of a new bank. If it is the first leader, it proposes values for ``asks`` slots.
-
-    ``disk`` is passed to :class:`NodeSnapshot`.
-    """
+    """Start a node of a new bank. If it is the first leader, it proposes values for ``asks`` slots."""
     first_ballot = Ballot(1, topology.cluster_by_node[node].first_leader)
     segment_head = SegmentHead(incarnation=1, promised=first_ballot, watermark=0, learner=False)
     run = ReplicaDriver(node, topology, (segment_head,), fresh=True)
@@ -255,7 +244,6 @@ def _campaign(run: ReplicaDriver) -> None:
 
 
 def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
-    """Convert ``sends`` to (receiver, message) pairs, without the types that the search leaves out."""
     return [
         (to, send.message)
         for send in sends
@@ -268,7 +256,6 @@ def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
 
 
 def _entry_by_slot(replica: Replica) -> dict[Slot, Any]:
-    """The entries of the replica's log."""
     log = replica.acceptor.log
     slots = range(log.truncated + 1, log.last + 1)
     return {slot: entry for slot in slots if (entry := log.get(slot)) is not None}
@@ -322,3 +309,68 @@ def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> 
     ]
     log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries)
     return (recovered.promised, log.watermark, log_key)
+
+
+class ViolationError(Exception): ...
+
+
+class Beliefs(Protocol):
+    @property
+    def node(self) -> NodeId: ...
+    @property
+    def promised(self) -> Ballot: ...
+    @property
+    def chosen(self) -> Mapping[Slot, bytes]: ...
+
+
+def check_node(before: Beliefs, after: Beliefs, votes: Iterable[Vote], restarted: bool) -> None:
+    node = before.node
+    if after.promised < before.promised:
+        raise ViolationError(f"node {node} lowers its promise from {before.promised} to {after.promised}")
+    for vote in votes:
+        if vote.ballot < before.promised:
+            raise ViolationError(f"node {node} accepts in {vote.ballot} below its promise {before.promised}")
+    if restarted:
+        return
+    for slot, value in before.chosen.items():
+        if after.chosen.get(slot) != value:
+            raise ViolationError(f"node {node} forgets that slot {slot} is chosen")
+
+
+def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
+    for slot, value in local.chosen.items():
+        if decided.get(slot) != value:
+            description = describe(value)
+            raise ViolationError(f"node {local.node} wrongly considers {description} chosen in slot {slot}")
+
+
+def find_chosen_values(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:
+    """Work out from the votes of all nodes which values are chosen.
+
+    Returns the chosen values by slot, and whether any slot's value was chosen in more than one ballot.
+    That is legal, as long as the value is the same.
+    """
+    voters_by_slot_and_ballot: dict[tuple[Slot, Ballot], dict[bytes, set[NodeId]]] = {}
+    for vote in votes:
+        voters_by_value = voters_by_slot_and_ballot.setdefault((vote.slot, vote.ballot), {})
+        voters_by_value.setdefault(vote.value, set()).add(vote.node)
+    chosen: dict[Slot, bytes] = {}
+    is_chosen_in_two_ballots = False
+    for (slot, ballot), voters_by_value in sorted(voters_by_slot_and_ballot.items()):
+        if len(voters_by_value) > 1:
+            raise ViolationError(f"two values for slot {slot} in ballot {ballot}")
+        ((value, voters),) = voters_by_value.items()  # there is exactly one item
+        if len(voters) < majority:
+            continue
+        is_chosen_in_two_ballots = is_chosen_in_two_ballots or slot in chosen
+        if chosen.setdefault(slot, value) != value:
+            both_values = f"{describe(chosen[slot])} and {describe(value)}"
+            raise ViolationError(f"{both_values} are both chosen in slot {slot}")
+    return chosen, is_chosen_in_two_ballots
+
+
+def describe(value: bytes) -> str:
+    """Describe a slot's value by its entry types and the ballot in which it was first proposed."""
+    batch = decode_batch(value)
+    entry_types = ", ".join(type(entry).__name__ for entry in batch.entries) or "a no-op"
+    return f"{entry_types} of ballot {tuple(batch.ballot)}"

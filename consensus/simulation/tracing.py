@@ -46,7 +46,6 @@ TX_MAX: Final = 8
 CONNECTION: Final = "sim"
 """The name of every connection between nodes. It is part of each message id."""
 _TRACE_LEVEL: Final = 1
-"""The level of detail at which replicas are traced. Level 1 includes slots and transactions."""
 _WHOLE_BANK: Final = 0
 """The node id of an event that concerns the bank as a whole."""
 _NAME_BY_MESSAGE_TYPE: Final[dict[type[Message], str]] = {
@@ -63,21 +62,11 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class TracedWorld(Protocol):
-    """The part of :class:`~consensus.simulation.world.World` that a tracer uses."""
-
     now_us: int
     nodes: dict[NodeId, SimNode]
 
 
 class Tracer:
-    """Collects the events of one run.
-
-    Args:
-        topology: the run's topology.
-        seed: the run's seed, which becomes part of the run's name in the trace.
-        write: called with each line of the trace, without the newline.
-    """
-
     def __init__(self, topology: Topology, seed: int, write: Any) -> None:
         self._write = write
         self._numbering = trace.Numbering()
@@ -89,7 +78,6 @@ class Tracer:
         self._now_us = 0
         self._next_status_us = 0
         self._sent_counts: Counter[tuple[NodeId, NodeId]] = Counter()
-        """The number of messages sent on each link (source, target)."""
         self._slot_traces: dict[NodeId, SlotTrace] = {}
         self._election_traces: dict[NodeId, ElectionTrace] = {}
         self._submitted_at_us: dict[tuple[NodeId, str], int] = {}
@@ -109,7 +97,6 @@ class Tracer:
     # --- events of the run -----------------------------------------------------------------
 
     def stepped(self, world: TracedWorld, node: SimNode, events: list[Event]) -> None:
-        """Record the trace events of a node's step."""
         self._now_us = world.now_us
         if node.replica is not None:
             node.replica.trace_level = _TRACE_LEVEL
@@ -144,7 +131,6 @@ class Tracer:
             tx = str(TxId(message.session, number))
             submitted_us = self._submitted_at_us.pop((node, tx), None)
             if submitted_us is not None:
-                # Status 0 means committed. Any other status is the reason for an abort.
                 fields = {
                     "tx": tx,
                     "outcome": "aborted" if outcome.status else "committed",
@@ -209,7 +195,6 @@ class Tracer:
             self._write_message("msg.drop", source, source, to, number, message, len(data), why)
 
     def mark(self, world: TracedWorld, text: str) -> None:
-        """Write a caption for what follows."""
         self._now_us = world.now_us
         self._write_process_changes(world)
         self._write_event(_WHOLE_BANK, "mark", min_level=0, fields={"text": text})
@@ -271,7 +256,6 @@ class Tracer:
                 self._write_statuses([node])  # what it has recovered from its disk
 
     def _begin_process(self, node: NodeId) -> None:
-        """Create the trace state for a node's new process."""
         write = partial(self._write_event, node)
         others = tuple(member for member in self._cluster_by_node[node].members if member != node)
         self._slot_traces[node] = SlotTrace(node, others, write, _ignore_dropped, self)
@@ -322,10 +306,5 @@ def _ignore_dropped(min_level: int) -> None:
 
 @contextmanager
 def tracing(path: Path, topology: Topology, seed: int) -> Iterator[Tracer]:
-    """A tracer that writes to ``path``, gzipped.
-
-    Raises:
-        OSError: the file cannot be written.
-    """
     with path.open("wb") as file, LineWriter(file) as writer:
         yield Tracer(topology, seed, lambda line: writer.write(line + b"\n"))

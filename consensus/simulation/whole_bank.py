@@ -43,10 +43,7 @@ class AccountContents(NamedTuple):
 
 
 class WholeBank:
-    """Tracks the two-phase commit decisions, the account owners and the money of all clusters.
-
-    ``committed`` and ``aborted`` count decisions. ``money`` is the total that the bank must always hold.
-    """
+    """Tracks the two-phase commit decisions, the account owners and the money of all clusters."""
 
     def __init__(self, topology: Topology) -> None:
         self.clusters = frozenset(cluster.id for cluster in topology.clusters)
@@ -70,7 +67,6 @@ class WholeBank:
         self.verdicts_by_cluster: dict[ClusterId, dict[TxId, Any]] = {}
         """For each cluster, the outcome (``model.Verdict``) of each transaction that finished there."""
         self.moved = 0
-        """Number of accounts that have migrated."""
         self._owner_and_epoch: dict[AccountId, tuple[ClusterId, int]] = {}
         """(owner, epoch) of each account that has migrated. The owner is 0 while the account is in flight."""
         self._migrating_batches: dict[
@@ -80,7 +76,6 @@ class WholeBank:
         self._audit_reports: dict[int, dict[ClusterId, AuditReport]] = {}
         """The reports of incomplete cuts, by cut number and cluster."""
         self._last_cut_number = 0
-        """Identifies the last cut whose total was checked."""
 
     @property
     def in_flight(self) -> int:
@@ -90,7 +85,6 @@ class WholeBank:
     # --- decisions -------------------------------------------------------------------
 
     def prepared(self, cluster: ClusterId, tx: TxId, part: Part) -> None:
-        """Record that ``cluster`` has prepared its part of ``tx``."""
         self._prepared_parts.setdefault(tx, {})[cluster] = part
 
     @renamed.arguments(own="coordinator", at="attempt_slot")
@@ -102,13 +96,7 @@ class WholeBank:
         commit: bool,
         legs: dict[ClusterId, tuple[int, ...]],
     ) -> dict[ClusterId, Part]:
-        """Record that ``coordinator`` decided the attempt that it prepared in ``attempt_slot``.
-
-        ``legs`` holds the transaction's legs by cluster. Returns the prepared parts by cluster.
-
-        Raises:
-            WholeBankError: an earlier decision differs, or this is a commit and a cluster is not prepared.
-        """
+        """Record that ``coordinator`` decided the attempt that it prepared in ``attempt_slot``."""
         # If another cluster has evicted the session, the transaction may run again with a different outcome.
         # The new decision then replaces the old one.
         is_evicted_elsewhere = self._evicted_by.get(tx, {coordinator}) != {coordinator}
@@ -134,11 +122,7 @@ class WholeBank:
         return parts
 
     def settled(self, cluster: ClusterId, tx: TxId, attempt: tuple[ClusterId, int], commit: bool) -> None:
-        """Record that the participant ``cluster`` applied the decision on ``attempt`` (coordinator, slot).
-
-        Raises:
-            WholeBankError: the coordinator decided differently, or the participant commits twice.
-        """
+        """Record that the participant ``cluster`` applied the decision on ``attempt`` (coordinator, slot)."""
         self._prepared_parts[tx].pop(cluster, None)
         if commit:
             if not self._is_committed.get(tx):
@@ -153,11 +137,6 @@ class WholeBank:
             self._aborted_attempts.add((tx, *attempt))
 
     def outcome_received(self, tx: TxId, verdict: Any) -> None:
-        """Record that a client received ``verdict`` as the outcome of ``tx``.
-
-        Raises:
-            WholeBankError: a former owner of the paying account gave the client a different outcome.
-        """
         first_verdict = self._client_outcomes.setdefault(tx, verdict)
         if first_verdict != verdict and tx not in self._evicted_by:
             raise WholeBankError(f"a client received {first_verdict} for {tx}, and then {verdict}")
@@ -177,8 +156,6 @@ class WholeBank:
     def record_eviction(self, cluster: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
         """Record that ``cluster`` evicted a session whose outcomes the client may still ask for.
 
-        ``numbers`` identifies the transactions with these outcomes within the session.
-
         The cluster refuses the session from then on, which is checked elsewhere. But if the paying account
         migrates, its new owner does not get these outcomes and may run the transactions again. Exactly-once
         execution is guaranteed only while the session is stored (``docs/fault-model.md``).
@@ -191,11 +168,7 @@ class WholeBank:
     def record_flip(
         self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, AccountContents]
     ) -> None:
-        """Record that the source cluster flipped a batch, so that its accounts are now in flight.
-
-        Raises:
-            WholeBankError: the source does not own all the accounts, or the batch was flipped before.
-        """
+        """Record that the source cluster flipped a batch, so that its accounts are now in flight."""
         if batch in self._migrating_batches:
             raise WholeBankError(f"batch {batch} is flipped twice")
         source, _ = batch
@@ -209,11 +182,6 @@ class WholeBank:
     def record_activation(
         self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, AccountContents]
     ) -> None:
-        """Record that the destination cluster activated a batch, and now owns its accounts.
-
-        Raises:
-            WholeBankError: no such batch was flipped to it, or the contents differ.
-        """
         if self._migrating_batches.get(batch) != (destination, accounts):
             raise WholeBankError(
                 f"cluster {destination} activates batch {batch}, in flight: {self._migrating_batches}"
@@ -226,11 +194,7 @@ class WholeBank:
     # --- money -----------------------------------------------------------------------
 
     def check_cut(self, report: AuditReport) -> None:
-        """Record a replica's report of an audit cut. Once all clusters have reported, check the total.
-
-        Raises:
-            WholeBankError: replicas of a cluster report differently, or the total is wrong.
-        """
+        """Record a replica's report of an audit cut. Once all clusters have reported, check the total."""
         if report.number <= self._last_cut_number:
             return
         reports = self._audit_reports.setdefault(report.number, {})
@@ -250,14 +214,7 @@ class WholeBank:
 
     @renamed.arguments(balances="total_balance")
     def at_rest(self, total_balance: int) -> None:
-        """Run the final checks, once all activity has ceased.
-
-        ``total_balance`` is the sum of the balances in all clusters.
-
-        Raises:
-            WholeBankError: money or accounts are still in flight, the sum is wrong, or a client received an
-                abort for a committed transaction.
-        """
+        """Run the final checks, once all activity has ceased."""
         self._check_aborts()
         if self._unapplied_changes:
             raise WholeBankError(f"committed, but not in every cluster: {sorted(self._unapplied_changes)}")

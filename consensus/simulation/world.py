@@ -31,14 +31,13 @@ from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import SESSIONS_MAX, NodeId
 from consensus.simulation.client import SimClient
-from consensus.simulation.clock import Clock
 from consensus.simulation.config import Config
 from consensus.simulation.crash_points import Moment
 from consensus.simulation.disk import Disk
 from consensus.simulation.faults import Injector
 from consensus.simulation.invariants import Checker
 from consensus.simulation.network import Network, decoded
-from consensus.simulation.node import FAR_US, Idle, SimNode
+from consensus.simulation.node import FAR_US, Clock, Idle, SimNode
 from consensus.simulation.schedule import Fault
 from consensus.simulation.seeded_random import SeededRandom
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
@@ -46,9 +45,7 @@ from consensus.simulation.tracing import Tracer
 from consensus.simulation.whole_bank import WholeBank
 
 POLL_INTERVAL_US: Final = 20_000
-"""Interval, in virtual time, at which :meth:`World.run_until` polls its condition."""
 STEPS_MAX: Final = 1 << 60
-"""A step limit that no run reaches."""
 PLAN: Final = b"moves of the run"
 """The id of the redistribution plan that all migrations of a run belong to."""
 _STEP_HASH_FORMAT: Final = Struct("<qii")
@@ -72,14 +69,12 @@ class World:
         self.hook: Callable[[Moment], None] | None = None
         """Called before and after every message and write; it may crash nodes."""
         self.tracer: Tracer | None = None
-        """Records every step, without affecting the run."""
         self.network = Network(config.seed, config.profile)
         self.whole = WholeBank(config.topology)
         self.checkers: dict[int, Checker] = {}
         self.nodes: dict[NodeId, SimNode] = {}
         self.clients: dict[int, SimClient] = {}
         self._queue: list[tuple[int, int, Callable[[Any], None], Any]] = []
-        """A heap of events: (time, sequence number, callback, argument)."""
         self._event_numbers = count()
         self._disk_rngs: dict[NodeId, SeededRandom] = {}
         self._timer_rngs: dict[NodeId, SeededRandom] = {}
@@ -105,7 +100,6 @@ class World:
 
     def _build_cluster(self, cluster: Cluster) -> None:
         config = self.config
-        # ``config.tight`` may lower the limit on sessions. The checker's model must use the same limit.
         sessions_max = config.tight.get(SESSION_LIMIT_NAMES[0], SESSIONS_MAX)
         checker = Checker(config.topology, cluster, self.whole, config.hash_every, sessions_max)
         self.checkers[cluster.id] = checker
@@ -131,7 +125,6 @@ class World:
             self.add(SimClient(config.seed, number, cluster, config.habits, self.checkers, other_clusters))
 
     def add(self, client: SimClient) -> None:
-        """Start a client, whose number must be unused."""
         assert client.number not in self.clients
         self.clients[client.number] = client
         self.push(self.now_us, self._tick, client)
@@ -155,11 +148,7 @@ class World:
         heappush(self._queue, (at_us, next(self._event_numbers), act, argument))
 
     def run(self, steps: int, end_us: int = FAR_US) -> None:
-        """Process events until the replicas have made ``steps`` steps in total, or time passes ``end_us``.
-
-        Raises:
-            Violation: an invariant is broken.
-        """
+        """Process events until the replicas have made ``steps`` steps in total, or time passes ``end_us``."""
         queue = self._queue  # a heap; queue[0][0] is the due time of the next event
         while self.steps < steps and queue[0][0] <= end_us:
             self.events += 1
@@ -183,7 +172,6 @@ class World:
         return True
 
     def run_for(self, duration_us: int) -> None:
-        """Process the events of the next ``duration_us``."""
         end_us = self.now_us + duration_us
         self.run(STEPS_MAX, end_us)
         self.now_us = end_us
@@ -191,7 +179,6 @@ class World:
     # --- nodes -----------------------------------------------------------------------
 
     def step(self, node: SimNode, input: Input) -> None:
-        """Run one step of a node, and schedule the effects of its outputs."""
         now_us = self.now_us
         replica = node.replica
         assert replica is not None
@@ -259,7 +246,7 @@ class World:
 
     def _end_turn(self, argument: tuple[SimNode, int]) -> None:
         node, life = argument
-        if node.life != life or node.replica is None or self._defer_if_paused(node, self._end_turn, argument):
+        if not self._can_run(node, life, self._end_turn, argument):
             return
         if node.inbox:
             inputs, node.inbox = node.inbox, []
@@ -293,11 +280,15 @@ class World:
         now_us = self.now_us
         fires_at_us = max(now_us, clock.world(wake_at_us)) if wake_at_us > clock.local(now_us) else now_us
         if fires_at_us < node.wake_us:
-            # ``wake_us`` is in the simulator's time, and ``wake_due_us`` is on the node's clock.
             node.wake_us, node.wake_due_us = fires_at_us, wake_at_us
             rng = self._timer_rngs[node.id]
             lateness_us = rng.below(60_000) if rng.chance(0.002) else rng.below(40)
             self.push(fires_at_us + lateness_us, self._wake, (node, node.life, fires_at_us))
+
+    def _can_run(self, node: SimNode, life: int, callback: Callable[[Any], None], argument: Any) -> bool:
+        """Whether an event of the process ``life`` runs now: that process is alive, and not paused."""
+        is_alive = node.life == life and node.replica is not None
+        return is_alive and not self._defer_if_paused(node, callback, argument)
 
     def _defer_if_paused(self, node: SimNode, callback: Callable[[Any], None], argument: Any) -> bool:
         """If the node's process is paused, reschedule the event for the end of the pause and return True."""
@@ -309,10 +300,11 @@ class World:
 
     def _wake(self, argument: tuple[SimNode, int, int]) -> None:
         node, life, fires_at_us = argument
-        if node.life != life or node.replica is None or self._defer_if_paused(node, self._wake, argument):
+        if not self._can_run(node, life, self._wake, argument):
             return
         if node.wake_us == fires_at_us:  # this was the earliest timer, so record that none is scheduled
             node.wake_us = node.wake_due_us = FAR_US
+        assert node.replica is not None
         due_us = node.replica.wake_at_us
         if node.clock.local(self.now_us) >= due_us:
             node.inbox += self._take_idle_inputs(node)
@@ -321,7 +313,6 @@ class World:
             self._schedule_wake(node, due_us)
 
     def _deliver(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
-        """Deliver a message. ``argument`` is (source, target, message, its number in the trace or 0)."""
         source, target, message, trace_number = argument
         node = self.nodes[target]
         if node.replica is None:
@@ -377,9 +368,8 @@ class World:
             self.tracer.lost(self, source, target, data, decoded(data)[0], trace_number, reason)
 
     def _synced(self, argument: tuple[SimNode, int]) -> None:
-        """Complete the node's disk write. If the disk is stuck, try again later."""
         node, life = argument
-        if node.life != life or node.replica is None or self._defer_if_paused(node, self._synced, argument):
+        if not self._can_run(node, life, self._synced, argument):
             return
         if node.disk_stuck:
             self.push(self.now_us + 10_000, self._synced, argument)
@@ -393,13 +383,8 @@ class World:
             self.step(node, persisted_input)
 
     def _checkpoint(self, argument: tuple[SimNode, int]) -> None:
-        """Write the next piece of the node's checkpoint."""
         node, life = argument
-        if (
-            node.life != life
-            or node.replica is None
-            or self._defer_if_paused(node, self._checkpoint, argument)
-        ):
+        if not self._can_run(node, life, self._checkpoint, argument):
             return
         completion = node.write_checkpoint(self.config.checkpoint_rows)
         if completion is None:
@@ -409,11 +394,7 @@ class World:
 
     def _checkpoint_done(self, argument: tuple[SimNode, int, Input]) -> None:
         node, life, completion = argument
-        if (
-            node.life != life
-            or node.replica is None
-            or self._defer_if_paused(node, self._checkpoint_done, argument)
-        ):
+        if not self._can_run(node, life, self._checkpoint_done, argument):
             return
         self.step(node, completion)
 
@@ -449,11 +430,7 @@ class World:
 
     def _disconnect(self, argument: tuple[SimNode, int, int]) -> None:
         node, life, connection = argument
-        if (
-            node.life != life
-            or node.replica is None
-            or self._defer_if_paused(node, self._disconnect, argument)
-        ):
+        if not self._can_run(node, life, self._disconnect, argument):
             return
         self.step(node, Disconnected(connection))
 
@@ -479,7 +456,6 @@ class World:
                 self.push(self.now_us + delay_us, self._request, (target, connection, messages))
 
     def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
-        """Deliver a client's requests to a node."""
         target, connection, messages = argument
         node = self.nodes[target]
         if node.replica is None or connection not in self._client_by_connection:
@@ -496,7 +472,6 @@ class World:
             self.push(self.now_us + delay_us, self._reply, (client_number, node.id, reply.message))
 
     def _reply(self, argument: tuple[int, NodeId, Message]) -> None:
-        """Deliver a node's reply to a client."""
         client_number, node, message = argument
         client = self.clients[client_number]
         needs_tick = client.receive(self.now_us, node, message)

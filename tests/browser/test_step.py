@@ -17,9 +17,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from consensus.simulation.stepping.hints import SOLUTIONS
 from consensus.simulation.stepping.play import View, play
-from consensus.simulation.stepping.rules import RULES
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.test_verdicts import insert_verdict

@@ -25,7 +25,7 @@ from consensus.protocol.codec import CHUNK_BYTES
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.paxos import Chosen, IndexReply, SlotValue
 from consensus.protocol.types import BALLOT_NONE, Ballot
-from consensus.simulation.stepping.unsafe_paxos import (
+from consensus.simulation.stepping.unsafe import (
     accepted_is_chosen,
     accepted_only_in_memory,
     commit_by_slot_alone,
@@ -34,10 +34,10 @@ from consensus.simulation.stepping.unsafe_paxos import (
     promise_only_in_memory,
     values_of_the_quorum_ignored,
 )
-from consensus.simulation.stepping.unsafe_paxos import (
+from consensus.simulation.stepping.unsafe import (
     accepts_below_the_promise as accepts_below_the_promise,  # used as mutations.accepts_below_the_promise
 )
-from consensus.simulation.stepping.unsafe_paxos import (
+from consensus.simulation.stepping.unsafe import (
     retries_run_again as retries_run_again,  # used as mutations.retries_run_again
 )
 

@@ -15,7 +15,7 @@ from consensus.simulation.client import SimClient, Transaction
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, topology_of
 from consensus.simulation.crash_points import CrashPoints, Point
-from consensus.simulation.liveness import settle, unrest_reason
+from consensus.simulation.run import settle, unrest_reason
 from consensus.simulation.world import World
 
 ACCOUNTS_PER_CLUSTER = 4

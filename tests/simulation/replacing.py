@@ -16,11 +16,10 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.records import AcceptedValue, Record
 from consensus.protocol.types import NodeId
 from consensus.simulation.client_requests import Habits
-from consensus.simulation.clock import Clock
 from consensus.simulation.config import Config, topology_of
 from consensus.simulation.disk import Disk
 from consensus.simulation.invariants import Checker, Watched
-from consensus.simulation.node import SimNode
+from consensus.simulation.node import Clock, SimNode
 from consensus.simulation.world import World
 
 HABITS = Habits(window=1, tick_min_us=15_000, tick_max_us=30_000, retry_us=60_000, reads=0.3, odd=0)

@@ -13,9 +13,8 @@ from consensus.protocol.types import Ballot
 from consensus.simulation.run import config_of
 from consensus.simulation.stepping import words
 from consensus.simulation.stepping.failed_run import FailedRun, play_run
-from consensus.simulation.stepping.hints import SOLUTIONS, Hint, hint
 from consensus.simulation.stepping.play import _make_move, begin, play
-from consensus.simulation.stepping.rules import RULES, switched_off
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS, Hint, hint, switched_off
 
 
 def offered(view):

@@ -6,7 +6,7 @@ import pytest
 
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, topology_of
-from consensus.simulation.liveness import settle
+from consensus.simulation.run import settle
 from consensus.simulation.world import World
 
 pytestmark = [pytest.mark.long, pytest.mark.deep]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from consensus.simulation.crash_points import Moment
-from consensus.simulation.liveness import settle
-from consensus.simulation.reply_checker import Violation
+from consensus.simulation.invariants import Violation
+from consensus.simulation.run import settle
 from tests.mutations import cluster as mutations
 from tests.simulation.replacing import ReplacingWorld
 

@@ -15,9 +15,8 @@ import pytest
 from consensus.simulation.exhaustive import SCOPES, Search, State, ViolationError
 from consensus.simulation.small_world import EventEffect, NodeSnapshot
 from consensus.simulation.stepping.counterexample import moves_of
-from consensus.simulation.stepping.hints import SOLUTIONS
 from consensus.simulation.stepping.play import View, play, play_with_rule_on
-from consensus.simulation.stepping.rules import RULES, switched_off
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS, switched_off
 from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.checking import validate_recording
 

@@ -13,11 +13,10 @@ import pytest
 
 from bankweb.orchestration.management.commands.simulate import Command
 from consensus.simulation import schedule
-from consensus.simulation.clock import Clock
 from consensus.simulation.config import Config, draw_config, topology_of
-from consensus.simulation.liveness import settle
 from consensus.simulation.network import Network, Profile
-from consensus.simulation.run import COMMITS, STEPS, play, run_seed, run_seeds
+from consensus.simulation.node import Clock
+from consensus.simulation.run import COMMITS, STEPS, play, run_seed, run_seeds, settle
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import Fault, ScheduleError, shrink
 from consensus.simulation.seeded_random import SeededRandom

@@ -205,6 +205,7 @@ class Network:
 
 
 Neighbours = dict[str, list[str]]
+"""What the ``topology`` message of the broadcast workload suggests to the nodes."""
 
 
 def _build_neighbours(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:

@@ -22,7 +22,7 @@ from consensus.protocol.types import AccountId, NodeId
 from consensus.spreadsheets import whole_number
 
 NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
-"""Matches one node name, if compiled with ``re.IGNORECASE``. The group is the node's number, from 1."""
+"""With ``re.IGNORECASE``, matches ``n3``, ``N_3``, ``S3``, ``server 3`` or ``3``. The group is the number."""
 
 _NODE_PATTERN: Final = re.compile(NODE, re.IGNORECASE)
 _RANGE_END: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)

@@ -1,4 +1,4 @@
-"""Draws a stepped cluster as a board: a scene for the stage, and the moves that a click on each thing offers.
+"""Draws a stepped cluster as a board: a scene for the stage, its money, its moves and its caption.
 
 The scene's fields are described in static/js/stage/stage.js. Everything in it is read from the replicas.
 """
@@ -12,15 +12,19 @@ from typing import Any, Final, NamedTuple
 from consensus.core.paxos.log import LogEntry
 from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.replica import Replica
-from consensus.protocol.messages import paxos
+from consensus.protocol.codec import decode_batch
+from consensus.protocol.messages import paxos, txn
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.entries import Item, Transact
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import NodeId, Slot
+from consensus.protocol.types import Ballot, NodeId, Slot
 from consensus.simulation.stepping import labels, words
-from consensus.simulation.stepping.view import Board, Offers, View
+from consensus.simulation.stepping.cluster import BALANCE, CLIENT, Sent, SteppedCluster
+from consensus.simulation.stepping.two_clusters import AMOUNT, LEG_BY_NODE, PAYEE, PAYER
+from consensus.simulation.stepping.view import Board, Offers, Turn, View
 
 Mark = dict[str, Any]
-"""A part of a scene."""
 Replicas = Mapping[NodeId, Replica | None]
 COLUMNS: Final = 7
 """The most columns of a log that the stage shows."""
@@ -29,6 +33,18 @@ PILLS_MAX: Final = 6
 BALLOT_HUES: Final = (1, 3, 6)
 """In a lone cluster, the ballots of each node have a colour. None of these can be taken for red."""
 _REPLIES: Final = (paxos.Promise, paxos.Accepted, paxos.Nack, paxos.Commit, paxos.Heartbeat, paxos.Chosen)
+
+_OPENINGS = {
+    "stand": "{node} times out",
+    "announce": "{node} announces what is chosen",
+    "restart": "{node} crashes and restarts from its disk",
+    "wait": "Ten seconds pass at {node}",
+    "retry": "The client asks {node} again",
+    "pay": "A client asks {node} for a payment",
+    "drop": "{message} never reaches {node}",
+    "double": "{message} is now on its way to {node} once more",
+    "deliver": "{node} gets {message}",
+}
 
 
 class Waiting(NamedTuple):
@@ -203,3 +219,164 @@ def _node(node: NodeId, replica: Replica | None, slots: list[Slot], is_lone: boo
         "votes": votes,
         "cells": cells,
     }
+
+
+def _outcome(cluster: SteppedCluster, payment: Item) -> str | None:
+    status = cluster.outcomes(1, CLIENT).get(payment.number)
+    return None if status is None else "committed" if status == Status.COMMITTED else "aborted"
+
+
+def lost_payment(cluster: SteppedCluster, conflict: Conflict | None) -> Item | None:
+    """The payment that its client saw committed, and that another value contradicts."""
+    for held in conflict.entries.values() if conflict else ():
+        for entry in decode_batch(held.value).entries:
+            for item in entry.items if isinstance(entry, Transact) else ():
+                if _outcome(cluster, item) == "committed":
+                    return item
+    return None
+
+
+def draw_money_in_one_cluster(scene: Mark, cluster: SteppedCluster, conflict: Conflict | None) -> None:
+    """Show the balances of the node that is furthest ahead, or those of the two sides of a conflict."""
+    lost = lost_payment(cluster, conflict)
+    payment = lost or cluster.payments[-1]
+    payer, _, payee, amount = payment.legs
+    states = {node: cluster.replica(node).machine.state for node in cluster.nodes}
+    ahead = max(states, key=lambda node: states[node].slot)
+    sides = sorted({e.value: node for node, e in conflict.entries.items()}.values()) if conflict else []
+    client: Mark = {
+        "id": "client",
+        "name": f"{payer} pays {amount} to {payee}",
+        "text": _outcome(cluster, payment) or "no answer",
+    }
+    cards = [client]
+    for account in (payer, payee):
+        card: Mark = {"id": account, "name": f"account {account} at n{ahead}"}
+        card["balance"] = states[ahead].accounts[account].balance
+        balances = [states[node].accounts[account].balance for node in sides[:2]]
+        if len(set(balances)) > 1:
+            name = f"account {account}: n{sides[0]}, n{sides[1]}"
+            card.update(name=name, text=f"{balances[0]} ≠ {balances[1]}", tone="bad")
+        cards.append(card)
+    asked = sum(each.legs[3] for each in cluster.payments if each.legs[0] == payer)
+    if lost:
+        client.update(name="told “committed”", text=f"{amount} lost", tone="bad")
+    elif BALANCE - cards[1]["balance"] > asked:
+        client.update(text="paid twice", tone="bad")
+        cards[1]["tone"] = "bad"
+    scene["clusters"][0]["accounts"] = cards
+
+
+def draw_money_in_two_clusters(scene: Mark, cluster: SteppedCluster, is_broken: bool) -> None:
+    scene["arcs"] = [{"from": 1, "to": 2}]
+    scene["client"] = {
+        "text": f"{PAYER} pays {AMOUNT} to {PAYEE}",
+        "outcome": _outcome(cluster, cluster.payments[0]),
+    }
+    surplus = 0
+    for mark, (node, (account, _)) in zip(scene["clusters"], LEG_BY_NODE.items(), strict=True):
+        state = cluster.replica(node).machine.state
+        balance, committed = state.accounts[account].balance, state.committed_balance(state.accounts[account])
+        card = {"id": account, "balance": balance, "locked": account in state.cross.locks}
+        if card["locked"]:
+            card["was"] = committed
+        mark.update(accounts=[card], note="coordinator" if node == 1 else "participant")
+        surplus += committed - BALANCE
+    if is_broken and surplus:
+        for mark in scene["clusters"]:
+            mark["accounts"][0]["tone"] = "bad"
+            for cell in mark["nodes"][0]["cells"].values():
+                if cell["label"] in ("commit", "abort"):
+                    cell["state"] = "conflict"
+        text = f"{abs(surplus)} {'lost' if surplus < 0 else 'created'}"
+        total = f"total {2 * BALANCE} → {2 * BALANCE + surplus}"
+        scene["client"].update(title=total, text=text, tone="bad")
+
+
+class Glance(NamedTuple):
+    """A node's state, for comparing before and after a move."""
+
+    promised: Ballot
+    leads: bool
+    accepted: dict[Slot, tuple[Ballot, bytes]]
+    chosen: set[Slot]
+
+
+def glance(replica: Replica, first_slot: Slot) -> Glance:
+    log = replica.acceptor.log
+    held = {slot: entry for slot in range(first_slot, log.last + 1) if (entry := log.get(slot))}
+    return Glance(
+        replica.acceptor.promised,
+        replica.leader is not None,
+        {slot: (entry.ballot, entry.value) for slot, entry in held.items()},
+        {slot for slot, entry in held.items() if entry.chosen},
+    )
+
+
+def caption_of_turn(
+    turn: Turn, message: Message | None, sent: list[Message], before: Glance, after: Glance
+) -> str:
+    """``message`` is the one that the move names, and ``sent`` are the new ones that it caused."""
+    verb, node = turn.move.partition(" ")[0], f"n{actor_of(turn.move)}"
+    opening = _OPENINGS[verb].format(node=node, message=message and f"“{labels.of_message(message)}”")
+    if verb in ("drop", "double", "restart"):
+        return f"{opening}."
+    if turn.move.endswith(" crash"):
+        left = f" Its “{labels.of_message(sent[0])}” has already left." if sent else ""
+        return f"{opening}, and crashes before its disk write.{left}"
+    deeds = _deeds(sent, before, after)
+    deeds += [effect.partition(" ")[2] for effect in turn.effects if "answers the client" in effect]
+    ballot = getattr(message, "ballot", None)
+    if ballot is not None and ballot < before.promised:
+        promise = labels.of_ballot(before.promised)
+        if not deeds:
+            return f"{opening} and ignores it: it has promised {promise}."
+        opening += f", below its promise {promise}"
+    if not deeds:
+        return f"{opening}." if verb == "announce" else f"{opening}. Its log stays as it is."
+    return f"{opening}. It {', '.join(deeds[:-1])}{' and ' if deeds[:-1] else ''}{deeds[-1]}."
+
+
+def _deeds(sent: list[Message], before: Glance, after: Glance) -> list[str]:
+    deeds = []
+    if before.leads != after.leads:
+        deeds.append("leads with a majority" if after.leads else "steps down")
+    written = [slot for slot, held in after.accepted.items() if before.accepted.get(slot) != held]
+    chosen = sorted(after.chosen - before.chosen)
+    if written:
+        values = [f"“{labels.of_value(after.accepted[slot][1])}”" for slot in written]
+        what = " and ".join(values) if len(values) <= 2 else f"{len(values)} values"
+        verb = "logs" if set(written) <= set(chosen) else "proposes" if after.leads else "accepts"
+        deeds.append(f"{verb} {what} in {_slots(written)}" + (" as chosen" if verb == "logs" else ""))
+    if chosen and chosen != written:
+        deeds.append(f"takes {_slots(chosen)} as chosen")
+    for message in sent:
+        if isinstance(message, paxos.Prepare):
+            deeds.append(f"asks for promises for ballot {labels.of_ballot(message.ballot)}")
+        elif isinstance(message, paxos.Promise):
+            reported = [entry for entry in message.entries if entry.slot in after.accepted]
+            values = [f"“{labels.of_value(entry.value)}”" for entry in reported[:2]]
+            deeds += ["promises", f"reports {', '.join(values) or 'no value'}"]
+        elif isinstance(message, txn.TxVote | txn.TxDecision | paxos.Fetch | paxos.Chosen):
+            deeds.append(f"sends “{labels.of_message(message)}”")
+    return list(dict.fromkeys(deeds))
+
+
+def _slots(slots: list[Slot]) -> str:
+    return f"slot {slots[0]}" if len(slots) == 1 else f"slots {slots[0]}–{slots[-1]}"
+
+
+def caption_of_conflict(conflict: Conflict, overwriting: Sent | None, lost: Item | None) -> str:
+    """Empty unless a chosen value meets another chosen one, or an Accept that overwrites it."""
+    chosen = {entry.value: node for node, entry in reversed(conflict.entries.items()) if entry.chosen}
+    sides = [
+        f"“{labels.of_value(value)}” at n{chosen[value]}" for value in sorted(chosen, key=chosen.__getitem__)
+    ]
+    harm = f" A committed payment of {lost.legs[3]} is lost." if lost else ""
+    if len(sides) > 1:
+        return f"Slot {conflict.slot} is chosen twice: {', '.join(sides)}.{harm}"
+    if sides and overwriting and isinstance(overwriting.message, paxos.Accept):
+        value, rival = labels.of_value(next(iter(chosen))), labels.of_value(overwriting.message.value)
+        writer = f"n{overwriting.source} overwrites it with “{rival}”"
+        return f"“{value}” is chosen in slot {conflict.slot}, yet {writer}.{harm}"
+    return ""

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from consensus.core.paxos.paxos import Phase
 from consensus.core.step_io import Event, Input, Receive, Wake
+from consensus.protocol.codec import encode
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, Submit
 from consensus.protocol.messages.entries import Item
@@ -25,12 +26,12 @@ from consensus.simulation.config import topology_of
 from consensus.simulation.exhaustive import meaning_of
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
+from consensus.simulation.node import SimNode
 from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 from consensus.simulation.stepping import words
-from consensus.simulation.stepping.film import Film
+from consensus.simulation.tracing import Tracer
 
 CLIENT: Final = b"client".ljust(16, b".")
-"""The session id of the only client."""
 ACCOUNTS: Final = 10
 BALANCE: Final = 100
 WAKES_MAX: Final = 200
@@ -38,6 +39,10 @@ WAKES_MAX: Final = 200
 NODES: Final = 3
 _CONNECTION: Final = 1
 """The id of the client's connection. :meth:`ManualCluster.request` uses this id by default."""
+
+MOVE_US: Final = 1_000_000
+STEP_US: Final = 20_000
+"""Time in the trace between two replica steps of one move."""
 
 
 class MoveError(Exception):
@@ -71,6 +76,42 @@ class Unchecked(Checker):
     def leaving(self, node: NodeId, replica: Any, message: Message) -> None: ...
 
 
+class Film:
+    """Records the moves as a trace, one second apart. It passes itself to the tracer as the simulator."""
+
+    def __init__(self, topology: Topology, nodes: dict[NodeId, SimNode]) -> None:
+        self.now_us = 0
+        self.nodes = nodes
+        self.lines: list[bytes] = []
+        self._move_count = 0
+        self._message_numbers: dict[tuple[NodeId, NodeId, int], int] = {}
+        """The tracer's sequence number for each sent message, by (source, target, ``id(message)``)."""
+        self._tracer = Tracer(topology, seed=0, write=self.lines.append)
+
+    def begin_move(self, caption: str) -> None:
+        self._move_count += 1
+        self.now_us = max(self.now_us + STEP_US, self._move_count * MOVE_US)
+        self._tracer.mark(self, caption)
+
+    def stepped(self, node: NodeId, events: list[Event], sent_messages: list[Flight]) -> None:
+        self.now_us += STEP_US
+        self._tracer.stepped(self, self.nodes[node], events)
+        for source, target, message in sent_messages:
+            number = self._tracer.sent(self, source, target, encode(message), message, lost=False)
+            self._message_numbers[source, target, id(message)] = number
+
+    def received(self, source: NodeId, target: NodeId, message: Message) -> None:
+        self.now_us += STEP_US
+        number = self._message_numbers[source, target, id(message)]
+        self._tracer.received(self, source, target, message, number)
+
+    def replied(self, node: NodeId, message: Message) -> None:
+        self._tracer.replied(self, node, message)
+
+    def end(self, reason: str) -> None:
+        self._tracer.violated(self, "safety", reason)
+
+
 class SteppedCluster(ManualCluster):
     """A cluster of three nodes, called n1, n2 and n3.
 
@@ -92,7 +133,6 @@ class SteppedCluster(ManualCluster):
         self._clocks: dict[NodeId, int] = {}
         """The time of each node. Empty during the setup in ``__init__``, when all nodes share one clock."""
         self.sent: list[Sent] = []
-        """All distinct messages that were sent, oldest first."""
         self.effects: list[str] = []
         """Sentences that describe the effects of the current move."""
         self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
@@ -108,7 +148,6 @@ class SteppedCluster(ManualCluster):
         self.acting = (1, False)
         """The node that makes the current move, and whether that move restarts it."""
         self.payments: list[Item] = []
-        """The payments that the client has requested."""
         super().__init__(topology=self.TOPOLOGY)
         self._open_session()
         self.run(ms=25)
@@ -158,7 +197,6 @@ class SteppedCluster(ManualCluster):
         self.copies[name] += count
 
     def receive(self, flight: Flight, crash: bool = False) -> None:
-        """Deliver a message. With ``crash``, the receiver crashes before it syncs its disk."""
         self.acting = (flight.target, False)
         self.step(flight.target, Receive(flight.source, [flight.message]))
         if crash:
@@ -192,7 +230,6 @@ class SteppedCluster(ManualCluster):
         self._wake_until(node, lambda: leader.commit_due_us == 0)
 
     def restart(self, node: NodeId) -> None:
-        """Crash ``node`` and restart it from its disk."""
         self.crash(node)
         self.acting = (node, True)
         self.effects.append(f"n{node} crashes and starts again from its disk")
@@ -201,7 +238,6 @@ class SteppedCluster(ManualCluster):
         self._run_due_events(node)
 
     def pay(self, node: NodeId, payer: AccountId, payee: AccountId, amount: int) -> None:
-        """A client sends a payment to ``node``."""
         leader = self.replica(node).leader
         if leader is None:
             raise MoveError(f"n{node} does not lead: a client would ask another node")
@@ -299,11 +335,7 @@ class SteppedCluster(ManualCluster):
         return [*announce, f"retry {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Check that ``node`` agrees with all chosen values seen so far, and that no account has overpaid.
-
-        Raises:
-            BrokenError: two values are chosen for one slot, or an account has paid twice.
-        """
+        """Check that ``node`` agrees with all chosen values seen so far, and that no account has overpaid."""
         replica = self.replica(node)
         for account, requested_total in self._requested_total_by_account().items():
             balance = replica.machine.state.accounts[account].balance
@@ -328,11 +360,7 @@ class SteppedCluster(ManualCluster):
                 )
 
     def _check_incoming_accept(self, sent: Sent) -> None:
-        """Detect an Accept that would replace a chosen value, before the core's own assertions reject it.
-
-        Raises:
-            BrokenError: the Accept would replace a chosen value.
-        """
+        """Detect an Accept that would replace a chosen value, before the core's own assertions reject it."""
         replica, message = self.replica(sent.target), sent.message
         if not isinstance(message, Accept) or message.ballot < replica.acceptor.promised:
             return
@@ -348,13 +376,11 @@ class SteppedCluster(ManualCluster):
 
     @property
     def _harm_to_client(self) -> str:
-        """A sentence about the harm to the client; empty if the client has received no outcome."""
         return (
             " A client was told that its payment is committed, and it can be lost." if self.answered else ""
         )
 
     def _requested_total_by_account(self) -> dict[AccountId, int]:
-        """For each account, the total that the client has asked it to pay."""
         total_by_account: dict[AccountId, int] = {}
         for payment in self.payments:
             payer, amount = payment.legs[0], payment.legs[3]  # legs: (payer, -amount, payee, amount)

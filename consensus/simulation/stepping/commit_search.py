@@ -24,7 +24,6 @@ from consensus.simulation.stepping.cluster import BrokenError
 from consensus.simulation.stepping.two_clusters import TwoClusters, check_payment
 
 NAME: Final = "two-clusters"
-"""The name by which this search is selected and reported."""
 NODES: Final = (1, 2)
 
 
@@ -75,15 +74,12 @@ class CommitSearch:
         self, on_progress: Callable[[Found], None] = lambda result: None, budget: Budget = BUDGET
     ) -> None:
         self.found = Found(NAME)
-        """The result so far."""
         self.way: list[Event] = []
-        """A shortest path to a violation, once one is found."""
         self._on_progress = on_progress
         self._budget = budget
         self._node_states: list[NodeState] = []
         self._node_state_ids: dict[object, int] = {}
         self._step_cache: dict[tuple[int, str, int, bool], Step] = {}
-        """Cached transitions, keyed by (node state, event, message, crash)."""
         self._messages: list[Flight] = []
         self._message_ids: dict[tuple[NodeId, NodeId, bytes], int] = {}
 
@@ -128,7 +124,6 @@ class CommitSearch:
         return self.found
 
     def _possible_events(self, state: State) -> Iterator[tuple[int, Event]]:
-        """All events that are possible in a state, each with the id of the message that arrives in it."""
         state_id_1, state_id_2, sent_mask = state
         for node_state_id in (state_id_1, state_id_2):
             node, _, used, _ = self._node_states[node_state_id]
@@ -144,7 +139,6 @@ class CommitSearch:
                 yield _NO_MESSAGE, Event(node, "restart", crash=False)
 
     def _apply_event(self, state: State, message_id: int, event: Event) -> State:
-        """The state after ``event``."""
         state_id_1, state_id_2, sent_mask = state
         node_state_id = state_id_1 if event.node == 1 else state_id_2
         cache_key = (node_state_id, event.name, message_id, event.crash)
@@ -224,7 +218,6 @@ class _OneNode(TwoClusters):
 
 
 def _path_to(predecessors: dict[State, tuple[State, Event] | None], state: State) -> list[Event]:
-    """The events that lead to ``state``."""
     events: list[Event] = []
     while (predecessor := predecessors[state]) is not None:
         state, event = predecessor

@@ -21,7 +21,6 @@ from consensus.simulation.stepping.searched_cluster import SearchedCluster
 from consensus.simulation.stepping.two_clusters import TwoClusters
 
 MOVE_NAMES = {"campaign": "stand", "commit": "announce", "restart": "restart", "wait": "wait"}
-"""Maps the names of the search's events to the names of moves."""
 
 
 def moves_of(path: Sequence[Event], cluster: SteppedCluster | None = None) -> list[str]:
@@ -29,9 +28,6 @@ def moves_of(path: Sequence[Event], cluster: SteppedCluster | None = None) -> li
 
     The moves are played on ``cluster``, which must be in its initial state. The default is a new cluster of
     three nodes. The last move is returned but not played, since it causes the violation.
-
-    Raises:
-        LookupError: the stepped cluster did not send a message of the path.
     """
     cluster = cluster or SteppedCluster(checked=False)
     # The two-phase commit search runs on TwoClusters itself, so its messages match byte for byte.
@@ -90,14 +86,12 @@ class StepBefore(NamedTuple):
 
 
 def create_search(scope: str, on_progress: Callable[[Found], None]) -> Search | CommitSearch:
-    """Create the exhaustive search named ``scope``."""
     return CommitSearch(on_progress) if scope == NAME else Search(SCOPES[scope], on_progress)
 
 
 def step_before(search: Search | CommitSearch, rule: str = "") -> StepBefore:
     """Convert the violation that ``search`` found into moves. ``rule`` was switched off during the search."""
     is_commit_search = isinstance(search, CommitSearch)
-    # ``asks`` is the number of slots that a Paxos search proposes.
     searched_slots = 1 if is_commit_search else SCOPES[search.found.scope].asks
     with switched_off(rule):
         cluster = begin(rule="", commit=is_commit_search, searched=searched_slots)

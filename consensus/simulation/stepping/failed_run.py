@@ -39,7 +39,6 @@ from consensus.simulation.tracing import Tracer
 from consensus.simulation.world import World
 
 SLOTS_SHOWN: Final = 6
-"""How many slots of each node's log the page shows."""
 MOVES_MAX: Final = 100
 CRASH_SUFFIX: Final = " crash"
 """Suffix of a move after which the receiver crashes before it syncs its disk."""
@@ -73,7 +72,6 @@ class FailedRun(msgspec.Struct, frozen=True):
 
 
 def failed_run(failure: Failure, rule: str = "") -> FailedRun:
-    """Extract the data for a replay from the report of a failure."""
     schedule = msgspec.convert(failure.schedule, list[Fault])
     return FailedRun(
         failure.seed, failure.steps, failure.event, failure.invariant, schedule, failure.scenario, rule
@@ -139,7 +137,6 @@ class SteppedWorld(World):
     def next_events(self) -> dict[str, QueuedEvent]:
         """The events that may happen next, keyed by the names of their moves, in the order of the queue."""
         event_by_move: dict[str, QueuedEvent] = {}
-        # Sort by due time and tie-breaker.
         for queued_event in sorted(self._queue, key=lambda queued_event: queued_event[:2]):
             name = self._move_name(queued_event)
             is_repeated_timer = name in event_by_move and name.startswith("timer ")
@@ -189,7 +186,6 @@ class SteppedWorld(World):
         return "heal"  # all remaining callbacks end a fault
 
     def _make_move(self, move: str) -> None:
-        """Make a move. An unknown move raises :class:`_ImpossibleMoveError`."""
         verb, _, operands = move.partition(" ")
         if verb == "restart" and operands.isdigit() and int(operands) in self.nodes:
             self._restart(self.nodes[int(operands)])

@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from consensus.simulation.stepping import board, captions, money, words
+from consensus.simulation.stepping import board, words
 from consensus.simulation.stepping.cluster import ACCOUNTS, BALANCE, BrokenError, MoveError, SteppedCluster
 from consensus.simulation.stepping.rules import RULES, switched_off
 from consensus.simulation.stepping.searched_cluster import SearchedCluster
@@ -32,7 +32,6 @@ from consensus.simulation.stepping.view import NodeView as NodeView
 MOVES_MAX: Final = 100
 AMOUNT_MAX: Final = 1_000
 _NODE_MOVES: Final = ("stand", "announce", "restart", "retry", "wait")
-"""The moves whose only argument is a node."""
 _MESSAGE_NAME: Final = re.compile(r"\d-\d [A-Za-z]+( \d+)?")
 """Source, target and type of a message, and a number if it is not the first of its type on that link."""
 _PAYMENT: Final = re.compile(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})")
@@ -58,10 +57,10 @@ def play(
         turns: list[Turn] = []
         end: End = ""
         reason = ""
-        before: dict[int, captions.Glance] = {}
+        before: dict[int, board.Glance] = {}
         for move in moves[:MOVES_MAX]:
             before = {
-                node: captions.glance(cluster.replica(node), _first_slot(cluster)) for node in cluster.nodes
+                node: board.glance(cluster.replica(node), _first_slot(cluster)) for node in cluster.nodes
             }
             cluster.effects = []
             sent_count_before = len(cluster.sent)
@@ -115,7 +114,6 @@ def play_with_rule_on(moves: list[str], rule: str) -> View:
 
 
 def _make_move(cluster: SteppedCluster, move: str) -> None:
-    """Make one move. Raises MoveError if the move is impossible or malformed."""
     verb, _, operands = move.partition(" ")
     if verb == "deliver":
         message_name, crash = operands.removesuffix(" crash"), operands.endswith(" crash")
@@ -142,7 +140,6 @@ def _make_move(cluster: SteppedCluster, move: str) -> None:
 
 
 def _available_moves(cluster: SteppedCluster, node_text: str) -> list[str]:
-    """The moves of the node whose id is ``node_text``; none if there is no such node."""
     return cluster.moves(int(node_text)) if node_text in map(str, cluster.nodes) else []
 
 
@@ -151,7 +148,7 @@ def _first_slot(cluster: SteppedCluster) -> int:
     return 2 if type(cluster) is SteppedCluster else 1
 
 
-def _board(view: View, cluster: SteppedCluster, before: dict[int, captions.Glance]) -> Board:
+def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance]) -> Board:
     """``before`` describes the nodes before the last move."""
     replicas = {node: cluster.replica(node) for node in cluster.nodes}
     waiting = [
@@ -162,15 +159,15 @@ def _board(view: View, cluster: SteppedCluster, before: dict[int, captions.Glanc
     drawn = board.draw(view, cluster.topology, replicas, waiting, _first_slot(cluster))
     conflict = board.conflict_of(view, cluster.topology, replicas)
     if isinstance(cluster, TwoClusters):
-        money.in_two_clusters(drawn.scene, cluster, view.end == "broken")
+        board.draw_money_in_two_clusters(drawn.scene, cluster, view.end == "broken")
     elif cluster.payments:
-        money.in_one_cluster(drawn.scene, cluster, conflict)
+        board.draw_money_in_one_cluster(drawn.scene, cluster, conflict)
     for pill in drawn.scene["messages"]:
         if cluster.overwriting and pill["id"] == cluster.overwriting.name:
             pill["tone"] = "bad"
     if conflict:
-        lost = money.lost_payment(cluster, conflict)
-        drawn.caption = captions.of_conflict(conflict, cluster.overwriting, lost) or view.reason
+        lost = board.lost_payment(cluster, conflict)
+        drawn.caption = board.caption_of_conflict(conflict, cluster.overwriting, lost) or view.reason
     elif view.end:
         drawn.caption = view.reason
     elif view.turns:
@@ -180,8 +177,8 @@ def _board(view: View, cluster: SteppedCluster, before: dict[int, captions.Glanc
         name = turn.move.partition(" ")[2].removesuffix(" crash")
         message = cluster.named(name).message if name in cluster.copies else None
         sent_messages = [cluster.named(sent_name).message for sent_name in turn.sent]
-        after = captions.glance(replicas[node], _first_slot(cluster))
-        drawn.caption = captions.of_turn(turn, message, sent_messages, before[node], after)
+        after = board.glance(replicas[node], _first_slot(cluster))
+        drawn.caption = board.caption_of_turn(turn, message, sent_messages, before[node], after)
     return drawn
 
 

@@ -35,11 +35,7 @@ class Request(msgspec.Struct):
     """The moves to play, with ``rule`` switched off.
 
     Attributes:
-        rule: the name of a safety rule; "" for none.
         kept: keep ``rule`` switched on instead, to show what it prevents.
-        filmed: also record a trace.
-        commit: use two clusters, to show two-phase commit.
-        searched: if nonzero, start as the exhaustive search does, with this many proposed slots.
         run: the failed simulated run that the moves continue, if any.
     """
 

@@ -11,21 +11,19 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
-from consensus.simulation.stepping.unsafe_commit import (
-    decision_leaves_before_it_is_chosen,
-    participant_ends_it_by_the_clock,
-    yes_without_an_entry,
-)
-from consensus.simulation.stepping.unsafe_paxos import (
+from consensus.simulation.stepping.unsafe import (
     Patch,
     accepted_is_chosen,
     accepted_only_in_memory,
     accepts_below_the_promise,
     commit_by_slot_alone,
+    decision_leaves_before_it_is_chosen,
     lowest_ballot_wins,
+    participant_ends_it_by_the_clock,
     promise_only_in_memory,
     retries_run_again,
     values_of_the_quorum_ignored,
+    yes_without_an_entry,
 )
 
 
@@ -33,8 +31,6 @@ class Rule(NamedTuple):
     """A safety rule, with its texts for the page.
 
     Attributes:
-        sentence: states the rule.
-        source: the paper and section that the rule comes from.
         without: describes how the bank behaves without the rule.
         fewest_moves: the smallest number of moves in which a visitor can reach ``goal``.
         switch_off: removes the rule by patching the code.
@@ -49,7 +45,6 @@ class Rule(NamedTuple):
     switch_off: Callable[[Patch], None]
     goal: str = "Make two nodes treat different values as chosen in the same slot."
     is_two_phase_commit: bool = False
-    """Whether this is a two-phase commit rule, which is demonstrated on two clusters."""
 
 
 class _UndoablePatch:
@@ -57,7 +52,6 @@ class _UndoablePatch:
 
     def __init__(self) -> None:
         self._originals: list[tuple[Any, str, Any]] = []
-        """(target, attribute name, original value) of each replacement."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None:
         self._originals.append((target, name, getattr(target, name)))
@@ -195,3 +189,51 @@ RULES: Final[dict[str, Rule]] = {
         is_two_phase_commit=True,
     ),
 }
+
+
+_N2_WINS: Final = "stand 2,deliver 2-3 Prepare,deliver 3-2 Promise"
+SOLUTIONS: Final = {
+    rule: moves.split(",")
+    for rule, moves in {
+        "majority-accepts": _N2_WINS,
+        "promise": f"{_N2_WINS},deliver 1-3 Accept,deliver 3-1 Accepted,deliver 2-1 Accept",
+        "earlier-values": f"deliver 1-2 Accept,deliver 2-1 Accepted,{_N2_WINS},deliver 2-1 Accept",
+        "promise-on-disk": (
+            "stand 2,deliver 2-3 Prepare crash,deliver 3-2 Promise,deliver 1-3 Accept,"
+            "deliver 3-1 Accepted,deliver 2-1 Accept"
+        ),
+        "accepted-on-disk": f"deliver 1-2 Accept crash,deliver 2-1 Accepted,{_N2_WINS},deliver 2-1 Accept",
+        "same-ballot": f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,announce 2,deliver 2-1 Commit",
+        "highest-ballot": (
+            f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,stand 3,"
+            "deliver 3-1 Prepare,deliver 1-3 Promise,deliver 3-2 Accept"
+        ),
+        "once": (
+            "deliver 1-2 Accept,deliver 2-1 Accepted,retry 1,deliver 1-2 Accept 2,deliver 2-1 Accepted 2"
+        ),
+        "vote-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote",
+        "decision-is-awaited": "deliver 1-2 TxPrepare,deliver 2-1 TxVote,wait 2",
+        "decision-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote crash,deliver 1-2 TxDecision,wait 1",
+    }.items()
+}
+
+
+class Hint(NamedTuple):
+    """Keep the first ``kept`` moves, and then make ``move``."""
+
+    kept: int
+    move: str
+
+
+def hint(rule: str, moves: list[str], breaks: Callable[[list[str]], bool]) -> Hint:
+    """Go on with the moves of the solution that are still missing if that wins. Otherwise go back to it."""
+    solution = SOLUTIONS[rule]
+    missing = [move for move in solution if move not in moves]
+    dropped = {move.replace("drop", "deliver") for move in moves if move.startswith("drop ")}
+    is_on_board = not any(move.removesuffix(" crash") in dropped for move in missing)
+    if missing and is_on_board and breaks([*moves, *missing]):
+        return Hint(len(moves), missing[0])
+    kept = 0
+    while kept < min(len(moves), len(solution) - 1) and moves[kept] == solution[kept]:
+        kept += 1
+    return Hint(kept, solution[kept])

@@ -15,14 +15,17 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, Ballot, NodeId, Slot
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight
-from consensus.simulation.small_invariants import ViolationError, check_chosen, check_node, find_chosen_values
-from consensus.simulation.small_world import Vote
+from consensus.simulation.small_world import (
+    ViolationError,
+    Vote,
+    check_chosen,
+    check_node,
+    find_chosen_values,
+)
 from consensus.simulation.stepping.cluster import BrokenError, MoveError, SteppedCluster, Unchecked
 
 
 class NodeState(NamedTuple):
-    """A node's promise and the values that it considers chosen, after a move."""
-
     node: NodeId
     promised: Ballot
     chosen: dict[Slot, bytes]
@@ -37,13 +40,10 @@ class SearchChecker(Unchecked):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._checked_votes: list[Vote] = []
-        """The votes from before the current move."""
         self._new_votes: list[Vote] = []
-        """The votes of the current move."""
         self._node_states: dict[NodeId, NodeState] = {}
 
     def record_initial_state(self, replicas: Mapping[NodeId, Any]) -> None:
-        """Record the initial votes and node states, before the first move."""
         self._checked_votes, self._new_votes = self._new_votes, []
         for node, replica in replicas.items():
             self.record_state(node, replica)
@@ -56,7 +56,6 @@ class SearchChecker(Unchecked):
         ]
 
     def record_state(self, node: NodeId, replica: Any) -> NodeState:
-        """Store the current state of ``node``, and return it."""
         log = replica.acceptor.log
         entries = {slot: log.get(slot) for slot in range(log.truncated + 1, log.last + 1)}
         chosen = {slot: entry.value for slot, entry in entries.items() if entry is not None and entry.chosen}
@@ -64,11 +63,6 @@ class SearchChecker(Unchecked):
         return state
 
     def check_move(self, node: NodeId, replica: Any, restarted: bool) -> None:
-        """Check the invariants after a move by ``node``.
-
-        Raises:
-            ViolationError: the move has broken an invariant.
-        """
         state_before = self._node_states[node]
         state_after = self.record_state(node, replica)
         new_votes, self._new_votes = self._new_votes, []
@@ -79,12 +73,7 @@ class SearchChecker(Unchecked):
 
 
 class SearchedCluster(SteppedCluster):
-    """Begins as the search does: node 1 leads, has sent heartbeats, and has proposed some slots.
-
-    Args:
-        asks: the number of client requests that the leader has proposed, one in each slot.
-        filmed: whether to record a trace of the moves.
-    """
+    """Begins as the search does: node 1 leads, has sent heartbeats, and has proposed some slots."""
 
     def __init__(self, asks: int, filmed: bool = False) -> None:
         self._slot_count = asks

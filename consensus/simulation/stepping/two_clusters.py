@@ -49,11 +49,7 @@ class TwoClusters(SteppedCluster):
         return [f"wait {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Compare the state of the payment in both clusters, unless a node is down or does not lead yet.
-
-        Raises:
-            BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
-        """
+        """Compare the state of the payment in both clusters, unless a node is down or does not lead yet."""
         if any(sim_node.replica is None or not sim_node.replica.leads for sim_node in self.nodes.values()):
             return
         check_payment(self.payment_state(1), self.payment_state(2))
@@ -72,11 +68,6 @@ class TwoClusters(SteppedCluster):
 
 
 def check_payment(at_payer: str, at_payee: str) -> None:
-    """Compare the payment's state in the payer's cluster with its state in the payee's cluster.
-
-    Raises:
-        BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
-    """
     if at_payer == "committed" and at_payee == "open":
         raise BrokenError(
             f"Account {PAYER} has paid {AMOUNT}, and account {PAYEE} does not get it: the money is lost."

@@ -19,8 +19,6 @@ End = Literal["", "broken", "impossible", "kept", "over"]
 
 
 class Entry(msgspec.Struct):
-    """A slot in a node's log."""
-
     slot: int
     ballot: str
     value: str
@@ -43,9 +41,7 @@ class NodeView(msgspec.Struct):
     moves: list[str]
     up: bool = True
     watermark: int = 0
-    """The node knows that every slot up to this one is chosen."""
     last: int = 0
-    """The node's highest slot with a value."""
 
 
 class MessageView(msgspec.Struct):
@@ -125,9 +121,7 @@ class View(msgspec.Struct):
     reason: str = ""
     hash: str = ""
     trace: list[msgspec.Raw] = []
-    """The lines of a trace of the moves, if a trace was requested."""
     run: RunView | None = None
-    """Set if the cluster belongs to a simulated run."""
     board: Board | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -148,9 +142,6 @@ def node_view(
     """Describe a node.
 
     Args:
-        node: the node's id.
-        replica: the node's replica; None if the node is down.
-        moves: the moves that are available to the node.
         slots_shown: if nonzero, show only this many slots, around the last chosen slot.
         initial_balance: if nonzero, list the accounts whose balance differs from it. Otherwise list none.
         show_sessions: whether to show the slots that only open a client's session.

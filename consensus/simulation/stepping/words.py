@@ -44,7 +44,6 @@ from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrep
 
 NOTHING: Final = "nothing"
 SESSION: Final = "a client begins"
-"""The description of a log entry that opens a client's session."""
 
 
 def describe_value(batch: bytes) -> str:
@@ -82,7 +81,6 @@ def _describe_accounts(accounts: tuple[int, ...]) -> str:
 
 
 def _describe_legs(legs: tuple[int, ...]) -> str:
-    """Describe the legs of a transaction: a flat tuple in which accounts and balance changes alternate."""
     if not legs or len(legs) % 2:  # simulated clients send such requests on purpose
         return "a malformed transfer"
     return ", ".join(
