@@ -1,27 +1,18 @@
-"""What ``manage.py bench`` prints: its progress on stderr, as text or as JSON for the site, and its result."""
+"""What ``manage.py bench`` prints: its progress on stderr, as text or as JSON, and its result."""
 
 from __future__ import annotations
 
-
-
+import json
 from typing import Any
 
 from rich.console import Console
 from rich.table import Table
 
 from consensus.benchmark.explain import explain_result
-from consensus.cli.harness import format_check_result
-
-
-
-import json
-
 from consensus.benchmark.metrics import Latencies, RunMetrics
 from consensus.benchmark.runner import Progress
+from consensus.cli.harness import format_check_result
 from consensus.supervisor.temporary_bank import to_stderr
-
-
-
 
 
 def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
@@ -43,7 +34,7 @@ class JsonProgressPrinter:
         self._previous_histogram: dict[int, int] = {}
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
-        latencies = tally.all_latencies()  
+        latencies = tally.all_latencies()
         if latencies.count < sum(self._previous_histogram.values()):
             # The count has dropped, so the next run of a sweep has begun.
             self._previous_histogram = {}
@@ -76,8 +67,6 @@ def next_step(on_progress: Progress, step: int, steps: int, rate: float) -> None
     else:
         rate_text = f"{rate:,.0f} a second" if rate else "as fast as it goes"
         to_stderr(f"step {step} of {steps}: {rate_text}")
-
-
 
 
 def show_result(console: Console, result: dict[str, Any]) -> None:

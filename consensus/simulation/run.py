@@ -267,7 +267,7 @@ def _infrequent_gc() -> Iterator[None]:
 def record(
     seed: int, path: Path, steps: int = STEPS, schedule: list[Fault] | None = None, scenario: str = ""
 ) -> Violation | None:
-    """Run a seed and write its trace to ``path`` (schema v1, gzip). Returns the violation, if there is one."""
+    """Run a seed and write its trace to ``path`` (gzip). Returns the violation, if there is one."""
     config = config_of(seed, schedule, scenario)
     with tracing(path, config.topology, seed) as tracer:
         world, violation = play(config, steps, tracer, COMMITS)

@@ -6,8 +6,6 @@ Tests use them, and so does the site's stepping page, on which a visitor can see
 
 from __future__ import annotations
 
-
-
 from typing import Any, Protocol
 
 from consensus.core import context
@@ -15,20 +13,13 @@ from consensus.core.bank.sessions import Session
 from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.paxos import Paxos
-from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
-from consensus.protocol.types import Ballot
-
-
-
 from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import DecideRow
+from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, VoteRow
-from consensus.protocol.types import BALLOT_NONE, TxId
-
-
-
+from consensus.protocol.types import BALLOT_NONE, Ballot, TxId
 
 
 class Patch(Protocol):
@@ -135,8 +126,6 @@ def retries_run_again(patch: Patch) -> None:
     """Defect 14: outcomes are not stored, so a retried transaction runs again."""
     always_empty = property(fget=lambda self: {}, fset=lambda self, value: None)
     patch.setattr(Session, "outcomes", always_empty)
-
-
 
 
 def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
