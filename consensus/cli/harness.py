@@ -60,9 +60,9 @@ class Group(NamedTuple):
         return cls(name, {label: measurement}, itemgetter(label))
 
 
-def standard_topology(clusters: int = 3, accounts: int = 9_000) -> Topology:
+def standard_topology(clusters: int = 3, nodes: int = 3, accounts: int = 9_000) -> Topology:
     """The bank that the benchmark programs measure, unless they vary it."""
-    return topology_of(clusters, nodes=3, accounts=accounts, balance=100_000)
+    return topology_of(clusters, nodes, accounts, balance=100_000)
 
 
 class Row:

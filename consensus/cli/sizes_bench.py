@@ -20,6 +20,7 @@ from consensus.benchmark.runner import run_bench
 from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
 from consensus.supervisor.temporary_bank import private_bank
 
+NODES: Final = 3  # in each cluster
 MILLION: Final = 1_000_000
 THROUGHPUT_RATIO_MIN: Final = 0.9
 """Minimum throughput with a million accounts, relative to the bank with the fewest accounts."""
@@ -54,7 +55,7 @@ SECTIONS: Final[dict[str, tuple[Size, ...]]] = {
 
 
 async def _measure_size(size: Size, duration_s: float, round_number: int) -> dict[str, Any]:
-    topology = standard_topology(size.clusters, size.accounts)
+    topology = standard_topology(size.clusters, NODES, size.accounts)
     limits = msgspec.structs.replace(topology.limits, batch_transactions=size.batch)
     topology = msgspec.structs.replace(topology, limits=limits)
     bench = BenchOptions(

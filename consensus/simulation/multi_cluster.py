@@ -66,7 +66,7 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         )
     gap_us = rng.pick((100_000, 400_000))
     if schedule is None:
-        schedule = draw_for_clusters(seed, topology, fault_kinds, gap_us)
+        schedule = draw_for_clusters(seed, topology, fault_kinds, gap_us, FAULTS_UNTIL_US)
     cross_cluster_share = rng.pick((0.3, 0.8))
     client_habits = msgspec.structs.replace(base_config.habits, cross=cross_cluster_share)
     return msgspec.structs.replace(
@@ -78,11 +78,13 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     )
 
 
-def draw_for_clusters(seed: int, topology: Topology, kinds: tuple[str, ...], gap_us: int) -> list[Fault]:
+def draw_for_clusters(
+    seed: int, topology: Topology, kinds: tuple[str, ...], gap_us: int, until_us: int
+) -> list[Fault]:
     """Each cluster draws its faults from a separate seed, made of the run's seed and the cluster id."""
     faults = [
         fault
         for cluster in topology.clusters
-        for fault in draw(seed << 8 | cluster.id, cluster.members, kinds, gap_us, FAULTS_UNTIL_US)
+        for fault in draw(seed << 8 | cluster.id, cluster.members, kinds, gap_us, until_us)
     ]
     return sorted(faults, key=lambda fault: fault.at_us)

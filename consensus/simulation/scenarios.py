@@ -12,7 +12,7 @@ import msgspec
 from consensus.protocol.topology import Limits
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, topology_of
-from consensus.simulation.multi_cluster import cross_config, draw_for_clusters
+from consensus.simulation.multi_cluster import FAULTS_UNTIL_US, cross_config, draw_for_clusters
 from consensus.simulation.network import QUIET, Profile
 from consensus.simulation.schedule import Fault
 
@@ -96,7 +96,7 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
     limits = Limits(checkpoint_slots=60, retain_slots=30)
     topology = topology_of(scenario.nodes, accounts=12, balance=1_000, limits=limits, clusters=3)
     if schedule is None:
-        schedule = draw_for_clusters(seed, topology, scenario.kinds, scenario.gap_us)
+        schedule = draw_for_clusters(seed, topology, scenario.kinds, scenario.gap_us, FAULTS_UNTIL_US)
     client_habits = msgspec.structs.replace(
         base_config.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts
     )
