@@ -32,7 +32,6 @@ from consensus.protocol.types import AccountId, ClusterId
 KINDS: Final = ("uniform", "zipf", "planted", "planted-zipf", "lfr", "multi")
 COMMUNITY_SIZE: Final = 30
 INSIDE_SHARE: Final = 0.9
-"""The default share of transfers whose payee is in the payer's community."""
 LFR_INSIDE_SHARE: Final = 0.85
 LFR_SIZES: Final = (10, 300)
 LFR_EXPONENT: Final = 1.5

@@ -182,7 +182,6 @@ class Bench:
     def _step(
         self, node: NodeId, replica: Replica, input: Input, outgoing: dict[NodeId, list[bytes]]
     ) -> None:
-        """Give one input to a replica, and add the messages that it can send right away to ``outgoing``."""
         output = replica.step(self.now_us, input)
         for append in output.persist:
             self.journal_bytes += len(encode(append.record))
@@ -214,7 +213,6 @@ class Bench:
                 self.refused += len(message.numbers)
 
     def _submit(self) -> None:
-        """Submit a random transfer for each idle client, once all sessions are open."""
         if not all(session.is_open for session in self._sessions.values()):
             return
         rng = self._rng

@@ -20,9 +20,7 @@ from consensus.trace.narrate import SENTENCES
 SHORTFALL_MAX: Final = 0.05
 """The bank counts as overloaded if it misses the requested rate by more than this share."""
 ABORT_SHARE_MIN: Final = 0.01
-"""Aborts are reported if at least this share of the transfers aborted."""
 SATURATED_SHARE: Final = 0.9
-"""The machine limits a run if its cores are busy for more than this share of the time."""
 PAUSE_S: Final = 0.5
 PAUSE_OPERATIONS: Final = 10
 """A pause is reported only if the run normally answers at least this many operations in that time."""

@@ -79,7 +79,6 @@ class _LoadConnection:
         self.latencies_s: list[float] = []
 
     def _new_requests(self, count: int) -> bytes:
-        """Generate ``count`` random requests, and return them as one encoded frame."""
         options, rng = self._options, self._random
         first_account = self._group * self._accounts_per_group + 1
         now = time.perf_counter()
@@ -147,7 +146,6 @@ async def _wait_ready(processes: list[asyncio.subprocess.Process]) -> None:
 
 
 async def run_floor(options: FloorOptions) -> FloorResult:
-    """Start the floor's processes, measure them under load, and stop them."""
     node_count = options.clusters * options.nodes
     connections = options.connections or min(options.clusters, options.clients)
     if not 1 <= connections <= options.clients:

@@ -33,7 +33,6 @@ ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 BATCH_MAX: Final = 512
 WINDOW: Final = 4
-"""The maximum number of slots in flight."""
 WINDOW_CROSS: Final = 2
 """Replaces ``WINDOW`` if the load has transfers across groups. A smaller window makes larger batches."""
 
@@ -160,7 +159,6 @@ class FloorNode:
             asyncio.get_running_loop().call_soon(self.flush)
 
     def flush(self) -> None:
-        """Propose as many batches as the window allows, and start a heartbeat round if reads are waiting."""
         self.flush_scheduled = False
         while self.queue and self.in_flight < self.window:
             batch, self.queue = self.queue[:BATCH_MAX], self.queue[BATCH_MAX:]
@@ -183,7 +181,6 @@ class FloorNode:
         self.log.append(encoder.encode((slot, entries)), lambda: self.on_accepted(slot))
 
     def on_accepted(self, slot: int) -> None:
-        """Count an acknowledgement of ``slot``, and apply the slots that have a majority, in order."""
         if slot not in self.slots:
             return
         self.slots[slot][1] += 1  # the acknowledgement count
@@ -245,7 +242,6 @@ class FloorNode:
             self.enqueue([(client, (*transfer, DECIDED, number))])
 
     def submit(self, client: Outbox, rows: list[tuple[int, int, int, int]]) -> None:
-        """Queue a client's transfers, and ask the receiver's group to prepare those that cross groups."""
         prepares_by_leader: dict[int, list[Any]] = {}
         items: list[tuple[Any, Entry]] = []
         for request, sender, receiver, amount in rows:

@@ -33,8 +33,7 @@ EXIT_TIMEOUT_S: Final = 5.0
 REPORT_S: Final = 0.25
 
 
-class GeneratorError(Exception):
-    """A load generator process failed. The message includes the last line of its stderr."""
+class GeneratorError(Exception): ...
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -198,7 +197,6 @@ async def main() -> int:
 
 
 async def _measure(load: Load, begin: Begin, stdin: asyncio.StreamReader) -> None:
-    """Run the load until the measurement ends or the parent process closes standard input."""
     measure_task = asyncio.ensure_future(load.measure(begin.at_s))
     report_task = asyncio.ensure_future(_report_periodically(load))
     stdin_eof_task = asyncio.ensure_future(stdin.read())

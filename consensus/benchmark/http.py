@@ -10,8 +10,7 @@ HEAD_BYTES_MAX: Final = 64 << 10
 CONTENT_LENGTH_PREFIX: Final = b"content-length:"
 
 
-class HttpError(Exception):
-    """The response cannot be read by this client."""
+class HttpError(Exception): ...
 
 
 class Site(NamedTuple):

@@ -174,7 +174,6 @@ class Load:
     # --- called by streams (their Run protocol) -------------------------------------------------
 
     def count(self, operations: int = 1) -> None:
-        """Count operations that finished in the window, and stop measuring after the last one."""
         if self._operations_left > 0:
             self._operations_left -= operations
             if self._operations_left <= 0:
@@ -182,7 +181,6 @@ class Load:
                 self._all_measured.set()
 
     def one_idle(self) -> None:
-        """Record that one more client has stopped for good."""
         self._running_client_count -= 1
         if not self._running_client_count:
             self._all_idle.set()
@@ -332,7 +330,6 @@ class Load:
         return lambda stream: bulk_load.BulkClient(stream, source, self._errors.put_nowait), pace
 
     def _schedule_arrivals(self) -> None:
-        """Divide the requested rate among the streams, in proportion to their clients."""
         options = self.options
         for i, stream in enumerate(self._streams):
             rate = options.rate / (options.bulk or 1) * len(stream.clients) / options.clients

@@ -15,7 +15,6 @@ from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, ReadValues, Tx
 
 LATENCY_US_MAX: Final = 600_000_000
 BIN_S: Final = 0.1
-"""The timeline of a run counts the successful operations in bins of this length."""
 _SIGNIFICANT_DIGITS: Final = 3
 _PERCENTILES: Final = (("p50", 50.0), ("p95", 95.0), ("p99", 99.0), ("p999", 99.9))
 PLOTTED_PERCENTILES: Final = (
@@ -205,7 +204,6 @@ class RunMetrics:
         self.outcomes[outcome].add(latency_ms)
 
     def record_many(self, status: str, count: int, is_cross: bool, latency_ms: float) -> None:
-        """Count the transfers of a bulk call that have this status."""
         kind = self.cross if is_cross else self.intra
         if status == UNKNOWN:
             self.unknown += count

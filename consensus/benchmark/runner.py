@@ -106,7 +106,6 @@ def generator_usage(windows: Sequence[Window]) -> dict[str, Any]:
 
 
 def machine_busy(windows: Sequence[Window]) -> float:
-    """CPU utilisation of the whole machine, from 0 to 1."""
     cores = os.cpu_count() or 1
     # The CPU time that all processes used, divided by the CPU time that the cores could have provided.
     utilisations = [

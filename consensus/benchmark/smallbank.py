@@ -77,7 +77,6 @@ class SmallBank:
         return Operation("transact_savings", legs=legs)
 
     def _build_amalgamation(self) -> Operation:
-        """Move all of one customer's money to the checking account of another customer."""
         checking, payee = self._draw_two_customers()
         savings = checking + 1
         accounts = (checking, savings)

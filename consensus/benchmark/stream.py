@@ -107,7 +107,6 @@ class Stream:
         self._start_due_operations()
 
     def end_measurement(self, now_s: float) -> None:
-        """End the measurement. Busy clients record how long they have gone without a success."""
         idle_clients = set(self._idle_clients)
         for client in self.clients:
             if client not in idle_clients:
@@ -276,7 +275,6 @@ class StepClient(Client):
         self._on_read_transaction = self._read_transaction_done
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
-        """Begin the workload's next operation, which was due at the monotonic time ``meant_s``."""
         assert legs is None, "a replay has transfers only"
         self._scheduled_s = meant_s
         self._operation = self._workload.operation()

@@ -170,7 +170,6 @@ def _add_shares(properties: dict[str, str], options: dict[str, Any]) -> list[str
 
 
 def _parse_properties(text: str) -> list[tuple[str, str]]:
-    """Parse a Java property file into lower-case names and their values."""
     # A backslash at the end of a line continues that line.
     text = re.sub(r"\\(\r\n|\r|\n)\s*", "", repair_legacy_encoding(text))
     matches = [match for line in text.splitlines() if (match := _PROPERTY_LINE.fullmatch(line))]

@@ -266,7 +266,6 @@ async def _start_and_measure(
 
 
 def deliver_result(options: dict[str, Any], result: dict[str, Any]) -> int:
-    """Print the result and write the requested files. Returns the exit status."""
     # Printed first, so that a full disk does not take the result with it.
     if options["json"]:
         print_json(result)

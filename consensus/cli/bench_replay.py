@@ -24,9 +24,7 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 SITE_BYTES_MAX: Final = 4 << 20
-"""Maximum size of a request body sent to a site."""
 OTHER_FIELDS_BYTES: Final = 8 << 10
-"""The bytes of the request body that are reserved for fields other than the trace."""
 TRANSFER_FIELDS: Final = ("from", "to", "amount", "time")
 UNIT_NAMES: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}  # by decimal places
 

@@ -23,7 +23,6 @@ Options = dict[str, Any]
 
 
 def varied_values(options: Options) -> dict[str, list[Any]]:
-    """The values of each parameter that ``--vary NAME=a,b,c`` names."""
     varied: dict[str, list[Any]] = {}
     for text in options["vary"]:
         word, _, words = text.partition("=")

@@ -331,7 +331,6 @@ def _json_document(judged: Judged) -> dict[str, Any]:
 
 
 def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
-    """Read the sets of ``--file``, add those generated from ``--seed``, and keep the ones in ``--sets``."""
     topology = bank.topology(bank.size)
     sets = read_sets(options["file"])
     if options["seed"] is not None:
@@ -349,7 +348,6 @@ def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
 
 
 def _rerun_command(options: dict[str, Any], program: str, set_number: int) -> str:
-    """The command line that judges one set again, and prints every line exchanged with the program."""
     script = Path(sys.argv[0]).name
     arguments = ["python", script] if script.endswith(".py") else [script]
     arguments += ["judge", program, "--sets", str(set_number), "--lines"]

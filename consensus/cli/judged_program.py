@@ -25,7 +25,6 @@ def memory_limit_gb() -> float:
 
 
 def resolve_command(text: str) -> list[str]:
-    """Split a command line into arguments, and resolve the program to an absolute path."""
     if not text.strip():
         raise UsageError("the program is missing; name it as in: ./my-bank")
     try:

@@ -153,7 +153,6 @@ async def _measure_idle_nodes(seconds: float) -> list[Figure]:
 
 
 async def _send_transfers(client: BankClient, accounts: int, seconds: float) -> int:
-    """Send :data:`RATE` transfers per second, evenly spaced. Returns how many committed."""
     committed = 0
 
     def count_commit(result: TxResult) -> None:
@@ -173,7 +172,6 @@ async def _send_transfers(client: BankClient, accounts: int, seconds: float) -> 
 
 
 async def _measure_transfer_cpu(seconds: float) -> list[Figure]:
-    """Measure the CPU time that one cluster spends on each transfer under a light load."""
     topology = standard_topology(clusters=1)
     async with (
         private_bank(topology, report=lambda _: None) as bank,
@@ -233,7 +231,6 @@ async def _count_elections(admin: AdminClient) -> tuple[int, int]:
 
 
 async def _measure_open_page(seconds: float) -> list[Figure]:
-    """Count the leader changes while a browser on the same machine renders the home page."""
     topology = standard_topology()
     async with (
         served_bank(topology, ambient=True) as bank,  # ambient: the site sends background transfers
@@ -294,7 +291,6 @@ async def _measure_rest_api(seconds: float) -> list[Figure]:
 
 
 async def _measure_watchers(seconds: float) -> list[Figure]:
-    """Measure how much throughput is lost while many websocket clients read the site's live data."""
     topology = standard_topology()
     bench = BenchOptions(clients=CLIENTS, duration_s=seconds)
     async with served_bank(topology) as bank:

@@ -63,8 +63,6 @@ _CONCURRENCY: Final = re.compile(r"(\d+)(n?)", re.ASCII)
 
 
 class _ListOf:
-    """The ``choices`` of an option that takes several of them, separated by commas."""
-
     def __init__(self, choices: Iterable[str]) -> None:
         self._choices = tuple(choices)
 

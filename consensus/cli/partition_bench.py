@@ -127,7 +127,6 @@ def comparison_figure(
 
 
 def quality() -> Iterator[Figure]:
-    """Compare km1 with Mt-KaHyPar's on the kinds of traffic in :mod:`consensus.benchmark.communities`."""
     ratios = []
     for kind in ("planted", "planted-zipf", "lfr", "multi"):
         graph = hypergraph(generate_window(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))

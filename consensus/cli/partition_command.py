@@ -89,8 +89,6 @@ def _partition(graph: Hypergraph, options: dict[str, Any], initial_blocks: Ids |
 
 
 class _Progress:
-    """Prints the number of completed searches and the lowest km1 so far."""
-
     def __init__(self, graph: Hypergraph, has_initial_partition: bool) -> None:
         fresh_searches, v_cycles = rounds(graph)  # a V-cycle is a search that improves an earlier result
         # Improving the initial partition counts as one more search.

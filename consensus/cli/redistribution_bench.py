@@ -34,19 +34,15 @@ from consensus.supervisor.temporary_bank import private_bank, to_stderr
 
 CLIENTS: Final = 100
 BEFORE_S: Final = 15.0
-"""How long the load runs before the plan is made."""
 AFTER_S: Final = 12.0
-"""How long throughput is measured after the moves."""
 MOVES_TIMEOUT_S: Final = 60.0
 """The timeout for the moves. The load's duration includes all of it, even if the moves are faster."""
 SETTLE_S: Final = 2.0
-"""The pause between the end of the moves and the measurement after them."""
 COMPARISON_ROUNDS: Final = 3
 COMPARISON_S: Final = 5.0
 COMPARISON_WARMUP_S: Final = 5.0
 """The warm-up of each comparison round, in which clients learn the new owners of moved accounts."""
 HALF_LIFE_S: Final = 60.0
-"""Traffic of this age counts half as much in the plan."""
 
 LOAD_LABEL: Final = "transfers among communities"
 REDISTRIBUTED_LABEL: Final = "redistributed bank"
@@ -78,7 +74,6 @@ class _LoadClock:
 
 
 async def redistribute_under_load(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
-    """Gather the traffic statistics of the running load, make a plan and carry it out."""
     topology = bank.topology
     async with AdminClient(topology, bank.secret) as admin:
         traffic, placement = Traffic(topology.accounts), Placement(topology)
@@ -191,7 +186,6 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
 async def compare_with_fresh(
     report: Report, redistributed: LocalBank, communities: BenchOptions, cross_pct: float
 ) -> None:
-    """Compare the throughput of the redistributed bank with that of a fresh bank."""
     topology = standard_topology(accounts=redistributed.topology.accounts)
     uniform_load = msgspec.structs.replace(communities, population="anybody", cross_pct=cross_pct)
 

@@ -125,8 +125,6 @@ class TextProgress:
 
 
 class JsonProgress:
-    """Prints the progress as a line of JSON on stderr whenever a case starts or finishes."""
-
     def __init__(self, count: int) -> None:
         self._case_count = count
         self._finished_cases: list[dict[str, Any]] = []

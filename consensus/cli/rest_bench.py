@@ -37,7 +37,6 @@ SINGLE_PATH: Final = "/api/transactions/"
 BATCH_PATH: Final = "/api/transactions/batch/"
 BULK_PATH: Final = "/api/transactions/bulk/"
 RATE: Final = 300.0
-"""Single transfers per second in the open loop."""
 COMMITTED_SHARE_MIN: Final = 0.99
 """The target for committed transfers, as a share of ``RATE``.
 
@@ -46,16 +45,13 @@ It is below 1 because waiting for the last replies lengthens the measured time.
 P95_MS: Final = 60.0
 BATCH_TPS_MIN: Final = 5_000.0
 CONNECTIONS: Final = 64
-"""Maximum number of requests in flight in the open loop."""
 WARMUP_S: Final = 2.0
 LOADS: Final = ((16, 1), (64, 1), (1, 1_000), (2, 1_000), (1, 10_000))
 """Closed-loop loads: (requests in flight, transfers per request)."""
 KEYED_LOADS: Final = ((BATCH_PATH, 2, 1_000), (BATCH_PATH, 1, 10_000), (BULK_PATH, 2, 50_000))
 """Closed-loop loads with Idempotency-Keys: (path, requests in flight, transfers per request)."""
 BULK_RATIO_MIN: Final = 5.0
-"""The target for the rate of bulks over that of the faster load of batches."""
 CROSS_SHARE: Final = 0.2
-"""The share of transfers whose receiver is in another cluster."""
 OK: Final = 200
 
 
@@ -66,8 +62,6 @@ class LoadResult(NamedTuple):
 
 
 class TransferGenerator:
-    """Generates random transfers, a fifth of them to another cluster."""
-
     def __init__(self, topology: Topology, seed: int) -> None:
         self._rng = random.Random(seed)
         self._account_ranges = [
@@ -118,7 +112,6 @@ async def open_loop(site: Site, transfers: TransferGenerator, rate: float, durat
 async def closed_loop(
     site: Site, transfers: TransferGenerator, clients: int, batch: int, duration_s: float
 ) -> LoadResult:
-    """Keep ``clients`` requests in flight, each with ``batch`` transfers."""
     latencies, failed_requests, committed_transfers = Latencies(), 0, 0
     measuring_from_s = time.monotonic() + min(WARMUP_S, duration_s)
     measuring_until_s = measuring_from_s + duration_s

@@ -18,7 +18,6 @@ OUTCOME_STYLES = {
     "unknown": "red",
 }
 BALANCES_SHOWN = 40
-"""If a set has more accounts than this, accounts with equal balances share a line."""
 COMMANDS_SHOWN = 40
 _ACCOUNT_IDS_PER_LINE_MAX = 5
 
@@ -38,7 +37,6 @@ def show_set(console: Console, report: SetReport) -> None:
 
 
 def _listed_commands(commands: list[CommandResult]) -> list[CommandResult]:
-    """The rows of the table. A long set shows only its first commands, and later ones that failed."""
     if len(commands) <= COMMANDS_SHOWN:
         return commands
     return [
@@ -68,7 +66,6 @@ def _command_table(commands: list[CommandResult]) -> Table:
 
 
 def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None:
-    """Print each account's balance on each node, in the course's format."""
     should_share_lines = len(balances) > BALANCES_SHOWN
     accounts_by_line: dict[str, list[str]] = {}
     for account, balance_by_node in balances.items():

@@ -102,7 +102,6 @@ async def _main(options: dict[str, Any]) -> int:
 
 @asynccontextmanager
 async def _bank_with_site(topology: Topology) -> AsyncIterator[tuple[LocalBank, SiteProcess]]:
-    """Start a temporary bank and its site. ``NEMESIS_VARIABLE`` enables disk and clock faults."""
     (port,) = free_ports(1)
     environment = {**os.environ, NEMESIS_VARIABLE: "1"}
     async with private_bank(
@@ -124,7 +123,6 @@ def build_verdict_document(
     unavailable_ms: dict[str, float],
     rest: RestCounters | None = None,
 ) -> dict[str, Any]:
-    """Check the history in ``events``, and build the document that ``--json`` prints."""
     rest = rest or RestCounters()
     history = collect(enumerate(events, 1))
     verdict = judge(history)

@@ -205,7 +205,6 @@ class ClientReads:
         return frames
 
     def _pick_node(self, read: PendingRead) -> NodeId:
-        """Pick a node. Linearizable and lease reads usually go to the leader, other reads to any member."""
         needs_leader = read.item.level in (Level.LINEARIZABLE, Level.LEASE)
         if needs_leader and not self._rng.chance(self._habits.stray_reads):
             return read.place.target
@@ -352,7 +351,6 @@ class SimClient:
         return frames, rng.between(habits.tick_min_us, habits.tick_max_us)
 
     def _restart(self, now_us: int) -> None:
-        """Continue as a new process that remembers only the session and its open transactions."""
         self.restarts += 1
         self._is_inherited_session = self._is_ending_session = True
         self._routes.reset()
@@ -365,7 +363,6 @@ class SimClient:
             tx.again_us = self._next_resend_us = now_us
 
     def _open_session_in(self, place: Place, now_us: int, frames: list[Frame]) -> None:
-        """Ask a cluster to open the session, unless the previous request may still be answered."""
         if now_us - place.open_sent_us >= self.habits.retry_us or place.urgent:
             if not place.urgent:
                 self._routes.rotate(place)
@@ -417,7 +414,6 @@ class SimClient:
         return Transaction(Item(number, ()), now_us, now_us, self._routes.place_of(senders[0]), bulk=bulk)
 
     def _resend_due(self, now_us: int, new_txs: list[Transaction], frames: list[Frame]) -> None:
-        """Send ``new_txs``, resend all overdue requests, and compute when the next resend is due."""
         retry_us = self.habits.retry_us
         next_due_us = FAR_US
         new_numbers = {tx.item.number for tx in new_txs}
@@ -444,7 +440,6 @@ class SimClient:
         self._next_resend_us = min(next_due_us, now_us + retry_us) if new_txs else next_due_us
 
     def _select_overdue(self, place: Place, place_txs: list[Transaction], now_us: int) -> list[Transaction]:
-        """Select the transactions to resend to ``place``. If one has timed out, pick a new target node."""
         cutoff_us = now_us - self.habits.retry_us
         timed_out = [tx for tx in place_txs if tx.sent_us <= cutoff_us]
         if timed_out and not place.urgent:
@@ -490,7 +485,6 @@ class SimClient:
             frames.append((place.target, messages))
 
     def _pop_due_retry(self, now_us: int) -> Item | None:
-        """Remove the first queued retry if it is due, and return its transaction with a new number."""
         if not self._retry_queue:
             return None
         retry_at_us, item = self._retry_queue[0]
@@ -502,7 +496,6 @@ class SimClient:
 
     @property
     def _settled_below(self) -> int:
-        """The client has the outcomes of all transactions with a lower number."""
         return min(self._open_by_number, default=self._next_number)
 
     # --- replies ----------------------------------------------------------------------------

@@ -24,7 +24,6 @@ class Habits(msgspec.Struct, frozen=True):
     tick_min_us: int = 1_000
     tick_max_us: int = 10_000
     retry_us: int = 120_000
-    """Time after which an unanswered request is sent again."""
     deadline_us: int = 1_500_000
     """At this age a transaction is no longer resubmitted; the client asks for its final outcome instead."""
     reads: float = 0.1
@@ -38,7 +37,6 @@ class Habits(msgspec.Struct, frozen=True):
     hot_accounts: int = 10
     """Number of accounts used per cluster. A small number makes conflicts and empty accounts likely."""
     cross: float = 0.0
-    """Share of cross-cluster transactions, if the bank has several clusters."""
     back_off_us: int = 0
     """Backoff after a lock conflict: the retry waits between one and two times this long."""
     insists: float = 0.5
@@ -58,12 +56,9 @@ class Habits(msgspec.Struct, frozen=True):
     It needs a ``window`` of 1 and a run without faults, and checks that no transaction aborts over a lock.
     """
     bulks: float = 0.0
-    """Share of the transactions that are bulks."""
 
 
 class ClientRequests:
-    """Generates the transactions of one client, based on the initial account placement."""
-
     def __init__(
         self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
     ) -> None:

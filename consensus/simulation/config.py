@@ -47,7 +47,6 @@ class Config(msgspec.Struct, frozen=True):
     wire: bool = False
     """Whether every message is encoded and decoded, instead of being passed as an object."""
     checkpoint_rows: int = 20
-    """Number of rows of a checkpoint that are written at a time."""
     tight: dict[str, int] = {}
     """Reduced values for some limits in ``consensus.core``, by the name of the constant."""
     audit_every_us: int = 0

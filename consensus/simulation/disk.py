@@ -56,7 +56,6 @@ class Disk:
         self._segment_bytes = segment_bytes
         self._files = MemoryFiles()
         self._checkpoint_rows: dict[tuple[str, Any], Row] = {}
-        """The durable checkpoint, by (table, key)."""
         self._staged_rows: list[Row] = []
         """Rows of the checkpoint in progress, which are not durable yet."""
         self.writing: Write | None = None
@@ -190,7 +189,6 @@ class Disk:
         return self.writing is not None or bool(self._unwritten_parts or self._queued_writes)
 
     def start_write(self) -> bool:
-        """Start the next write. Returns False if a write is in flight or there are no records."""
         if self.writing is not None:
             return False
         if self._unwritten_parts:
@@ -203,7 +201,6 @@ class Disk:
         return True
 
     def finish_write(self) -> tuple[Position, list[Record]]:
-        """Sync the write in flight. Returns the synced position, and the write's records."""
         write = self.writing
         assert write is not None
         self.writing = None
@@ -298,7 +295,6 @@ class Disk:
     # --- damage (only while no process runs on this disk) -------------------------------
 
     def flip_bit(self) -> bool:
-        """Flip one bit in a random segment. Returns False if there is no segment."""
         paths = sorted(path for path in self._files.content if path.suffix == ".segment")
         if not paths:
             return False
@@ -309,7 +305,6 @@ class Disk:
         return True
 
     def damage_checkpoint(self) -> bool:
-        """Corrupt one account in the checkpoint. Returns False if there is no checkpoint yet."""
         account_keys = sorted((key for key in self._checkpoint_rows if key[0] == "accounts"), key=repr)
         if not account_keys:
             return False

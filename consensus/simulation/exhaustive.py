@@ -291,7 +291,6 @@ class Search:
         return relevant_mask
 
     def _stale_messages(self, local_id: int, may_restart: bool) -> int:
-        """Bit set of the messages that can no longer affect the local state ``local_id``."""
         examined_count, stale_mask = self._stale_cache.get((local_id, may_restart), (0, 0))
         if examined_count < len(self._messages):
             local_state = self._node_states[local_id]
@@ -346,7 +345,6 @@ class Search:
         return move
 
     def _intern(self, node: NodeId, effect: EventEffect) -> Move:
-        """Assign ids to the local state, messages and votes that an event has produced."""
         key = effect.after.key
         local_id = self._local_ids.setdefault(key, len(self._node_states))
         if local_id == len(self._node_states):

@@ -185,7 +185,6 @@ class Injector:
         return self._cut_links([(peer, node.id) for peer in self._peers(node)], fault)
 
     def _cut_links(self, links: list[tuple[int, int]], fault: Fault) -> bool:
-        """Cut each (source, target) link until ``fault`` ends. Links from a node to itself are ignored."""
         links = [link for link in links if link[0] != link[1]]
         for source, target in links:
             self.world.network.cut(source, target)

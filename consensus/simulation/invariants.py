@@ -62,15 +62,12 @@ class Violation(AssertionError):
 
 
 class ReplyChecker:
-    """Checks the replies of one cluster, and raises :class:`Violation` if one is wrong."""
-
     def __init__(self, bank: Bank, whole: WholeBank) -> None:
         self.bank = bank
         self.whole = whole
         self.acknowledged: dict[TxId, Outcome] = {}
 
     def check_outcome(self, session: SessionId, number: int, outcome: Outcome) -> None:
-        """Check an outcome that a client received. It must follow from the log, and match earlier replies."""
         tx = TxId(session, number)
         verdict = self.bank.verdict_by_tx.get(tx)  # the outcome according to the model
         if verdict is None:
@@ -114,7 +111,6 @@ class ReplyChecker:
         return tuple(self._newest_version_at(account, now_us - staleness_us) for account in accounts)
 
     def _newest_version_at(self, account: AccountId, at_us: int) -> int:
-        """The newest version that any client had received by simulated time ``at_us``."""
         sightings = self.whole.seen_versions.get(account, [])
         index = bisect_right(sightings, at_us, key=lambda time_and_version: time_and_version[0])
         if not index:
@@ -221,7 +217,6 @@ class Checker(ReplyChecker):
         self._values_by_ballot: dict[Slot, dict[Ballot, bytes]] = {}
         self._acceptors: dict[Slot, dict[Ballot, set[NodeId]]] = {}
         self._synced_accepts: dict[NodeId, dict[Slot, AcceptedValue]] = {node: {} for node in cluster.members}
-        """For each node and slot, the last accepted value that the node has synced."""
         self._ever_damaged: set[NodeId] = set()
         self.state_transfers = 0
         self.rebuilt = 0
@@ -270,7 +265,6 @@ class Checker(ReplyChecker):
                 observed.marked = record.learner
 
     def _choose(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
-        """Note that a majority has accepted ``value``. Apply chosen slots to the model, in order."""
         earlier_value = self.chosen.get(slot)
         if earlier_value is not None:
             if earlier_value != value:
@@ -293,7 +287,6 @@ class Checker(ReplyChecker):
         self._ever_damaged.add(node)
 
     def damaged(self) -> list[NodeId]:
-        """Nodes that are not rebuilt after disk damage, or whose journal still marks them as learners."""
         return [node for node, observed in self._watched.items() if observed.damaged or observed.marked]
 
     # --- replicas ----------------------------------------------------------------------
@@ -466,7 +459,6 @@ class Checker(ReplyChecker):
     # --- messages ------------------------------------------------------------------------
 
     def leaving(self, node: NodeId, replica: Replica, message: Message) -> None:
-        """Check a message that ``node`` is about to send."""
         message_type = type(message)
         observed = self._watched[node]
         if message_type is Accepted:
@@ -514,12 +506,10 @@ class Checker(ReplyChecker):
     # --- at rest ----------------------------------------------------------------------------
 
     def at_rest(self, replicas: dict[NodeId, Replica]) -> None:
-        """Check that every replica equals the model completely. Call this once all activity has ceased."""
         check_at_rest(self.bank, replicas)
 
 
 def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
-    """Check that a replica has the prepared transactions, locks and undo records that its log implies."""
     expected = bank.held_at(state.slot)  # what the model held after the replica's last applied slot
     two_phase = state.cross
     actual_prepared = {

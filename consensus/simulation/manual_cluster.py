@@ -67,9 +67,7 @@ class ManualCluster:
         self.intercept: Callable[[Flight], bool] = lambda flight: True
         """Called for each message that is sent. If it returns False, the message is dropped."""
         self.stuck: set[NodeId] = set()
-        """Nodes whose disk never finishes a sync."""
         self.stuck_checkpoints: set[NodeId] = set()
-        """Nodes whose checkpoints are not written."""
         self.stopped: set[NodeId] = set()
         self._cut_links: set[tuple[NodeId, NodeId]] = set()
         self._held_links: set[tuple[NodeId, NodeId]] = set()
@@ -128,7 +126,6 @@ class ManualCluster:
     # --- single events -----------------------------------------------------------------
 
     def step(self, node: NodeId, input: Input) -> None:
-        """Give one input to a node. Put the messages that it sends in flight, and record its replies."""
         sim_node = self.nodes[node]
         watch = self.watch
         watch(Note("input", node, input))
@@ -182,7 +179,6 @@ class ManualCluster:
         return len(flights)
 
     def drop(self, source: NodeId, target: NodeId) -> int:
-        """Drop the messages that are in flight on one link. Returns their number."""
         flights = [flight for flight in self.in_flight if (flight.source, flight.target) == (source, target)]
         self.in_flight = [
             flight for flight in self.in_flight if (flight.source, flight.target) != (source, target)
@@ -191,7 +187,6 @@ class ManualCluster:
         return len(flights)
 
     def sync(self, node: NodeId) -> bool:
-        """Write and sync the appended records of ``node``. Returns False if there are none."""
         sim_node = self.nodes[node]
         sim_node.disk.start_write()
         if sim_node.disk.writing is None:
@@ -229,11 +224,9 @@ class ManualCluster:
     # --- time --------------------------------------------------------------------------
 
     def pass_time(self, ms: float) -> None:
-        """Advance the clock, without running any events."""
         self.now_us += int(ms * 1000)
 
     def wake(self, node: NodeId) -> bool:
-        """Wake a node if its timer is due. Returns whether it was woken."""
         sim_node = self.nodes[node]
         replica = sim_node.replica
         if replica is None or node in self.stopped or replica.wake_at_us > self.now_us:
@@ -242,7 +235,6 @@ class ManualCluster:
         return True
 
     def run_due_events(self) -> None:
-        """Sync, deliver, wake and write checkpoints until nothing is due at the current time."""
         for _ in range(ROUNDS_MAX):
             if not self._run_one_event():
                 return
@@ -287,7 +279,6 @@ class ManualCluster:
         self.run_due_events()
 
     def run_until(self, condition: Callable[[], bool], within_ms: float = 10_000) -> None:
-        """Run, 5 ms at a time, until ``condition`` holds."""
         end_us = self.now_us + int(within_ms * 1000)
         self.run_due_events()
         while not condition():
@@ -311,7 +302,6 @@ class ManualCluster:
         self._held_links.add((source, target))
 
     def heal(self) -> None:
-        """Clear all link, disk and process faults."""
         self._cut_links.clear()
         self._held_links.clear()
         self.stuck.clear()
@@ -329,7 +319,6 @@ class ManualCluster:
         self.step(node.id, Wake())
 
     def lose_disk(self, node: NodeId) -> None:
-        """Stop the node and delete all its data."""
         if self.nodes[node].up:
             self.crash(node)
         self.nodes[node].disk.wipe()
@@ -340,5 +329,4 @@ class ManualCluster:
         self.step(node, self.nodes[node].freeze())
 
     def recover(self, node: NodeId) -> None:
-        """Undo :meth:`fail`, as the ``R`` command of a test set does."""
         self.step(node, self.nodes[node].thaw())

@@ -40,7 +40,6 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
 
 
 def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
-    """A configuration with two or three clusters, cross-cluster transactions, audits and faults."""
     rng = SeededRandom(seed, "clusters")
     base_config = draw_config(seed, schedule=[])
     limits: Limits = base_config.topology.limits

@@ -35,8 +35,6 @@ QUIET: Final = Profile()
 
 
 class Link:
-    """The connection from one endpoint to another. The reverse direction is a separate link."""
-
     __slots__ = ("cut", "delay_us", "draw", "loss")
 
     def __init__(self, draw: Callable[[], float]) -> None:
@@ -88,7 +86,6 @@ class Network:
         return (delay_us,)
 
     def _roll_to_delay_us(self, roll: float) -> int:
-        """Map ``roll``, a uniform random number in [0, 1), to a delay."""
         profile = self.profile
         if roll < profile.tail:
             return profile.delay_min_us + profile.delay_spread_us + int(roll / profile.tail * profile.tail_us)

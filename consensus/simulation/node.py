@@ -30,7 +30,6 @@ from consensus.simulation.invariants import Checker
 from consensus.simulation.seeded_random import key_of
 
 PPM: Final = 1_000_000
-"""The rate of an exact clock, in parts per million."""
 
 FAR_US = 1 << 60
 
@@ -119,7 +118,6 @@ class SimNode:
     # --- lifecycle -------------------------------------------------------------------
 
     def format(self) -> None:
-        """Create the data folder of a new bank, in which the first leader's ballot is already promised."""
         first_ballot = Ballot(1, self._topology.cluster_by_node[self.id].first_leader)
         self.disk.format(first_ballot)
         self.checker.formatted(self.id, first_ballot)
@@ -175,7 +173,6 @@ class SimNode:
         return outputs, sends
 
     def _release_sends(self, sends: list[Send]) -> list[Send]:
-        """Return the messages whose records are synced, and keep the rest. A frozen node sends nothing."""
         replica = self.replica
         assert replica is not None
         synced_position = replica.ctx.synced
@@ -192,7 +189,6 @@ class SimNode:
         return released_sends
 
     def finish_sync(self) -> Persisted:
-        """Complete the disk write that is in progress. Returns the input that reports this to the replica."""
         position, records = self.disk.finish_write()
         self.checker.synced(self.id, records)
         return Persisted(position)
@@ -212,7 +208,6 @@ class SimNode:
         return checkpoint_done
 
     def freeze(self) -> Freeze:
-        """Discard held-back and deferred messages. Returns the input that freezes the replica."""
         self._waiting_sends = []
         self.idle = []
         return Freeze()

@@ -134,7 +134,6 @@ def settle(world: World) -> None:
 
 
 def _run_to_rest(world: World) -> None:
-    """Run until the bank is at rest. Then check the state of every replica, and the total of all balances."""
     if not world.run_until(lambda: not unrest_reason(world), SETTLE_US):
         raise Violation(
             "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest_reason(world)}"
@@ -246,7 +245,6 @@ def run_seed(
 
 
 def _freeze_gc() -> None:
-    """Exempt existing objects, mostly modules, from garbage collection, and make collections rarer."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(_GC_THRESHOLD)
@@ -254,7 +252,6 @@ def _freeze_gc() -> None:
 
 @contextmanager
 def _infrequent_gc() -> Iterator[None]:
-    """Collect the objects of earlier runs, then raise the collector's threshold inside the block."""
     gc.collect()
     old_threshold = gc.get_threshold()
     gc.set_threshold(_GC_THRESHOLD)
@@ -285,8 +282,6 @@ def _shrink_schedule(
     scenario: str,
     until_us: int,
 ) -> tuple[list[Fault], World, Violation]:
-    """Find a smaller schedule that breaks the same invariant."""
-
     def still_fails(candidate: list[Fault]) -> bool:
         nonlocal world, violation
         config = config_of(seed, candidate, scenario)
@@ -334,7 +329,6 @@ def _run_in_context(
 
 
 def coverage(world: World) -> dict[str, Any]:
-    """Counts that ``simulate --json`` reports as ``coverage``."""
     return {
         "committed": world.committed,
         "cross": sum(client.cross_cluster_commits for client in world.clients.values()),
@@ -346,7 +340,6 @@ def coverage(world: World) -> dict[str, Any]:
 
 
 def other_event_counts(world: World) -> dict[str, Any]:
-    """Counts that ``simulate --json`` reports as ``seen``. Some of them are zero for many seeds."""
     clients = world.clients.values()
     checkers = world.checkers.values()
     return {
@@ -407,7 +400,6 @@ def _steps_per_second(runs: list[Run]) -> int:
 
 
 def _assertion_location(error: AssertionError) -> str:
-    """Describe an assertion that has no message, by naming the function and module in which it failed."""
     traceback = error.__traceback__
     while traceback is not None and traceback.tb_next is not None:
         traceback = traceback.tb_next

@@ -90,7 +90,6 @@ SCENARIOS: Final[dict[str, Scenario]] = {
 
 
 def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -> Config:
-    """The configuration for ``seed`` in a scenario. ``schedule`` replaces the random faults."""
     scenario = SCENARIOS[name]
     base_config = cross_config(seed, schedule=[])
     limits = Limits(checkpoint_slots=60, retain_slots=30)

@@ -21,13 +21,11 @@ T = TypeVar("T")
 
 
 def key_of(seed: int, *name: object) -> int:
-    """Hash ``seed`` and a stream's name into a 64-bit seed for that stream."""
     text = repr((seed, name)).encode()
     return int.from_bytes(blake2b(text, digest_size=8).digest(), "little")
 
 
 def stream(seed: int, *name: object) -> Callable[[], float]:
-    """A function that returns the stream's next number, uniform in [0, 1)."""
     return Random(key_of(seed, *name)).random
 
 
@@ -52,7 +50,6 @@ class SeededRandom:
         return choices[int(self._next() * len(choices))]
 
     def subset(self, choices: Sequence[T], probability: float) -> list[T]:
-        """Select each of ``choices`` with ``probability``, keeping their order."""
         return [choice for choice in choices if self._next() < probability]
 
     def raw(self, size: int) -> bytes:

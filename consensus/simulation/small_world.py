@@ -105,7 +105,6 @@ class NodeSnapshot:
         self.key = (run.node, budget, _memory_key(replica), disk_key)
 
     def run(self, topology: Topology) -> ReplicaDriver:
-        """Rebuild a replica in this state, by replaying the stored inputs."""
         run = ReplicaDriver(self.node, topology, self.records, self.fresh)
         for now_us, input in self.inputs:
             run.feed(now_us, input)
@@ -225,7 +224,6 @@ def act(
 
 
 def _propose_slot(run: ReplicaDriver, number: int) -> None:
-    """Make the leader propose one slot, by opening a client session."""
     leader = run.replica.leader
     assert leader is not None
     slot = leader.next_slot
@@ -235,7 +233,6 @@ def _propose_slot(run: ReplicaDriver, number: int) -> None:
 
 
 def _campaign(run: ReplicaDriver) -> None:
-    """The election timeout expires, and another node grants the pre-vote."""
     election = run.replica.election
     run.wake_until(lambda: election.phase is Phase.PREVOTE)
     peer = run.replica.ctx.others[0]
@@ -262,7 +259,6 @@ def _entry_by_slot(replica: Replica) -> dict[Slot, Any]:
 
 
 def _memory_key(replica: Replica) -> tuple[Any, ...]:
-    """The part of a snapshot's key that describes the running replica."""
     acceptor, election, leader, catchup = replica.acceptor, replica.election, replica.leader, replica.catchup
     entries = _entry_by_slot(replica)
     chosen_slots = {slot for slot, entry in entries.items() if entry.chosen}
@@ -295,7 +291,6 @@ def _memory_key(replica: Replica) -> tuple[Any, ...]:
 
 
 def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> tuple[Any, ...]:
-    """The part of a snapshot's key that describes what a restart would recover."""
     recovered = rebuild(
         Recovered(incarnation=1, bootstrap=False, learner=False, records=list(records)),
         topology,
@@ -370,7 +365,6 @@ def find_chosen_values(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot,
 
 
 def describe(value: bytes) -> str:
-    """Describe a slot's value by its entry types and the ballot in which it was first proposed."""
     batch = decode_batch(value)
     entry_types = ", ".join(type(entry).__name__ for entry in batch.entries) or "a no-op"
     return f"{entry_types} of ballot {tuple(batch.ballot)}"

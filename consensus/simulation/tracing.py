@@ -184,7 +184,6 @@ class Tracer:
         number: int,
         why: str,
     ) -> None:
-        """Trace a message that is lost, or that arrives at a node that is down."""
         self._now_us = world.now_us
         message_type = type(message)
         if message_type in ELECTION_KINDS:

@@ -43,8 +43,6 @@ class AccountContents(NamedTuple):
 
 
 class WholeBank:
-    """Tracks the two-phase commit decisions, the account owners and the money of all clusters."""
-
     def __init__(self, topology: Topology) -> None:
         self.clusters = frozenset(cluster.id for cluster in topology.clusters)
         self.money = topology.initial_balance * topology.accounts
@@ -58,7 +56,6 @@ class WholeBank:
         self._aborted_attempts: set[tuple[TxId, ClusterId, int]] = set()
         """Attempts (transaction, coordinator, attempt slot) that a participant aborted."""
         self._client_outcomes: dict[TxId, Any] = {}
-        """The first outcome that a client received for each transaction."""
         self._evicted_by: dict[TxId, set[ClusterId]] = {}
         """Clusters that evicted a transaction's session while the client was still using that session."""
         self._prepared_parts: dict[TxId, dict[ClusterId, Part]] = {}
@@ -96,7 +93,6 @@ class WholeBank:
         commit: bool,
         legs: dict[ClusterId, tuple[int, ...]],
     ) -> dict[ClusterId, Part]:
-        """Record that ``coordinator`` decided the attempt that it prepared in ``attempt_slot``."""
         # If another cluster has evicted the session, the transaction may run again with a different outcome.
         # The new decision then replaces the old one.
         is_evicted_elsewhere = self._evicted_by.get(tx, {coordinator}) != {coordinator}
@@ -122,7 +118,6 @@ class WholeBank:
         return parts
 
     def settled(self, cluster: ClusterId, tx: TxId, attempt: tuple[ClusterId, int], commit: bool) -> None:
-        """Record that the participant ``cluster`` applied the decision on ``attempt`` (coordinator, slot)."""
         self._prepared_parts[tx].pop(cluster, None)
         if commit:
             if not self._is_committed.get(tx):
@@ -214,7 +209,6 @@ class WholeBank:
 
     @renamed.arguments(balances="total_balance")
     def at_rest(self, total_balance: int) -> None:
-        """Run the final checks, once all activity has ceased."""
         self._check_aborts()
         if self._unapplied_changes:
             raise WholeBankError(f"committed, but not in every cluster: {sorted(self._unapplied_changes)}")

@@ -148,7 +148,6 @@ class World:
         heappush(self._queue, (at_us, next(self._event_numbers), act, argument))
 
     def run(self, steps: int, end_us: int = FAR_US) -> None:
-        """Process events until the replicas have made ``steps`` steps in total, or time passes ``end_us``."""
         queue = self._queue  # a heap; queue[0][0] is the due time of the next event
         while self.steps < steps and queue[0][0] <= end_us:
             self.events += 1
@@ -253,14 +252,12 @@ class World:
             self.step(node, InputGroup(inputs))
 
     def _crashed_by_hook(self, act: str, phase: str, node: SimNode, subject: Any, other: NodeId = 0) -> bool:
-        """Call the hook, which must be set. Returns whether it crashed the node."""
         assert self.hook is not None
         life = node.life
         self.hook(Moment(act, phase, node.id, subject, other))
         return node.replica is None or node.life != life
 
     def start_write(self, node: SimNode) -> None:
-        """Start to write appended records, unless a write is in flight or the disk is stuck."""
         if not node.disk_stuck and node.disk.start_write():
             self.push(self.now_us + self._draw_sync_us(node), self._synced, (node, node.life))
 
@@ -345,7 +342,6 @@ class World:
             node.idle.append(Idle(*argument, node.clock.local(self.now_us)))
 
     def _take_idle_inputs(self, node: SimNode, only_from: NodeId = _ALL_SENDERS) -> list[Input]:
-        """Dequeue the idle messages from the sender ``only_from``, as inputs for the node's next step."""
         inputs: list[Input] = []
         if not node.idle:
             return inputs
@@ -361,7 +357,6 @@ class World:
         return inputs
 
     def _trace_undelivered(self, argument: tuple[NodeId, NodeId, Any, int], reason: str) -> None:
-        """Trace a message that arrives at a node that has crashed or is simulating a disconnection."""
         source, target, message, trace_number = argument
         if self.tracer is not None and trace_number:
             data = message if type(message) is bytes else encode(message)
@@ -399,7 +394,6 @@ class World:
         self.step(node, completion)
 
     def boot(self, node: SimNode) -> None:
-        """Restart a node's process, unless it is already running."""
         if node.replica is None:
             node.clock.paused_until_us = 0
             node.boot()
@@ -435,7 +429,6 @@ class World:
         self.step(node, Disconnected(connection))
 
     def _tick(self, client: SimClient) -> None:
-        """Let the client send its requests. Schedule its next tick, unless it has finished for good."""
         frames, wait_us = client.tick(self.now_us)
         if frames:
             self._send_frames(client, frames)

@@ -139,7 +139,6 @@ class EngineClient:
 
 
 def _required_versions(conditions: Sequence[int]) -> dict[int, int]:
-    """Map each account to its required version. ``conditions`` is a flat list of (account, kind, value)."""
     accounts, kinds, versions = conditions[::3], set(conditions[1::3]), conditions[2::3]
     assert kinds <= {Condition.VERSION_EQUALS}, f"the engine does not support conditions of kinds {kinds}"
     return dict(zip(accounts, versions, strict=True))

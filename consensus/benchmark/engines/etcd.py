@@ -39,7 +39,6 @@ MEMBERS: Final = 3
 START_TIMEOUT_S: Final = 60.0
 STOP_TIMEOUT_S: Final = 10.0
 SETTLE_S: Final = 20.0
-"""How long the audit waits for all members to reach the same state."""
 POLL_S: Final = 0.1
 OPERATIONS_MAX: Final = 128
 """etcd's default limit on the number of operations in one transaction."""
@@ -62,7 +61,6 @@ def key_of(account: int) -> bytes:
 
 @asynccontextmanager
 async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
-    """Start three members and create the accounts. On exit, stop the members and delete their data."""
     program = etcd_path()
     ports = free_ports(2 * MEMBERS)
     client_ports, peer_ports = ports[:MEMBERS], ports[MEMBERS:]

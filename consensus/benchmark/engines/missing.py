@@ -30,7 +30,6 @@ def postgres_bin_folder() -> Path:
 
 
 def _postgres_version(initdb: Path) -> list[int]:
-    """The version in a path such as ``/usr/lib/postgresql/9.6/bin/initdb``, here ``[9, 6]``."""
     version_folder = initdb.parts[-3]
     return [int(part) for part in version_folder.split(".") if part.isdecimal()]
 
@@ -67,7 +66,6 @@ def _is_importable(module: str) -> bool:
 
 
 def missing_engines() -> dict[str, str]:
-    """Map each engine that cannot run on this machine to a message that says what to install."""
     messages = {}
     for engine in (POSTGRES, ETCD):
         try:

@@ -38,7 +38,6 @@ POLL_S: Final = 0.1
 USER: Final = "postgres"
 DATABASE: Final = "postgres"
 SETTLE_S: Final = 20.0
-"""How long the audit waits for the standbys to catch up with their primary."""
 SCHEMA: Final = """
 CREATE TABLE accounts (
   id integer PRIMARY KEY, balance bigint NOT NULL CHECK (balance >= 0), version integer NOT NULL
@@ -102,7 +101,6 @@ class PostgresBank(NamedTuple):
 
 @asynccontextmanager
 async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[PostgresBank]:
-    """Start the primaries and standbys, and create the accounts. On exit, stop them and delete their data."""
     bin_folder = postgres_bin_folder()
     with temporary_folder("paxos-bank-postgres-") as temp_folder:
         temp_folder.chmod(0o755)
@@ -259,7 +257,6 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
 
 
 async def _fetch_state(bank: PostgresBank, server: Server) -> tuple[int, str, int]:
-    """The total balance, a digest of all rows, and the number of transactions that are still prepared."""
     async with _connected(bank.socket, server.port) as connection:
         total, digest = await connection.fetchrow(STATE_QUERY)
         prepared_count = await connection.fetchval("SELECT count(*) FROM pg_prepared_xacts")

@@ -133,7 +133,6 @@ class Block:
         return [self._decode(start + 1, end).strip() for start, end in pairwise(boundaries)]
 
     def line(self, byte_offset: int) -> int:
-        """The line number in the file, counted from 1, of the row that contains ``byte_offset``."""
         if self._row_line_numbers is not None:
             row = int(np.searchsorted(self._boundaries[self._first_boundaries], byte_offset)) - 1
             return self._lines_before + int(self._row_line_numbers[self._row_has_text][row])
@@ -259,7 +258,6 @@ class Block:
         return hashes
 
     def is_hexadecimal(self, cells: Cells) -> Flags:
-        """Flag the cells that have only hexadecimal digits and dashes."""
         other_offsets = np.flatnonzero(np.frombuffer(self._bytes.translate(_IS_NOT_HEXADECIMAL), np.bool_))
         flags: Flags = other_offsets[np.searchsorted(other_offsets, cells.starts)] >= cells.ends
         return flags
@@ -286,7 +284,6 @@ class Block:
     # --- internals ------------------------------------------------------------------
 
     def _find_next(self, char: str, starts: IntArray) -> IntArray:
-        """The offset of the next ``char`` at or after each of ``starts``, or the end of the block."""
         offsets = self._char_offsets.get(char)
         if offsets is None:
             offsets = np.append(np.flatnonzero(self._data == ord(char)), len(self._data))

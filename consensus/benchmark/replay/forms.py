@@ -90,7 +90,6 @@ class OwnFormatParser:
         self._time_decimal_mark = "." if table.separator == "," else ","
 
     def read(self, block: Block, transfers_max: int) -> NDArray[Any]:
-        """Parse the first ``transfers_max`` transfers of a block, as :data:`.transfers.RECORD`."""
         cells = {field: block.column(index) for field, index in self._columns.items()}
         records = np.zeros(block.rows, RECORD)
         time_digits, powers, is_valid = block.parse_numbers(cells["time"], self._time_decimal_mark)
@@ -230,7 +229,6 @@ class ForeignFormatParser:
         return at_s
 
     def _reverse_deposits(self, block: Block, rows: IntArray, records: NDArray[Any]) -> None:
-        """Swap payer and payee in the records that are deposits. ``rows`` has each record's row index."""
         if self._table.kind is None:  # no column has the type of transaction
             return
         type_cells = block.column(self._table.kind).select_rows(rows)

@@ -32,7 +32,6 @@ _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
 TRUNCATED_FROM_POWER: Final = 11
 """Spreadsheets drop the last digits of numbers from ``10**TRUNCATED_FROM_POWER`` upwards."""
 NO_ACCOUNT: Final = np.uint64(0)
-"""The key of a cell that names no account."""
 HEX_CHARS_MIN: Final = 32
 """Without ``0x``, a name of hexadecimal digits must be this long to count as a number, as a UUID is."""
 _MISSING_PACKED: Final = (
@@ -186,7 +185,6 @@ class Accounts:
         return numbers if numbers.min() >= 1 and numbers.max() <= highest_account else None
 
     def _find_slots(self, keys: Words) -> IntArray:
-        """Find the slot of each key by linear probing. A new key is stored in a free slot."""
         mask = len(self._keys) - 1
         slots = (keys & np.uint64(mask)).astype(np.int64)
         pending_positions = np.arange(len(keys))

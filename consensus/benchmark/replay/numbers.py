@@ -27,7 +27,6 @@ _GROUPED_BY_THOUSANDS: Final = {
     ",": re.compile(r"(-?\d{1,3}(?:\.\d{3})+)(?:,(\d+))?"),
 }
 _SPACE_OR_APOSTROPHE: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
-"""A thousands separator as in 1 234 or 1'234."""
 _FLOAT_NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
 """Matches a fraction that ends in a floating-point rounding error, as in 12.300000000000001."""
 NOISE_DIGITS: Final = (15, 18)
@@ -41,7 +40,6 @@ class Numbers:
         self.mark = mark
 
     def detect_decimal_mark(self, cells: Iterable[str]) -> None:
-        """Set ``mark`` from the first of ``cells`` whose decimal mark is unambiguous."""
         for cell in cells:
             if self.mark:
                 return

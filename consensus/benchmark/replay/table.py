@@ -28,10 +28,8 @@ HEADER_LINES: Final = 50
 """How many lines are searched for the header. Exported files may have titles and notes above it."""
 SAMPLE_LINES: Final = 1_000
 SAMPLE_CHARS: Final = 4 << 20
-"""Formats are detected from a sample that ends after ``SAMPLE_LINES`` lines or this many characters."""
 COLUMNS_MAX: Final = 2_000
 LISTED_MAX: Final = 40
-"""Maximum number of columns listed in a message, and of characters per column name."""
 COMMON_NAMES: Final[dict[str, tuple[str, ...]]] = {
     "time": (
         "time", "timestamp", "unixtimestamp", "blocktimestamp", "trantimestamp", "datetimeutc", "datetime",
@@ -113,7 +111,6 @@ def read_sample(file: TextSource) -> list[str]:
 
 
 def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str]) -> Table:
-    """Find the table that begins in ``lines``."""
     # The likeliest header so far, for the error message. Its score is (recognised fields, cells).
     best_score = (0, 0)
     best_names: list[str] = []
@@ -202,7 +199,6 @@ def _table_without_header(lines: Sequence[str]) -> Table | None:
 
 
 def looks_like_comment(row: Sequence[str]) -> bool:
-    """Whether a row is blank, or begins like a comment or a Markdown fence."""
     return not any(map(str.strip, row)) or row[0].lstrip().startswith(("```", "#", "%"))
 
 

@@ -60,7 +60,6 @@ class Times:
 
     @property
     def problem_description(self) -> str:
-        """The text that completes the message "the time <cell> is …" if a cell cannot be parsed."""
         return f"not a number of {self.form}" if self.unit_s else "not a date like 2017-01-31 13:45"
 
     def read(self, cell: str) -> float:
@@ -87,7 +86,6 @@ def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str
 
 
 def is_date(cell: str) -> bool:
-    """Whether the cell starts with a numeric date, or contains a date with a month name."""
     if re.match(r"\s*\d{1,4}([-/.])\d{1,2}\1\d{1,4}(?!\d)", cell):
         return True
     return (
@@ -121,7 +119,6 @@ def _to_24_hour(hour: int, am_pm: str | None) -> int:
 
 
 def _detect_unit(column: str, all_columns: Collection[str], value: float) -> str:
-    """Guess the format of a numeric time column from the column names and its first ``value``."""
     if "date" in column and (
         YYYYMMDD_RANGE[0] <= value <= YYYYMMDD_RANGE[1] or YYMMDD_RANGE[0] <= value <= YYMMDD_RANGE[1]
     ):

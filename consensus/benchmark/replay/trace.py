@@ -234,7 +234,6 @@ def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objec
 def _write_transfers(
     path: str, plan: _Plan, blocks: Iterator[Block], writer: Writer, limit: int, on_progress: Progress | None
 ) -> None:
-    """Write the transfers of all rows, or only the first ``limit`` if that is not 0."""
     last_report_at_s = time.monotonic()
     for block in blocks:
         try:
@@ -254,7 +253,6 @@ def _write_transfers(
 
 
 def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_account_count: int) -> Trace:
-    """Number the accounts, choose the unit of amounts, and put the transfers in order."""
     trace_accounts, table, left_out = plan.accounts, plan.table, plan.left_out
     # trace_accounts is None for the project's own format, whose rows already hold account numbers. In other
     # formats, accounts keep their names if all are valid account numbers, and are renumbered otherwise.

@@ -36,7 +36,6 @@ from consensus.redistribution.reshard import Reshard, reshard
 LOG_ENTRIES_MAX: Final = 500
 """The maximum number of log slots that a node returns in one reply. The REST API has the same limit."""
 CATCH_UP_TIMEOUT_S: Final = 1.0
-"""How long to wait for the replicas to catch up before their balances are shown."""
 
 
 class LocalBackend:
@@ -234,7 +233,6 @@ async def local_backend(
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:
-    """Convert one slot from a node's reply to the operator command ``log``."""
     command_texts = [_command_text(command) for command in entry["entries"]]
     ballot_round, node = entry["ballot"]
     return LogEntry(entry["slot"], (ballot_round, node), entry["state"], "; ".join(command_texts) or "no-op")

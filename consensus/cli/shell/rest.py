@@ -265,7 +265,6 @@ class SiteBackend:
 
 
 def site_backend(options: dict[str, Any]) -> SiteBackend:
-    """The site of a command's ``--site`` and ``--token``."""
     return SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
 
 

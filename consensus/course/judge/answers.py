@@ -101,7 +101,6 @@ def outcome_of(reply: Reply) -> str:
 
 
 def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
-    """Judge the answer to a transfer, and update ``expected`` with what it reveals about the state."""
     outcome = outcome_of(reply)
     accounts = (transfer.sender, transfer.receiver)
     if not expected.moves_money(transfer):

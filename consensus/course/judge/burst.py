@@ -207,7 +207,6 @@ class BurstRun:
         self._faults_due = asyncio.Event()
 
     async def run(self) -> None:
-        """Run the burst, send one transfer alone, read every account, and judge all answers together."""
         nodes = list(self._topology.nodes)
         processes = await start_bank(self._program, self._topology, nodes, self._marks, self._rules)
         if self._burst.killed and not processes:

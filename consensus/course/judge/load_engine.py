@@ -95,8 +95,6 @@ async def _reset_and_wrap(program: Program, name: str, topology: Topology, remar
 
 
 class LoadCheck:
-    """Compares the program's balances with ``ledger``, which adds up the transfers of the benchmark."""
-
     def __init__(self, requests: Requests, topology: Topology, ledger: LoadLedger) -> None:
         self._requests = requests
         self._topology = topology
@@ -233,8 +231,6 @@ class NoOutcomeError(Exception):
 
 
 class ProgramClient(EngineClient):
-    """Sends transfers and reads to the program, and records the transfers' outcomes in ``ledger``."""
-
     failures = (NoOutcomeError, ProgramError)
 
     def __init__(self, requests: Requests, topology: Topology, ledger: LoadLedger) -> None:
@@ -284,8 +280,6 @@ class ProgramClient(EngineClient):
 
 
 class LoadLedger:
-    """Adds up a benchmark's transfers for each account. Every account starts with the balance ``initial``."""
-
     def __init__(self, initial: int) -> None:
         self._initial_balance = initial
         self._committed_change: defaultdict[int, int] = defaultdict(int)
@@ -313,7 +307,6 @@ class LoadLedger:
         return sorted(self._unknown_change_range)
 
     def bounds(self, account: int) -> tuple[int, int]:
-        """The minimum and maximum balance that the answers allow."""
         committed_balance = self._initial_balance + self._committed_change.get(account, 0)
         min_change, max_change = self._unknown_change_range.get(account, (0, 0))
         return committed_balance + min_change, committed_balance + max_change

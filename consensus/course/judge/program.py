@@ -187,7 +187,6 @@ class Program:
             exit_task.cancel()
 
     async def _read_lines(self) -> str:
-        """Handle output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
         assert self._process.stdout is not None
         while True:
             try:

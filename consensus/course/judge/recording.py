@@ -166,7 +166,6 @@ class SetRecording(Witness):
     # --- afterwards -------------------------------------------------------
 
     def write(self, path: Path) -> None:
-        """Write the recording, gzipped, with the result of the set at its end."""
         self._add_lost_marks()
         early_end_reason = self._marks.ended
         if early_end_reason:
@@ -196,7 +195,6 @@ def _is_retry(earlier: dict[str, Any], request: dict[str, Any]) -> bool:
 
 
 def _few_values(values_by_key: Mapping[int, set[int] | None]) -> dict[str, list[int]]:
-    """Leave out what may have too many values to show."""
     return {
         str(key): sorted(values)
         for key, values in values_by_key.items()

@@ -96,7 +96,6 @@ class SetRun:
         """The commands run so far, in the format of :class:`Oracle`, the reference model of a bank."""
 
     async def run(self) -> None:
-        """Run the set, stopping early once all its marks are lost."""
         marks = self._marks
         await start_bank(self._program, self._topology, self._initially_live_nodes, marks, self._rules)
         for position, command in enumerate(self._test_set.commands, 1):
@@ -224,7 +223,6 @@ class SetRun:
         await self._check_print_view()
 
     def _reference_balances(self, accounts: Sequence[int]) -> dict[int, dict[int, int]]:
-        """The expected balances of ``accounts`` according to the reference model, by account and node."""
         topology = self._topology
         cluster_count, nodes_per_cluster = len(topology.clusters), len(topology.clusters[0].members)
         oracle = Oracle(cluster_count, nodes_per_cluster, topology.accounts, topology.initial_balance)
@@ -239,7 +237,6 @@ class SetRun:
         await self._check(AFTERWARDS, f"PrintBalance({account})", attempt)
 
     async def _ask_print_balance(self, account: int) -> Reply:
-        """Send PrintBalance, and store the balances from the answer in the set's result."""
         reply = await self._program.ask("print_balance", account=account)
         if isinstance(reply.value, PrintBalanceAnswer):
             balance_by_node, members = reply.value.nodes, self._expectations.members(account)

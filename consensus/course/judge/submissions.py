@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 PROGRAM: Final = "my-bank"
-"""The name that the executable must have if a submission is a folder."""
 
 
 class Submission(NamedTuple):

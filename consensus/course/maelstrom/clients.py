@@ -132,7 +132,6 @@ class Load:
                 await self._workload.take_turn(client.name, ask)
 
     async def perform_request(self, client: Client, node: str, request: Body) -> Operation:
-        """Send a request, wait for its outcome, and pass both to the workload for checking."""
         timeout_s = self._workload.timeout_s
         operation = Operation(client.name, node, request, self._clock_ns())
         reply = await client.ask(node, request, timeout_s)

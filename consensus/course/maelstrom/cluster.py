@@ -156,7 +156,6 @@ class NodeProcess:
             exit_task.cancel()
 
     async def _forward_stdout(self) -> str:
-        """Forward output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
         partial_line = bytearray()
         while chunk := await self._stdout.read(CHUNK_BYTES):
             partial_line += chunk
@@ -170,7 +169,6 @@ class NodeProcess:
         return ""
 
     def _forward_line(self, line: bytes) -> str:
-        """Send the message in ``line``. Returns the protocol rule that it breaks, or "" if it is valid."""
         if not line.strip():
             return ""
         excerpt = line[:EXCERPT_MAX].decode(errors="replace").strip()

@@ -41,7 +41,6 @@ class Nemesis:
         self._stopping = asyncio.Event()
 
     def was_out(self, node: str, begin_ns: int, end_ns: int) -> bool:
-        """Whether the node was killed or paused at some time in the period."""
         return any(
             since_ns <= end_ns and begin_ns <= until_ns for since_ns, until_ns in self._outages_ns[node]
         )

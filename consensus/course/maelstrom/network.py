@@ -133,7 +133,6 @@ class Network:
                     self._observer.healed(source, target)
 
     def send(self, message: Message) -> None:
-        """Deliver a message now or after a delay, or drop it."""
         kind = str(msgspec.json.decode(message.body, type=Head).type)
         if message.dest not in self._receivers or message.src not in self._receivers:
             unknown_name = message.src if message.dest in self._receivers else message.dest

@@ -49,7 +49,6 @@ WORKLOADS: Final[dict[str, type[Workload]]] = {
     "kafka": Kafka,
 }
 START_S: Final = 30.0
-"""Timeout for the answers to ``init`` and ``topology``."""
 RECOVERY_S: Final = 10.0
 """Time that the nodes get to converge after the load has stopped."""
 RECOVERY_DELAYS: Final = 20
@@ -120,7 +119,6 @@ class Run:
         return time.monotonic_ns() - self._begin_ns
 
     async def execute(self, cluster: Cluster) -> None:
-        """Initialize the nodes, send the load under faults, and read the nodes' final values."""
         plan = self.plan
         for name, handler in self.services.items():
             self.network.join(name, partial(self._serve, cluster, handler))

@@ -106,7 +106,6 @@ class SequentialStore(Store):
         self._latest_version = 0
         """The version of the whole store, which is the number of changes so far."""
         self._history_by_key: dict[bytes, list[_Entry]] = {}
-        """The recent values of each key, oldest first."""
         self._version_seen_by: dict[str, int] = {}
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:

@@ -112,7 +112,6 @@ class LostTime:
 
 
 def _threads(pid: int) -> Iterator[str]:
-    """The folders in ``/proc`` of the threads of a process and of its descendants."""
     with contextlib.suppress(OSError):
         for thread in Path(f"/proc/{pid}/task").iterdir():
             yield str(thread)

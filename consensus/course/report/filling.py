@@ -79,7 +79,6 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: CaseR
 
 
 def _printed_balances(tables: Iterable[Table]) -> dict[str, dict[str, int]]:
-    """The balances in the tables, as account → node → balance. A set's report has the same shape."""
     balances: dict[str, dict[str, int]] = {}
     for table in tables:
         for row in table.rows:
@@ -145,7 +144,6 @@ def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
 
 
 def bench_arguments(parameters: dict[str, Any]) -> str:
-    """The options of ``manage.py bench`` that repeat a run with these parameters."""
     parameter_by_option = {
         "transactions": "transactions",
         "read-only": "read_pct",

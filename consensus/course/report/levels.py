@@ -41,7 +41,6 @@ class Comparison(msgspec.Struct, frozen=True):
 async def compare(
     load: BenchOptions, measure: Callable[[BenchOptions], Awaitable[dict[str, Any]]]
 ) -> tuple[Comparison, list[dict[str, Any]]]:
-    """Measure both levels in turn. Returns the comparison and the result of each run."""
     rounds: dict[str, list[Round]] = {level: [] for level in LEVEL_DESCRIPTIONS}
     results = []
     for round_index in range(ROUNDS):

@@ -37,7 +37,6 @@ class Table(msgspec.Struct, frozen=True):
 
 
 def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, list[AccountId]]:
-    """The accounts that a test set uses, grouped by the cluster that owned them initially."""
     used_accounts = sorted({account for command in test_set.commands for account in command.accounts})
     accounts_by_cluster_id: dict[int, list[AccountId]] = {}
     for account in used_accounts:
@@ -122,7 +121,6 @@ def why_moved(
     new_cluster_by_account: Mapping[AccountId, ClusterId],
     topology: Topology,
 ) -> str:
-    """Say how many of an account's transactions crossed clusters before the moves, and how many would now."""
     old_placements = [
         {party: cluster.id for party in accounts if (cluster := topology.initial_owner(party)) is not None}
         for accounts in transactions

@@ -102,7 +102,6 @@ class _Replay:
             self._absences.setdefault(node, Absence(node, index))
 
     def _recover(self, node: NodeId) -> None:
-        """Mark a node as live. If its cluster then has a majority, all live members catch up."""
         self._live_nodes.add(node)
         cluster = self._topology.cluster_by_node[node]
         if self._has_majority(cluster):

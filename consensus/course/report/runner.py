@@ -93,7 +93,6 @@ async def _compile_partitioner(cases: Sequence[Case]) -> None:
 
 
 def plan_stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
-    """Group the cases into stages by the shape of their bank. The stages of measured cases come last."""
     parallel_cases: dict[Shape, list[Case]] = {}
     measured_cases: dict[Shape, list[Case]] = {}
     for case in cases:
@@ -117,7 +116,6 @@ class _FormRunner:
         self._listener = listener
 
     def can_run(self, case: Case) -> bool:
-        """Whether the case has a load or a test set to run. If not, the case is recorded as failed."""
         if case.load is not None or case.number in self.sets:
             return True
         set_numbers = ", ".join(map(str, self.sets))

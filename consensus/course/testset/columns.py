@@ -17,7 +17,6 @@ COLUMNS: Final = ("set number", "transactions", "live nodes")
 SET_NUMBER_COLUMN, COMMANDS_COLUMN, LIVE_NODES_COLUMN = COLUMNS
 STANDARD_HEADER: Final = "Set Number,Transactions,Live Nodes"
 TITLE_ROWS_MAX: Final = 100
-"""The header must be within this many rows of the top."""
 SAMPLE_ROWS: Final = 300
 HEAD_ROWS: Final = TITLE_ROWS_MAX + SAMPLE_ROWS
 
@@ -100,7 +99,6 @@ def is_whole_list(text: str) -> bool:
 
 
 def is_decoration(row: Row) -> bool:
-    """Whether a row below the header is a comment, a horizontal rule, or a repeated header."""
     first_text, *other_texts = [text for cell in row if (text := tidy(cell).text)] or [""]
     is_comment = COMMENT.match(first_text) is not None and not any(map(_COMMAND.match, other_texts))
     return (

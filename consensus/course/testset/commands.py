@@ -76,7 +76,6 @@ _USUAL_FAILURE: Final = re.compile(r"([FR])\(n([1-9]\d?)\)")
 _ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
 )
-"""Matches one command in a cell that may hold several."""
 _VERB: Final = re.compile(r"(?:(transfer|send|pay|tx|t)|balance|getbalance|read|b)\s*(?=\()", re.IGNORECASE)
 """A word before the parentheses, as in ``transfer(1, 2, 3)``. Group 1 is set if it means a transfer."""
 _BARE_TRANSFER: Final = re.compile(r"[\[{<]?\s*\d{1,18}\s*([,;])\s*\d{1,18}\s*\1\s*\d{1,18}\s*[\]}>]?")
@@ -175,7 +174,6 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_fault(self) -> bool:
-        """Whether the command makes a node fail or recover."""
         return self.kind in ("fail", "recover")
 
     @property

@@ -140,7 +140,6 @@ class Table:
 
 
 def _cell_pattern(separator: str) -> re.Pattern[str]:
-    """Matches one cell, with or without quotes, and the separator or line end after it."""
     delimiter = re.escape(separator)
     blanks = " \t".replace(separator, "")  # a tab is not a blank if it is the separator
     return re.compile(

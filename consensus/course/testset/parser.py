@@ -175,7 +175,6 @@ class _Reader:
             raise FaultError(*excess_position, TOO_MANY_MESSAGE)
 
     def read_fast_path(self, fast_path: UsualRows) -> None:
-        """Read further rows of the current set, for as long as the fast path can parse them."""
         if not self.sets:
             return
         commands = self.sets[-1].commands
@@ -186,7 +185,6 @@ class _Reader:
             commands.append(command)
 
     def _pick_cells(self, row: Row) -> tuple[Cell, Cell, Cell]:
-        """The row's cells for the set number, the commands and the live nodes. A short row is padded."""
         table_width = self._columns.width
         extra_cells = [cell for cell in map(tidy, row[table_width:]) if cell.text]
         extra_texts = [cell.text for cell in extra_cells]
@@ -217,7 +215,6 @@ class _Reader:
         return bool(nodes) and (live_cell.text[:1] in ("[", "{") or nodes <= set(_nodes_if_any(live_cell)))
 
     def _begin_set(self, number_cell: Cell, live_cell: Cell, row: Row) -> None:
-        """Begin a new set, unless ``number_cell`` holds the number of the current set."""
         number = _parse_set_number(number_cell)
         if number is None:
             raise cell_error(

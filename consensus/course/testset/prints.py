@@ -12,9 +12,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 
 ACCOUNTS_MAX: Final = 1_000
-"""The most accounts that PrintDB shows for a node."""
 ASKED_MAX: Final = 5_000
-"""The most accounts that one request names."""
 
 
 class Stored(NamedTuple):

@@ -70,7 +70,6 @@ class SetReport(msgspec.Struct, frozen=True):
 
     @property
     def transactions(self) -> list[tuple[AccountId, ...]]:
-        """The accounts of each committed transfer."""
         return [
             result.accounts
             for result in self.commands

@@ -32,7 +32,6 @@ DEADLINE_S: Final = 5.0
 NO_MAJORITY_DEADLINE_S: Final = 0.5
 """A shorter deadline for reads that expect no answer, because they need a majority and there is none."""
 LEADER_TIMEOUT_S: Final = 5.0
-"""Timeout, at the start of a set, for each cluster with a majority to get its leader."""
 ELECTION_HOLD_S: Final = 60.0
 """Maximum time for which elections are suspended at the start of a set.
 
@@ -393,7 +392,6 @@ class _Run:
     # --- the report -------------------------------------------------------
 
     async def _read_balances(self) -> dict[str, dict[str, int]]:
-        """Read every account of the set on every node of its cluster, including failed nodes."""
         used_accounts = sorted(
             {account for command in self._test_set.commands for account in command.accounts}
         )

@@ -47,7 +47,6 @@ async def settle(
 
 
 def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool:
-    """Whether one of ``members`` is an idle leader, and all members match its ballot and applied slot."""
     if any(node not in statuses for node in members):
         return False
     member_statuses = [statuses[node] for node in members]
@@ -70,7 +69,6 @@ def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool
 
 
 async def _may_hold_lock(admin: AdminClient, nodes: list[NodeId], answered_tx_ids: set[str]) -> bool:
-    """Whether any node holds a lock of one of these transactions, or fails to reply."""
     replies = await admin.ask(nodes, "locks", timeout_s=ASK_TIMEOUT_S)
     if len(replies) < len(nodes):
         return True

@@ -27,7 +27,6 @@ from consensus.simulation.stepping.view import Board, Offers, Turn, View
 Mark = dict[str, Any]
 Replicas = Mapping[NodeId, Replica | None]
 COLUMNS: Final = 7
-"""The most columns of a log that the stage shows."""
 PILLS_MAX: Final = 6
 """The most pills on a link. The older messages of a longer queue share one."""
 BALLOT_HUES: Final = (1, 3, 6)
@@ -65,7 +64,6 @@ class Conflict(NamedTuple):
 
 
 def actor_of(move: str) -> NodeId | None:
-    """The node at which a move happens."""
     found = re.match(r"(?:deliver|request|drop|double) \d+-(\d{1,4})|(?!client)[a-z]+ (\d{1,4})(?: |$)", move)
     return int(found[1] or found[2]) if found else None
 

@@ -134,11 +134,9 @@ class SteppedCluster(ManualCluster):
         """The time of each node. Empty during the setup in ``__init__``, when all nodes share one clock."""
         self.sent: list[Sent] = []
         self.effects: list[str] = []
-        """Sentences that describe the effects of the current move."""
         self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
         """By slot: each value that some node has considered chosen, and the node that did so first."""
         self.answered = False
-        """Whether a client has received an outcome."""
         self.copies: dict[str, int] = {}
         """By name: how many copies of a message wait on its link. One with none can still be delivered."""
         self.overwriting: Sent | None = None
@@ -176,7 +174,6 @@ class SteppedCluster(ManualCluster):
     # --- moves -------------------------------------------------------------------------
 
     def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
-        """Deliver the message ``name``. With ``crash``, the receiver crashes before it syncs its disk."""
         sent_message = self.named(name)
         if self.film is not None:
             self.film.received(sent_message.source, sent_message.target, sent_message.message)
@@ -220,7 +217,6 @@ class SteppedCluster(ManualCluster):
             self._run_due_events(node)
 
     def announce(self, node: NodeId) -> None:
-        """The leader ``node`` announces up to which slot the log is chosen."""
         leader = self.replica(node).leader
         self.acting = (node, False)
         if leader is None:
@@ -246,7 +242,6 @@ class SteppedCluster(ManualCluster):
         self._submit_last_payment(node, leader.next_slot)
 
     def retry(self, node: NodeId) -> None:
-        """The client has received no answer, and sends its last payment again, to ``node``."""
         leader = self.replica(node).leader
         if leader is None:
             raise MoveError(f"n{node} does not lead: a client would ask another node")
@@ -282,7 +277,6 @@ class SteppedCluster(ManualCluster):
             self._check(node)
 
     def _run_due_events(self, node: NodeId) -> None:
-        """Sync the disk of ``node`` and run the timers that are due by its clock."""
         for _ in range(WAKES_MAX):
             replica = self.replica(node)
             if self.nodes[node].disk.dirty:
@@ -294,7 +288,6 @@ class SteppedCluster(ManualCluster):
         raise AssertionError(f"n{node} keeps waking up")
 
     def _wake_until(self, node: NodeId, condition: Any) -> None:
-        """Advance the clock of ``node`` from timer to timer until ``condition`` holds."""
         for _ in range(WAKES_MAX):
             if condition():
                 return
@@ -303,7 +296,6 @@ class SteppedCluster(ManualCluster):
         raise AssertionError(f"n{node}: the condition did not come true")
 
     def _send(self, flight: Flight) -> None:
-        """Add a message to ``sent``, unless it is a duplicate or of a type that the search leaves out."""
         if not self._clocks:  # still in the setup
             super()._send(flight)
             return
@@ -327,7 +319,6 @@ class SteppedCluster(ManualCluster):
     # --- observations --------------------------------------------------------------------
 
     def moves(self, node: NodeId) -> list[str]:
-        """The moves available to ``node``, other than message deliveries."""
         leader = self.replica(node).leader
         if leader is None:
             return [f"stand {node}", f"restart {node}"]
@@ -388,7 +379,6 @@ class SteppedCluster(ManualCluster):
         return total_by_account
 
     def _record_note(self, note: Note) -> None:
-        """Describe an output of a node (a journal record, a trace event or a reply) in ``effects``."""
         text = ""
         if note.kind == "persist":
             text = words.describe_record(note.what)

@@ -41,7 +41,6 @@ from consensus.simulation.world import World
 SLOTS_SHOWN: Final = 6
 MOVES_MAX: Final = 100
 CRASH_SUFFIX: Final = " crash"
-"""Suffix of a move after which the receiver crashes before it syncs its disk."""
 QueuedEvent = tuple[int, int, Callable[[Any], None], Any]
 """An event of the world's queue: (due time, tie-breaker, callback, the callback's argument)."""
 _MOVE_BY_NODE_CALLBACK: Final = {
@@ -52,7 +51,6 @@ _MOVE_BY_NODE_CALLBACK: Final = {
     "_end_turn": "turn",
     "_disconnect": "disconnect",
 }
-"""The move name for each simulator callback that concerns a single node."""
 
 
 class FailedRun(msgspec.Struct, frozen=True):
@@ -270,7 +268,6 @@ def play_run(run: FailedRun, get_moves: Callable[[], list[str]], tracer: Tracer 
 
 
 def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reason: str) -> View:
-    """Describe the world for the page, with each possible move listed under its message or node, if any."""
     event_by_move = {} if end else world.next_events()
     moves_by_node: dict[NodeId, list[str]] = {node: [] for node in world.nodes}
     messages: list[MessageView] = []

@@ -71,7 +71,6 @@ def _play(request: Request) -> View:
 
 
 def _play_with_trace(run: FailedRun, moves: list[str]) -> View:
-    """Make the moves in ``run``, and attach a trace of the whole run to the view."""
     trace_lines: list[bytes] = []
     config: Config = config_of(run.seed, run.schedule, run.scenario)
     view = play_run(run, lambda: moves, Tracer(config.topology, run.seed, trace_lines.append))

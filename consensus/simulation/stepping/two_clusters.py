@@ -34,7 +34,6 @@ class TwoClusters(SteppedCluster):
         self.pay(node=1, payer=PAYER, payee=PAYEE, amount=AMOUNT)
 
     def wait(self, node: NodeId) -> None:
-        """Let ten seconds pass at ``node``, and run its timers that expire in that time."""
         end_us = self._clocks[node] + WAIT_US
         while (due_us := self.replica(node).wake_at_us) <= end_us:
             self._clocks[node] = max(self._clocks[node], due_us)
@@ -49,7 +48,6 @@ class TwoClusters(SteppedCluster):
         return [f"wait {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Compare the state of the payment in both clusters, unless a node is down or does not lead yet."""
         if any(sim_node.replica is None or not sim_node.replica.leads for sim_node in self.nodes.values()):
             return
         check_payment(self.payment_state(1), self.payment_state(2))

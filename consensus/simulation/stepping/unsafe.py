@@ -29,7 +29,6 @@ class Patch(Protocol):
 
 
 def _send_without_sync(patch: Patch, message_type: type) -> None:
-    """Send messages of ``message_type`` without waiting for the journal to be synced."""
     original_send = Context.send
 
     def send_early(self: Context, to: Any, message: Any, after: int = 0, is_idle: bool = False) -> None:

@@ -126,7 +126,6 @@ class View(msgspec.Struct):
 
 
 def with_hash(view: View) -> View:
-    """Set the hash of ``view``, and return the view. ``trace`` and ``board`` are set afterwards."""
     view.hash = sha256(msgspec.json.encode(view)).hexdigest()[:16]
     return view
 

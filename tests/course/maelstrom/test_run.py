@@ -160,7 +160,7 @@ async def test_killed_node_loses_what_it_kept_in_memory(tmp_path: Path) -> None:
 async def test_slow_machine_withholds_only_what_depends_on_time(
     workload: str, mistake: str, verdict: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(verdict, "LOST_SHARE_MAX", -1.0)
+    monkeypatch.setattr("consensus.course.maelstrom.verdict.LOST_SHARE_MAX", -1.0)
     result, _ = await run_briefly(tmp_path, workload, [str(NODE_SCRIPT), workload, mistake], seconds=0.5)
     assert result.verdict == verdict
 

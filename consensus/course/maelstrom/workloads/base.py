@@ -92,7 +92,6 @@ class Workload(ABC):
         """Handle an operation without a usable answer: an error, a malformed answer or a timeout."""
 
     def check_final_reads(self, reads: Sequence[Operation]) -> Findings:
-        """Find anomalies in the answers of all nodes to :attr:`final_request`."""
         return Findings()
 
     def check(self) -> None:  # noqa: B027  (many workloads judge each answer as it comes)

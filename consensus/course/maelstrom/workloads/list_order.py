@@ -131,7 +131,6 @@ class ListHistory:
                 self._collect_reads(operation)
 
     def _collect_reads(self, operation: Operation) -> None:
-        """Collect a transaction's reads, and check that they agree with each other and with its appends."""
         appends_so_far: dict[Key, list[Element]] = {}
         earlier_reads: dict[Key, list[Element]] = {}
         for step_type, key, value in operation.reply["txn"]:
@@ -202,7 +201,6 @@ class ListHistory:
 
 
 def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> None:
-    """Add every anomaly that the answers prove under ``model``."""
     history = ListHistory(operations, model, findings)
     order_by_key = {
         key: key_order for key in history.writers if (key_order := history.append_order(key)) is not None

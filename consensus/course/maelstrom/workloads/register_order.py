@@ -30,7 +30,6 @@ class Register:
 
 
 def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> None:
-    """Add every anomaly that the answers prove under ``model``."""
     registers: defaultdict[int, Register] = defaultdict(Register)
     for operation in operations:
         for action, key, value in operation.request["txn"]:

@@ -22,10 +22,8 @@ from consensus.verification.checker.search import order_exists
 VALUES: Final = 5
 OPERATIONS_MAX: Final = 60
 UNKNOWN_MAX: Final = 4
-"""A key is also retired after this many operations with an unknown outcome."""
 CLIENTS_PER_KEY: Final = 5
 STATES_MAX: Final = 200_000
-"""The search for an order of a key's operations gives up after this many states."""
 EVIDENCE_MAX: Final = 12
 
 

@@ -85,7 +85,6 @@ class GrowOnlySet(Workload):
                 self._last_missed_ns[value] = max(operation.begin_ns, self._last_missed_ns.get(value, 0))
 
     def _valid_values(self, read: Operation) -> set[int]:
-        """The values that a read returned, except those that no client has sent."""
         return {
             value
             for value in read.reply[self.read_field] or []

@@ -22,8 +22,6 @@ class TxnOk(msgspec.Struct):
 
 
 class Transactions(Workload):
-    """Generates random transactions on lists, and checks them against the consistency model ``model``."""
-
     replies: ClassVar = {"txn": TxnOk}
     model: Model = STRICT
     write_action = "append"
