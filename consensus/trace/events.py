@@ -82,6 +82,9 @@ _MESSAGE_DETAILS: Final = {
     "again": "list",
     "first": "int",
     "last": "int",
+    "checkpoint": "int",
+    "chunk": "int",
+    "done": "flag",
     "granted": "flag",
     "body": "text",
     "move": "text",
@@ -106,6 +109,8 @@ KINDS: Final[dict[str, Kind]] = {
     #   `again`: in a promise, the slots that have accepted values
     #   `first`, `last`: in a NEW-VIEW, the range of slots that the new leader re-proposes; in a catch-up, the
     #     slots that are asked for or, with `w`, sent
+    #   `checkpoint`: in a catch-up's answer without values, the slot up to which the log is truncated
+    #   `chunk`: the part of a snapshot that is asked for or, with `done` (whether it is the last), sent
     #   `round`: the heartbeat round that confirms a read
     # A message of a migration names its batch in `move` ("<source>.<number>"), and a reply has its `step`.
     # `body` is the text of a message between nodes of a third-party program.

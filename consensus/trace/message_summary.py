@@ -42,7 +42,7 @@ class Head(NamedTuple):
     def fields(self) -> dict[str, Any]:
         """The fields for ``msg.*`` events. For a commit or a heartbeat, the watermark serves as the slot."""
         slot = self.slot or (self.watermark if self.name in WATERMARK_ONLY_MESSAGES else 0)
-        ballot = None if self.name == "catchup" else list(self.ballot)
+        ballot = None if self.name in ("catchup", "snapshot") else list(self.ballot)
         common_fields = {"b": ballot, "s": slot or None, "w": self.watermark or None}
         return {**common_fields, **self.more}
 
@@ -71,6 +71,8 @@ _decode: Final = msgspec.msgpack.Decoder(
     | paxos.Nack
     | paxos.Fetch
     | paxos.Chosen
+    | paxos.StateRequest
+    | paxos.StateChunk
 ).decode
 
 WATERMARK_ONLY_MESSAGES: Final = frozenset(("commit", "heartbeat"))
@@ -88,8 +90,16 @@ def _summarize_new_view(message: paxos.NewViewNotice) -> Head:
 
 
 def _summarize_chosen(message: paxos.Chosen) -> Head:
-    slots = {"first": message.entries[0].slot, "last": message.entries[-1].slot} if message.entries else {}
+    slots = (
+        {"first": message.entries[0].slot, "last": message.entries[-1].slot}
+        if message.entries
+        else {"checkpoint": message.checkpoint or None}
+    )
     return Head("catchup", Ballot(0, 0), 0, message.watermark, slots)
+
+
+def _summarize_chunk(message: paxos.StateChunk) -> Head:
+    return Head("snapshot", Ballot(0, 0), 0, message.slot, {"chunk": message.index, "done": message.last})
 
 
 _SLOT_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
@@ -109,6 +119,8 @@ _ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
     # Catching up is as rare as an election, and is traced like one. Only the answer has a watermark.
     paxos.Fetch: lambda m: Head("catchup", Ballot(0, 0), 0, 0, {"first": m.first, "last": m.last}),
     paxos.Chosen: _summarize_chosen,
+    paxos.StateRequest: lambda m: Head("snapshot", Ballot(0, 0), 0, 0, {"chunk": m.index}),
+    paxos.StateChunk: _summarize_chunk,
 }
 _SUMMARIZERS: Final = {**_SLOT_SUMMARIZERS, **_ELECTION_SUMMARIZERS}
 SLOT_KINDS: Final = frozenset(_SLOT_SUMMARIZERS)

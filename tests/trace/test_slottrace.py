@@ -322,6 +322,8 @@ SAMPLE_MESSAGES: list[Message] = [
     paxos.Nack(BALLOT),
     paxos.Fetch(8, 9),
     paxos.Chosen(9, 0, [paxos.SlotValue(8, BALLOT, True, b"")]),
+    paxos.StateRequest(0, 0),
+    paxos.StateChunk(9, 2, True, b"rows"),
 ]
 
 
