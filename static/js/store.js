@@ -42,6 +42,8 @@ export class Store {
     this.eventsSincePause = 0;
     /** How many events this page has not received, because the site dropped them or reported a gap. */
     this.missing = 0;
+    /** How many keyframes have arrived. Events may be missing before each. */
+    this.keyframes = 0;
     this.pastFrames = [];
     this.pastEventCount = 0;
     this.listeners = new Set();
@@ -105,6 +107,7 @@ export class Store {
   /** Replace the head with a keyframe, which is a complete snapshot of the state. A held view stays where it is. */
   applyKeyframe(frame) {
     this.head = frame.state;
+    this.keyframes += 1;
     this.pastFrames = [];
     this.pastEventCount = 0;
     // Events before a keyframe may be missing, so the timeline must not append later ones. Only its end time advances.

@@ -8,7 +8,7 @@ from itertools import groupby
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import WebSocketRoute, expect
 
 from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
@@ -175,6 +175,28 @@ def test_kill_plays_the_election_and_restart_the_catching_up(visit: Visit) -> No
     assert "caught up" in list(beats(page))
     assert page.locator("[data-cell=empty]").count() < missing
     expect(dead).to_have_attribute("data-state", "up")
+
+
+def test_kill_is_played_from_the_recording_if_the_page_misses_its_events(visit: Visit) -> None:
+    visitor = visit()
+    routes: list[WebSocketRoute] = []
+    is_deaf = False
+
+    def relay(route: WebSocketRoute) -> None:
+        routes.append(route)
+        route.connect_to_server().on_message(lambda message: None if is_deaf else route.send(message))
+
+    visitor.page.route_web_socket(re.compile("/ws/live/"), relay)
+    page = visitor.open_live_page()
+    old_leader = current_leader(visitor, 1)
+    expect(page.locator(f"[data-node='{old_leader}'][data-lead]")).to_be_visible()
+    is_deaf = True
+    with page.expect_response(re.compile("/kill/")):
+        page.get_by_role("button", name="Kill the leader").click()
+    routes[0].close(code=1001)  # "going away"
+    is_deaf = False
+    assert in_order(["fault", "stand", "promise", "elected", "chosen"], list(beats(page)))
+    visitor.heal()
 
 
 def test_arrow_keys_reach_nodes_links_slots_and_clusters(visit: Visit) -> None:

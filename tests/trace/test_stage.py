@@ -57,12 +57,13 @@ class Witness(Tracer):
         replica = node.replica
         assert replica is not None
         log, bank = replica.acceptor.log, replica.machine.state
-        held = ((slot, log.get(slot)) for slot in range(log.watermark - SLOTS_BACK, log.last + 1))
+        held = [(slot, log.get(slot)) for slot in range(log.watermark - SLOTS_BACK, log.last + 1)]
         state = {
             "leads": replica.leader is not None,
             "ballot": list(replica.acceptor.promised),
             "chosen": log.watermark,
             "log": {slot: self._value(entry.value) for slot, entry in held if entry},
+            "ballots": {slot: list(entry.ballot) for slot, entry in held if entry and slot > log.watermark},
             "balances": {account.id: account.balance for account in bank.accounts.values()},
             "locks": sorted(bank.cross.locks),
             "frozen": sorted(bank.moves.migrating),

@@ -5,10 +5,12 @@ import { test } from "node:test";
 
 import { begin, foldAll } from "../../static/js/reducer.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
+import { Awaited, LIVE_EVENTS_MAX } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
-import { layOut } from "../../static/js/stage/layout.js";
+import { layOut, overlap } from "../../static/js/stage/layout.js";
 import { marksOf } from "../../static/js/stage/marks.js";
 import { instantScene, restScene } from "../../static/js/stage/scene.js";
+import { Store } from "../../static/js/store.js";
 import { load, names } from "./fixtures.mjs";
 
 function bank(clusterCount = 1, size = 3) {
@@ -76,23 +78,65 @@ test("a subject that is not in the trace has no beats", () => {
   assert.equal(parseFollowWord("").subject, null);
 });
 
+const ballot = [2, 3];
+const ELECTION = numbered([
+  accepted(1, 1), accepted(2, 2), { k: "node.down", n: 1, ts: 1_000 },
+  { k: "timer.fire", n: 3, ts: 200_000, name: "election", silent: 1, since_ms: 200 },
+  { k: "paxos.ballot", n: 3, ts: 200_100, b: ballot, why: "heartbeat_timeout", silent: 1 },
+  ...message(3, 2, "prepare", 200_200, 200_300, { b: ballot }), { k: "paxos.ballot", n: 2, ts: 200_400, b: ballot },
+  ...message(2, 3, "promise", 200_500, 200_600, { b: ballot, again: [1] }),
+  { k: "paxos.leader", n: 3, ts: 200_700, b: ballot, leader: 3, w: 0, quorum: [2, 3], again: [1] },
+]);
+const KILL = { node: 1, since: 0 };
+const kindsOf = ({ beats }) => beats.map(({ kind }) => kind);
+const LATER = { k: "mark", ts: 5e6, text: "" };
+
 test("a promise carries the value that must survive, and the dead leader promises nothing", () => {
-  const ballot = [2, 3];
-  const events = numbered([
-    accepted(1, 1), accepted(2, 2), { k: "node.down", n: 1, ts: 1_000 },
-    { k: "timer.fire", n: 3, ts: 200_000, name: "election", silent: 1, since_ms: 200 },
-    { k: "paxos.ballot", n: 3, ts: 200_100, b: ballot, why: "heartbeat_timeout", silent: 1 },
-    ...message(3, 2, "prepare", 200_200, 200_300, { b: ballot }), { k: "paxos.ballot", n: 2, ts: 200_400, b: ballot },
-    ...message(2, 3, "promise", 200_500, 200_600, { b: ballot, again: [1] }),
-    { k: "paxos.leader", n: 3, ts: 200_700, b: ballot, leader: 3, w: 0, quorum: [2, 3], again: [1] },
-    { k: "node.up", n: 1, ts: 9e6 }, { k: "paxos.ballot", n: 1, ts: 9e6, b: ballot, adopted: true },
-  ]);
+  const events = numbered([...ELECTION, { k: "node.up", n: 1, ts: 9e6 }, { k: "paxos.ballot", n: 1, ts: 9e6, b: ballot, adopted: true }]);
   const beats = play(events, parseFollowWord(followWordOf(events[4], bank())).subject);
   assert.deepEqual(beats.map(({ kind }) => kind), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
   assert.deepEqual(beats[1].scene.clusters[0].nodes.map(({ timer }) => timer), [null, 0.5, 0.25]);
   assert.deepEqual(beats[4].scene.messages[0].cargo, ["1: 7→12"]);
   assert.deepEqual(foldAll(bank(), events).paxos[1].views.at(-1).promised, [3, 2]);
 });
+
+test("an election of two candidates plays to its winner, although the round after it was not recorded", () => {
+  const result = beatsOf(bank(), numbered([...ELECTION, { ...ELECTION[3], n: 2, ts: 200_050 }, LATER]), KILL);
+  assert.deepEqual([result.isOver, kindsOf(result).at(-1), Boolean(result.beats.at(-1).note)], [true, "elected", true]);
+});
+
+test("an election that is late is waited for, unless no majority is left", () => {
+  const late = beatsOf(bank(), [...ELECTION.slice(0, 3), LATER], KILL);
+  assert.deepEqual([kindsOf(late), late.mayGoOn, Boolean(late.beats[0].note)], [["fault"], true, true]);
+  assert.equal(beatsOf(bank(), [...ELECTION.slice(0, 3), { k: "node.down", n: 2, ts: 2_000 }, LATER], KILL).mayGoOn, false);
+});
+
+const MISHAPS = {
+  "nothing": (store) => store.applyFrame({ events: ELECTION }),
+  "the kill": (store) => store.applyKeyframe({ state: foldAll(bank(), ELECTION) }),
+  "the middle of the election": (store) => {
+    store.applyFrame({ events: ELECTION.slice(0, 4) });
+    store.applyKeyframe({ state: foldAll(bank(), ELECTION.slice(0, -1)) });
+    store.applyFrame({ events: ELECTION.slice(-1) });
+  },
+  "room for the kill": (store) => {
+    store.applyFrame({ events: Array(LIVE_EVENTS_MAX + 1).fill({ k: "timer.set", n: 2, ts: 0, name: "election" }) });
+    store.applyFrame({ events: ELECTION });
+  },
+};
+for (const [name, deliver] of Object.entries(MISHAPS)) {
+  test(`a page that misses ${name} plays the whole election, or says that it has no recording`, async () => {
+    const store = new Store(() => {});
+    store.applyKeyframe({ state: { ...bank(), q: 0 } });
+    const awaited = new Awaited(store, ({ k }) => k === "node.down");
+    deliver(store);
+    if (name !== "nothing") {
+      await assert.rejects(awaited.look());
+      store.source = { marks: async (_, kinds) => ELECTION.filter(({ k }) => kinds.includes(k)), between: async () => ({ state: bank(), events: ELECTION }) };
+    }
+    assert.deepEqual(kindsOf(await awaited.look()), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
+  });
+}
 
 test("a read takes no slot, and is answered once a majority has confirmed the leader", () => {
   const events = numbered([
@@ -117,6 +161,23 @@ test("after a heal, the node that is furthest behind is seen to catch up", () =>
   const beats = play(events, parseFollowWord(followWordOf(events[2], bank())).subject);
   assert.deepEqual(beats.map(({ kind }) => kind), ["link.heal", "catchup", "catchup", "caught up"]);
   assert.deepEqual(beats.map(({ scene }) => scene.clusters[0].nodes[2].cells[9]?.state), [undefined, undefined, undefined, "chosen"]);
+});
+
+test("a node that is behind a truncated log gets a snapshot, and never the values", () => {
+  const chunk = (index, ts) => [
+    ...message(3, 1, "snapshot", ts, ts + 10, { chunk: index, mid: `ask ${index}` }),
+    ...message(1, 3, "snapshot", ts + 20, ts + 30, { chunk: index, done: index === 2, w: 9, mid: `chunk ${index}` }),
+  ];
+  const events = numbered([
+    ...[1, 2].map((n) => ({ k: "paxos.chosen", n, ts: n, s: 9, b })), { k: "link.heal", a: 1, b: 3, ts: 100_000 },
+    ...message(3, 1, "catchup", 100_100, 100_200, { first: 1, last: 9 }), ...message(1, 3, "catchup", 100_300, 100_400, { w: 9, checkpoint: 5 }),
+    ...chunk(0, 101_000), ...chunk(1, 102_000), ...chunk(2, 103_000), { k: "agg", ts: 104_000, window: 1, nodes: { 3: { watermark: 9 } } },
+  ]);
+  const beats = play(events, { cluster: 1, healed: 0 });
+  assert.deepEqual(kindsOf({ beats }), ["link.heal", "catchup", "catchup", "snapshot", "snapshot", "caught up"]);
+  assert.deepEqual(beats.map(({ scene }) => scene.messages.map(({ from }) => from).join()), ["", "3", "1", "3", "1", ""]);
+  const skipped = ({ scene }) => scene.clusters[0].nodes.map(({ cells }) => [1, 9].filter((slot) => cells[slot]?.isSkipped));
+  assert.deepEqual([beats[1], ...beats.slice(-2)].map(skipped), [[[], [], []], [[1], [], []], [[1], [], [1, 9]]]);
 });
 
 test("a slot with several entries is named after the transfer that is followed", () => {
@@ -180,6 +241,18 @@ for (const [clusters, size, open] of [[1, 1, 1], [1, 2, 1], [3, 3, 3], [5, 5, 5]
     }
   });
 }
+
+test("in a ring of five on a phone, no message covers another, whoever announces its view", () => {
+  for (const from of [1, 2, 3, 4, 5]) {
+    const toAll = (label, isOld) => [1, 2, 3, 4, 5].filter((to) => to !== from).map((to) => ({ id: `${label}${to}`, from, to, label, isOld }));
+    const scene = { ...restScene(bank(1, 5)), messages: [...toAll("NEW-VIEW", true), ...toAll("Accept 180–181", false)] };
+    const pills = all(marksOf(scene, layOut(scene, 375, 560), new Set())).filter(({ trip }) => trip);
+    const labelled = pills.filter(({ children }) => children.some(({ tag }) => tag === "text"))
+      .map(({ trip, children }) => ({ ...children.find(({ tag }) => tag === "rect").attributes, ...trip.place }));
+    assert.ok(pills.length === 8 && labelled.length > 0);
+    for (const one of labelled) assert.equal(overlap(one, labelled.filter((other) => other !== one)), 0);
+  }
+});
 
 for (const name of names) {
   test(`every event of the trace "${name}", which has none of the stage's own fields, can be followed`, () => {

@@ -16,6 +16,7 @@ const SUBJECTS_PER_KIND = 2;
 const TYPES = {
   Accept: "accept", Accepted: "accepted", Commit: "commit", Heartbeat: "heartbeat", PreVote: "prevote", PreVoteReply: "prevote",
   Prepare: "prepare", Promise: "promise", NewViewNotice: "newview", Nack: "nack", Fetch: "catchup", Chosen: "catchup",
+  StateRequest: "snapshot", StateChunk: "snapshot",
   TxPrepare: "tx.prepare", TxVote: "tx.vote", TxDecision: "tx.decision", TxAck: "tx.ack", TxResolve: "resolve", TxPending: "resolve",
   MoveReserve: "move.reserve", MoveInstall: "move.install", MoveReply: "move.reply", MoveFlip: "move.flip", MoveActivate: "move.activate",
   MoveRollback: "move.rollback", MoveResolve: "move.resolve",
@@ -67,6 +68,7 @@ function compareNodes({ scene, cut }, subject, truth, check) {
         const ranks = ["empty", "accepted", "chosen"];
         if (cluster.own?.includes(slot)) same("cell", `${slot} ${cell?.state ?? "empty"}`, (state) => `${slot} ${stateOf(state)}`);
         else if (cell) check("cell", states.some((state) => ranks.indexOf(stateOf(state)) >= ranks.indexOf(cell.state)), `n${node.id} shows slot ${slot} early`);
+        if (cell?.ballot && cluster.own?.includes(slot)) same("cell", `${slot} ${cell.ballot}`, ({ ballots }) => `${slot} ${ballots[slot]}`);
         if (cell?.label && slot in states.at(-1).log) same("cell", `${slot} ${cell.value ?? cell.label}`, ({ log }) => `${slot} ${log[slot]}`);
       }
       // A card shows what the last recorded transaction left. A migration or a snapshot since then is not one.

@@ -10,11 +10,11 @@ import { attribute, find, show } from "../dom.js";
 import { count } from "../format.js";
 import { Paced } from "../paced.js";
 import { figures, hasMajority, leaderOf } from "../select.js";
-import { beatsOf } from "../stage/beats.js";
+import { Awaited, recordedBeats } from "../stage/awaited.js";
 import { clockOf } from "../stage/player.js";
 import { instantScene, restScene } from "../stage/scene.js";
 import { Stage } from "../stage/stage.js";
-import { followWordOf, parseFollowWord } from "../stage/address.js";
+import { followWordOf } from "../stage/address.js";
 import { placeBeside, toggleDrawer } from "./drawer.js";
 import { fallbackText, markSlowMotion } from "./frame.js";
 import { toast } from "./toasts.js";
@@ -26,9 +26,6 @@ const CHANGE_MS = 200;
 const REPORTS_MS = 450;
 /** A live subject that has not ended by then is shown as far as it has come, and is given up after the second time. */
 const PATIENCE_MS = [2_000, 30_000];
-const LIVE_EVENTS_MAX = 60_000;
-/** The parts of a recording that are tried for a subject, in microseconds around its time. */
-const WINDOWS_US = [[-1e6, 2e6], [-6e6, 25e6]];
 /** How many events before and after a paused view are searched for the messages that are on their way. */
 const INSTANT_EVENTS = 600;
 
@@ -121,18 +118,12 @@ export class BankStage {
 
   /** Play a subject of the past. Resolves to whether it was recorded. */
   async follow(word, missing = "That is not in the recording: under load, only a sample is recorded.") {
-    const { subject, ts } = parseFollowWord(word);
     const pending = this.#begin("Reading the recording…");
     if (!this.store.live) this.shell.moves.play(false);
     let beats = [];
     let problem = missing;
     try {
-      for (const [before, after] of subject ? WINDOWS_US : []) {
-        const { state, events } = await this.store.between(ts + before, ts + after);
-        const result = beatsOf(state, events, subject);
-        if (result.beats.length > 0) ({ beats } = result);
-        if (result.isOver && result.isWhole) break;
-      }
+      ({ beats } = await recordedBeats(this.store, word));
     } catch (error) {
       problem = `The recording cannot be read: ${error.message}`;
     }
@@ -149,35 +140,36 @@ export class BankStage {
   }
 
   /**
-   * Play what is about to happen on the live bank.
+   * Play what is about to happen on the live bank, or say why it cannot be played.
    * @param {(event: object) => boolean} isFirst recognizes the subject's first event
    */
-  expect(caption, isFirst) {
-    const { state, events } = this.store.since(this.store.head.ts - 1e6);
+  async expect(caption, isFirst) {
+    const awaited = new Awaited(this.store, isFirst);
+    const pending = this.#begin(caption, awaited.stop);
     const started = performance.now();
-    let word = "";
-    let wasOver = false;
-    const unsubscribe = this.store.onEvents((arrived) => {
-      if (events.length < LIVE_EVENTS_MAX) events.push(...arrived);
-      const first = !word && arrived.find(isFirst);
-      if (first) word = followWordOf(first, state);
-    });
-    const timer = setInterval(() => {
+    let [wasOver, isFinal, problem] = [false, false, ""];
+    while (!isFinal) {
+      await new Promise((resolve) => { setTimeout(resolve, REPORTS_MS); });
+      if (this.pending !== pending) return;
       const waitedMs = performance.now() - started;
-      const { beats, isOver } = word ? beatsOf(state, events, parseFollowWord(word).subject) : { beats: [] };
-      const isFinal = wasOver || waitedMs > PATIENCE_MS[1];
-      wasOver = isOver;
-      if (isFinal && beats.length === 0) this.close();
-      if (beats.length === 0 || (!isFinal && waitedMs < PATIENCE_MS[0])) return;
-      if (isFinal) this.pending.stop();
+      const { beats, isOver, mayGoOn } = await awaited.look().catch((error) => {
+        problem = error.message;
+        return { beats: [] };
+      });
+      if (this.pending !== pending) return;
+      isFinal = wasOver || Boolean(problem) || waitedMs > PATIENCE_MS[1];
+      wasOver = isOver && !mayGoOn;
+      if (beats.length === 0 || (!isFinal && waitedMs < PATIENCE_MS[0])) continue;
       if (this.player.isOpen) this.player.extend(beats, !isFinal);
       else this.stage.play(beats, { grows: !isFinal });
-      writeToUrl({ follow: word });
-    }, REPORTS_MS);
-    this.#begin(caption, () => {
-      unsubscribe();
-      clearInterval(timer);
-    });
+      writeToUrl({ follow: awaited.word });
+    }
+    awaited.stop();
+    if (this.player.isOpen) this.player.extend(this.player.beats, false);
+    else this.close();
+    if (problem || !this.player.isOpen) {
+      toast(`Nothing ${this.player.isOpen ? "more " : ""}is played: ${problem || `no event of it has reached the site in ${PATIENCE_MS[1] / 1e3} s`}.`, "bad");
+    }
   }
 
   #offerSlot(id, element) {

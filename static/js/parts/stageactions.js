@@ -3,6 +3,7 @@
 import { find, text } from "../dom.js";
 import { FAULTS, RETURNS } from "../stage/world.js";
 import { closeDrawer } from "./drawer.js";
+import { toast } from "./toasts.js";
 
 const CAPTIONS = { kill: "Killing", fail: "Disconnecting", pause: "Pausing", restart: "Restarting", recover: "Reconnecting", resume: "Resuming" };
 
@@ -25,7 +26,11 @@ export function startStageActions({ store, actions, moves }, stage) {
   };
   store.subscribe(showTarget);
   stage.root.addEventListener("opened", showTarget);
-  actions.kill = () => find(`#node-${shown?.node} [data-act=${shown?.act}]`)?.requestSubmit();
+  actions.kill = () => {
+    const form = find(`#node-${shown?.node} [data-act=${shown?.act}]`);
+    if (form) form.requestSubmit();
+    else toast("The cluster has no leader at the moment.", "warn");
+  };
   actions.rewind = () => {
     moves.hold();
     store.wake();

@@ -19,15 +19,18 @@ export const CONCURRENT_US = 60_000;
 const BEATS_MAX = 120;
 /** These moves get a beat of their own only when nothing else can happen. */
 const MINOR = new Set(["learn", "follow", "send", "receive"]);
-const SEND_HEADS = { newview: "newview", nack: "nack", catchup: "catchup", "tx.decision": "tell", "read.query": "query", "read.confirm": "confirm", "read.ack": "confirmed", "read.index": "index" };
+const SEND_HEADS = {
+  prepare: "stand", newview: "newview", nack: "nack", catchup: "catchup", snapshot: "snapshot", "tx.decision": "tell",
+  "read.query": "query", "read.confirm": "confirm", "read.ack": "confirmed", "read.index": "index",
+};
 const QUIET_SENDS = new Set(["accepted", "commit", "heartbeat", "tx.ack", "promise"]);
 
 /**
  * @param {object} state a state of reducer.js from before the subject began
  * @param {object[]} trace the events after that state
  * @param {object} subject see subject.js
- * @returns {{beats: object[], isOver: boolean, isWhole?: boolean}} whether the trace has its end and its start. A beat has a `scene`, a `caption`, a `phase`, a `note` about what was
- *   not recorded, the `ms` since the first beat, and `cut`: the `q` of each node's last event.
+ * @returns {{beats: object[], isOver: boolean, isWhole?: boolean, mayGoOn?: boolean}} as in `select`. A beat has a `scene`, a
+ *   `caption`, a `phase`, a `note` about what was not recorded, the `ms` since the first beat, and `cut`: the `q` of each node's last event.
  */
 export function beatsOf(state, trace, subject) {
   const events = inTimeOrder(trace.filter(({ inc }) => !inc || !state.inc || inc === state.inc));
@@ -57,6 +60,8 @@ export function beatsOf(state, trace, subject) {
       beats.push(run.beat({ kind: "receive", heads: [story.closing], events: done }, beats.at(-1)));
       continue;
     }
+    // A follower that changes its leader looks no different.
+    if (kind === "follow" && sendsNothing && moves.every((move) => !story.led.has(move.head)) && (head.adopted || beats.at(-1)?.kind === "propose")) continue;
     const earlier = kind === "learn" && learners?.at === beats.length && beats.pop() ? learners.heads : [];
     const heads = [...earlier, ...moves.filter((move) => move.kind === kind).map((move) => move.head)];
     beats.push(run.beat({ kind, heads, events: done }, beats.at(-1)));
@@ -66,9 +71,9 @@ export function beatsOf(state, trace, subject) {
   const end = beats.findLastIndex(({ kind }) => kind !== "learn");
   if (story.clusters.length > 1) beats = beats.filter(({ kind }, index) => kind !== "learn" || (index > end && index === beats.length - 1));
   if (story.note && beats.length > 0) beats.at(-1).note = story.note;
-  const caughtUp = beats.find(({ kind }) => kind === "catchup" || kind === "caught up");
+  const caughtUp = beats.find(({ kind }) => ["catchup", "snapshot", "caught up"].includes(kind));
   if (caughtUp?.kind === "caught up") caughtUp.note ||= "The messages that it learned from were not recorded.";
-  return { beats, isOver: story.isOver, isWhole: story.isWhole };
+  return { beats, isOver: story.isOver, isWhole: story.isWhole, mayGoOn: story.mayGoOn };
 }
 
 class Run {
@@ -259,7 +264,7 @@ class Run {
       kind: what.kind,
       scene: storyScene(moment),
       caption: captionOf(moment),
-      phase: phaseOf(moment) || previous?.phase || "Start",
+      phase: phaseOf(moment, previous?.phase) || previous?.phase || "Start",
       note: unsent ? `n${unsent.n}'s sending of a message to n${unsent.to} was not recorded, so it is not drawn.` : "",
       ts,
       ms: (ts - story.from) / 1_000,

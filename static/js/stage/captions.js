@@ -142,7 +142,10 @@ function request({ head, story, done }) {
 function reply(moment) {
   const { head, story, world } = moment;
   if (head.outcome === "refused") return `n${head.n} turns the ${head.read ? "read" : story.request?.bulk ? "bulk" : "transfer"} away${because(head.why)}. Nothing has changed.`;
-  const after = head.ms ? ` after ${head.ms < 100 ? head.ms.toFixed(1) : count(head.ms)} ms` : "";
+  // A node measures only the attempt that it answers.
+  const isRepeated = [...story.own].some((event) => event.k === "tx.submit" && event !== story.request && event.ts <= head.ts);
+  const ms = isRepeated ? (head.ts - story.request.ts) / 1_000 : head.ms;
+  const after = ms ? ` after ${ms < 100 ? ms.toFixed(1) : count(ms)} ms` : "";
   if (head.read) {
     const confirmed = [...story.own].some(({ m, to }) => m === "read.ack" && to === head.n) && world.nodes[head.n].confirms?.by.length;
     return `${confirmed > 1 ? `${confirmed} of ${membersOf(moment, head.n).length} confirm the leader, so ` : ""}n${head.n} answers from its own state${after}: ${list((head.balances ?? []).map(count))}.`;
@@ -179,13 +182,18 @@ const CAPTIONS = {
   learn: ({ heads }) => `${they(heads, "learn")} what is chosen. ${new Set(heads.map(({ n }) => n)).size > 1 ? "Their copies follow" : "Its copy follows"} the leader's.`,
   fault,
   silence: ({ head }) => `Silence. No heartbeat comes from n${head.silent}, and each follower's election timer runs down.`,
-  timeout: ({ head }) => `n${head.n}'s timer runs out${head.since_ms ? ` after ${count(head.since_ms)} ms` : ""}. It first asks whether the others would vote for it.`,
+  timeout: (moment) => `n${moment.head.n}'s timer runs out${moment.head.since_ms ? ` after ${count(moment.head.since_ms)} ms` : ""}.${
+    sent(moment, "prevote").length > 0 ? " It first asks whether the others would vote for it." : ""}`,
   prevote: ({ heads, head, world }) => {
     const willing = heads.filter(({ granted }) => granted);
     if (willing.length === 0 && world.nodes[head.n].promises.length > 0) return `n${head.n} refuses: it has a ballot of its own.`;
     return willing.length > 0 ? `${they(willing, "agree")}: the leader is gone.` : `${they(heads, "refuse")}: it is too early to give up on the leader.`;
   },
-  stand: (moment) => `n${moment.head.n} takes the higher ballot ${ballotText(moment.head.b)}${sent(moment, "prepare").length > 0 ? " and sends Prepare" : ". Prepare must wait until that is on its disk"}.`,
+  stand: (moment) => {
+    const { n, b, m } = moment.head;
+    if (m) return `n${n} has ballot ${ballotText(b)} on its disk, and sends Prepare.`;
+    return `n${n} takes the higher ballot ${ballotText(b)}${sent(moment, "prepare").length > 0 ? " and sends Prepare" : ". Prepare must wait until that is on its disk"}.`;
+  },
   promise,
   elected: (moment) => {
     const { n, quorum, b } = moment.head;
@@ -201,8 +209,17 @@ const CAPTIONS = {
     const missed = Math.max(...membersOf(moment, n).map((node) => node.chosen)) - moment.world.nodes[n].chosen;
     return `n${n} is back${missed > 0 ? `. The others have chosen ${count(missed)} slot${missed > 1 ? "s" : ""} without it` : ", and has missed nothing"}.`;
   },
-  catchup: ({ head }) => ("w" in head ? `n${head.n} sends the chosen values of ${rangeText(head)}.` : `n${head.n} asks n${head.to} for what it has missed: ${rangeText(head)}.`),
-  "caught up": ({ head, world }) => `n${head.n} fills its log: it is chosen up to slot ${world.nodes[head.n].chosen}.`,
+  catchup: ({ head }) => {
+    if (head.checkpoint) return `n${head.n} no longer has those values: its log is truncated up to slot ${head.checkpoint}.`;
+    return "w" in head ? `n${head.n} sends the chosen values of ${rangeText(head)}.` : `n${head.n} asks n${head.to} for what it has missed: ${rangeText(head)}.`;
+  },
+  snapshot: ({ head }) => (head.done ? `n${head.n} sends a snapshot${head.chunk > 0 ? ` in ${count(head.chunk + 1)} chunks` : ""}: every account as slot ${head.w} left it.`
+    : `n${head.n} asks n${head.to} for a snapshot of its state instead.`),
+  "caught up": ({ head, world }) => {
+    const { chosen: slot, snapshot } = world.nodes[head.n];
+    return snapshot?.last <= slot ? `n${head.n} has installed the snapshot in place of ${rangeText(snapshot)}${slot > snapshot.last ? `, and its log is chosen up to slot ${slot}` : ""}.`
+      : `n${head.n} fills its log: it is chosen up to slot ${slot}.`;
+  },
   "link.cut": ({ head }) => `The link from n${head.a} to n${head.b} is ${head.what ?? "cut"}.`,
   "link.heal": heal,
   resend,
@@ -225,15 +242,16 @@ export function captionOf(moment) {
 
 const PHASES = {
   request: "Request", vote: "Vote", reply: "Answer", fault: "Fault", silence: "Silence", timeout: "Timeout", stand: "Prepare",
-  promise: "Promise", elected: "Majority", newview: "NEW-VIEW", return: "Back", catchup: "Catch up", "caught up": "Catch up",
+  promise: "Promise", elected: "Majority", newview: "NEW-VIEW", return: "Back", catchup: "Catch up", snapshot: "Snapshot", "caught up": "Catch up",
   "link.heal": "Heal", query: "Confirm", confirm: "Confirm",
 };
 const ELECTION = new Set(["silence", "timeout", "stand", "promise", "elected", "newview"]);
 const ROUND = { propose: "Accept", accept: "Accept", chosen: "Chosen", applied: "Apply" };
 
 /** The name of the step that a beat belongs to; "" if it continues the one before. */
-export function phaseOf(moment) {
+export function phaseOf(moment, previous) {
   const { kind, head, story, world } = moment;
+  if (kind === "caught up" && previous === "Snapshot") return "";
   if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";
   if (head.outcome === "refused") return "Refused";
   if (story.clusters.length > 1 && ELECTION.has(kind)) return "Election";
@@ -244,7 +262,7 @@ export function phaseOf(moment) {
   if (story.batch) return moveStepAt(moment, head.n, slot)?.[0] ?? "";
   const word = wordAt(moment, head.n, slot);
   // "Prepare" is the name of Paxos's first phase, so that of two-phase commit is named after its effect.
-  if (word === "prepare" || word?.endsWith(" transfers")) return "Lock";
+  if (word === "prepare" || word?.endsWith(" transfers")) return previous === "Vote" ? "" : "Lock";
   if (word === "commit" || word === "abort") return node.cluster === story.clusters[0] ? "Decide" : "Unlock";
   return "";
 }

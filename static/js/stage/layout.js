@@ -50,6 +50,8 @@ export function layOut(scene, width, height, chosen = null) {
   const share = (length - foldedCount * strip - (ids.length - 1) * gap) / open.length;
   const layout = { width, height, top, isPhone, chosen, lane, panels: new Map(), nodes: new Map(), isAllOpen: foldedCount === 0 };
   layout.apex = isPair && width < PHONE_WIDTH ? top + 100 : Math.max(30, top - 34);
+  // Where two clusters take turns on a phone, the open one's card stands beside the client.
+  const bandCard = lane > 0 && scene.client ? { x: width - CARD.width - 6, y: 2 } : null;
   let offset = 0;
   // On a phone the strips come first, so that what passes between clusters does not cross the open one.
   for (const cluster of scene.clusters.toSorted((a, b) => Number(isPhone) * (open.includes(a.id) - open.includes(b.id)))) {
@@ -57,15 +59,34 @@ export function layOut(scene, width, height, chosen = null) {
     const size = isOpen ? share : strip;
     const box = isPhone ? { x: 0, y: top + offset + (isOpen ? lane : 0), width, height: size } : { x: offset, y: top, width: size, height: height - top };
     offset += size + gap;
-    const panel = { ...box, isOpen, ...(isOpen ? openPanel(cluster, box, scene.waits) : foldedPanel(cluster, box, lane > 0)) };
+    const panel = { ...box, isOpen, ...(isOpen ? openPanel(cluster, box, scene.waits, bandCard) : foldedPanel(cluster, box, lane > 0)) };
     layout.panels.set(cluster.id, panel);
     for (const [index, { id }] of cluster.nodes.entries()) layout.nodes.set(id, { ...panel.places[index], panel, cluster });
   }
   const home = layout.panels.get(scene.open?.[0]) ?? { x: 0, width: 0 };
   const isRight = !isPhone && scene.open?.some((id) => layout.panels.get(id).x < home.x);
-  layout.client = { x: isRight ? home.x + home.width - CLIENT.width : home.x, y: 2, ...CLIENT };
+  layout.client = { x: isRight ? home.x + home.width - CLIENT.width : home.x, y: 2, ...CLIENT, ...(bandCard && { width: Math.min(CLIENT.width, bandCard.x - 6) }) };
+  layout.obstacles = obstaclesOf(layout);
+  layout.avoids = scene.arcs?.length > 0;
   return layout;
 }
+
+/** The boxes, each around its middle, that pills and arcs keep clear of: nodes, cards and the names of clusters. */
+function obstaclesOf({ nodes, panels }) {
+  const open = [...panels.values()].filter(({ isOpen }) => isOpen);
+  return [
+    ...[...nodes.values()].map(({ x, y, r }) => ({ x, y, width: 2.2 * r, height: 2.2 * r })),
+    ...open.map(({ x, y }) => ({ x: x + 58, y: y + 34, width: 96, height: 44 })),
+    ...open.flatMap(({ cards }) => cards).map(({ x, y, scale = 1 }) => ({
+      x: x + (CARD.width * scale) / 2 + 4, y: y + (CARD.height * scale) / 2, width: CARD.width * scale + 12, height: CARD.height * scale + 16,
+    })),
+  ];
+}
+
+/** The area of `others` that a box covers. All are given by their middles. */
+export const overlap = ({ x, y, width, height }, others) => others.reduce((sum, other) => sum
+  + clamp(0, (width + other.width) / 2 - Math.abs(x - other.x), Math.min(width, other.width))
+  * clamp(0, (height + other.height) / 2 - Math.abs(y - other.y), Math.min(height, other.height)), 0);
 
 /** With `hasAccount`, a row leaves room at its end for an account. */
 function foldedPanel({ nodes }, { x, y, width: whole, height }, hasAccount) {
@@ -80,25 +101,27 @@ function foldedPanel({ nodes }, { x, y, width: whole, height }, hasAccount) {
 }
 
 /** Where messages wait (`waits`), the links get all the room that can be spared. */
-function openPanel(cluster, box, waits) {
+function openPanel(cluster, box, waits, bandCard) {
   const { length } = cluster.nodes;
   const isWide = cluster.slots?.length > 0 && !(waits && length === 1) && box.width > 780 && box.width > 1.45 * box.height;
-  const cardCount = Math.max(cluster.accounts?.length ?? 0, cluster.hasCard ? 1 : 0);
+  const wanted = Math.max(cluster.accounts?.length ?? 0, cluster.hasCard ? 1 : 0);
+  const isInBand = bandCard && wanted === 1 && !cluster.hasCardRow;
+  const cardCount = isInBand ? 0 : wanted;
   if (!isWide) {
     const row = clamp(21, (box.height * 0.235) / length, waits && length === 1 ? 56 : waits && box.width < 440 ? 28 : 38);
-    const logHeight = cluster.slots?.length > 0 ? 30 + length * row + 10 : 0;
+    const logHeight = cluster.slots?.length > 0 ? 34 + length * row + 10 : 0;
     // One card fits the corner beside the first node. Otherwise the cards get a row above the logs.
     const hasCorners = waits && cardCount > 1;
     const hasCardRow = !hasCorners && (cluster.hasCardRow || cardCount > 1 || (cardCount > 0 && box.width < (waits || length > 3 ? 440 : 356)));
     const ring = { x: box.x, y: box.y + (box.width < 300 ? 44 : 8), width: box.width };
     ring.height = box.y + box.height - logHeight - ring.y - (hasCardRow ? CARD.height + 10 : 0);
-    const log = logOf(cluster, { x: box.x + 10, y: box.y + box.height - logHeight + 30, width: box.width - 22 }, row, box.width > 480 && row > 28 ? 16 : 13);
+    const log = logOf(cluster, { x: box.x + 10, y: box.y + box.height - logHeight + 34, width: box.width - 22 }, row, box.width > 480 && row > 28 ? 16 : 13);
     const cards = hasCardRow
       ? rowOfCards(cardCount, { x: box.x, y: ring.y + ring.height, width: box.width }, 1)
       : [{ x: box.x + box.width - CARD.width - (box.width < 440 ? 8 : 14), y: box.y + 14 }];
     if (hasCorners) cards.splice(0, 1, ...[6, box.width - CARD.width - 6].map((x) => ({ x: box.x + x, y: box.y + 42 })));
     const places = ringOf(length, ring, waits).map((place) => (cardCount > 0 && !hasCardRow && !waits && box.width < 440 ? { ...place, r: Math.min(place.r, 29) } : place));
-    return { places, log: { ...log, isAtFoot: true }, cards };
+    return { places, log: { ...log, isAtFoot: true }, cards: isInBand ? [bandCard] : cards.slice(0, cardCount), hasCornerCard: cardCount > 0 && !hasCardRow };
   }
   const ringWidth = Math.min(box.width * 0.48, box.height * 1.3);
   const [x, width] = [box.x + ringWidth + 12, box.width - ringWidth - 40];
@@ -121,16 +144,17 @@ function rowOfCards(wanted, { x, y, width }, scale) {
 /** The first node is at the top. The others follow anticlockwise. */
 function ringOf(length, { x, y, width, height }, isSpread = false) {
   const across = width / (isSpread ? (length === 1 ? 5 : 13) : 9.5);
-  const r = length > 3 ? clamp(15, Math.min(height / 9.5, width / 11, 260 / length), 42) : clamp(19, Math.min(height / (isSpread && length === 1 ? 5 : 7.6), across), 54);
+  const r = length > 3 ? clamp(15, Math.min(height / 9.5, width / 13, 260 / length), 42) : clamp(19, Math.min(height / (isSpread && length === 1 ? 5 : 7.6), across), 54);
   const margin = r * 1.3 + 21;
   if (length === 1) return [{ x: x + width / 2, y: y + height / 2, r, isTop: false }];
   const angles = Array.from({ length }, (_, index) => (2 * Math.PI * index) / length + (length === 2 ? Math.PI / 2 : 0));
   const depth = Math.max(...angles.map((angle) => 1 - Math.cos(angle)));
   const reach = Math.max(...angles.map((angle) => Math.abs(Math.sin(angle))));
-  const half = Math.min(width / 2 - Math.max(r * 1.3 + 12, width > 340 && !isSpread ? 84 : 0), Math.max(height * 0.62, 125));
+  const half = length > 3 ? Math.min(width / 2 - r * 1.3 - (width > 440 ? 30 : 8), height * 0.8)
+    : Math.min(width / 2 - Math.max(r * 1.3 + 12, width > 340 && !isSpread ? 64 : 0), Math.max(height * 0.62, 125));
   return angles.map((angle, index) => ({
     x: x + width / 2 - (Math.sin(angle) / reach) * half,
-    y: length === 2 ? y + height / 2 : y + margin + ((1 - Math.cos(angle)) / depth) * (height - 2 * margin),
+    y: length === 2 ? y + height / 2 : y + margin + ((1 - Math.cos(angle)) / depth) ** (length > 3 ? 0.8 : 1) * (height - 2 * margin),
     r,
     isTop: index === 0 && length > 2,
     isHigh: length > 3 && Math.cos(angle) > 0,
@@ -159,15 +183,27 @@ export function wayOf(layout, from, to) {
       const side = { x: end.x > x ? x + width : x, y: y + height - 10 };
       return [side, between(side, bend, 0.8), between(end, bend, 0.8), rim(end, bend)];
     }
-    const start = { x: layout.isPhone ? 116 : clamp(x + 40, end.x + (end.x > x + width / 2 ? -150 : 150), x + width - 40), y: y + height };
+    if (layout.isPhone && !layout.lane && !end.panel.hasCornerCard) {
+      const bend = { x: end.isTop ? x + width + 110 : x + width + 70, y: end.isTop ? end.y : y + height };
+      return [{ x: x + width, y: y + height / 2 }, { x: x + width + 110, y: y + height / 2 }, bend, rim(end, bend)];
+    }
+    const start = { x: layout.isPhone ? 116 : clamp(x + 40, end.x + (end.x > x + width / 2 ? -110 : 110), x + width - 40), y: y + height };
     const bend = { x: start.x, y: end.y };
     return [start, between(start, bend, 0.7), between(end, bend, 0.7), rim(end, bend)];
   }
   const start = layout.nodes.get(from);
   if (start.panel === end.panel || layout.isPhone) return straight(rim(start, end), rim(end, start));
-  const apex = (layout.apex - (start.y + end.y) / 8) / 0.75;
-  const [first, second] = [0.22, 0.78].map((share) => ({ x: between(start, end, share).x, y: apex }));
-  return [rim(start, first), first, second, rim(end, second)];
+  const arc = (apex, shares) => {
+    const [first, second] = shares.map((share) => ({ x: between(start, end, share).x, y: (apex - (start.y + end.y) / 8) / 0.75 }));
+    return [rim(start, first), first, second, rim(end, second)];
+  };
+  const high = arc(layout.apex, [0.22, 0.78]);
+  if (!layout.avoids || (start.isTop && end.isTop)) return high;
+  // From a node that is lower in its ring, a flatter arc may be the one that passes the cards and the other nodes.
+  const flatter = [0.3, 0.5, 0.65, 0.8, 1, 1.2].map((share) => arc(layout.apex + share * ((start.y + end.y) / 2 - layout.apex), [0.3, 0.7]));
+  const cost = (way) => Array.from({ length: 29 }, (_, index) => overlap({ ...pointOn(way, (index + 1) / 30), width: index === 14 ? 90 : 14, height: 20 }, layout.obstacles))
+    .reduce((a, b) => a + b);
+  return [high, ...flatter].map((way) => [way, cost(way)]).reduce((best, other) => (other[1] < best[1] ? other : best))[0];
 }
 
 const between = (a, b, share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share });

@@ -4,10 +4,14 @@
  */
 
 import { count } from "../format.js";
-import { CARD, pointOn, wayOf } from "./layout.js";
+import { CARD, overlap, pointOn, wayOf } from "./layout.js";
 
 const PILL_HEIGHT = 27;
 const CARGO_HEIGHT = 25;
+const DOT = 15;
+const LANE_SPLIT = 132;
+/** The area of other things that a pill may cover. */
+const COVERED_MAX = 90;
 const MEANINGS = {
   accept: "Accept: the leader asks a node to store a value in a slot.",
   accepted: "Accepted: the value is on this node's disk.",
@@ -19,6 +23,7 @@ const MEANINGS = {
   newview: "NEW-VIEW: the new leader announces its ballot and the slots that it proposes again.",
   nack: "Nack: this node has promised a higher ballot.",
   catchup: "Catching up: a node fetches chosen values that it has missed.",
+  snapshot: "State transfer: a node that is behind the start of every log gets the whole state.",
   "tx.prepare": "Two-phase commit: lock your account, and say whether you can commit.",
   "tx.vote": "Two-phase commit: a yes is a pledge to commit if told to.",
   "tx.decision": "Two-phase commit: the coordinator's decision, which is already chosen in its log.",
@@ -33,6 +38,7 @@ const MEANINGS = {
 };
 const CELL_MEANINGS = {
   audit: "the sum of all balances is taken", session: "a client's session opens or ends", finish: "a finished two-phase commit or migration is forgotten",
+  truncated: "a checkpoint has replaced the value", snapshot: "this node never gets the value, only the state after it",
   "?": "whether this node still had the value on its disk is not recorded",
 };
 
@@ -74,7 +80,7 @@ function panelOf(cluster, panel, { layout, pick, scene }) {
   const isColumn = !panel.isOpen && !panel.isRow;
   const [x, y] = isColumn ? [panel.width / 2, 32] : [16, panel.isOpen ? 30 : panel.height / 2 + 6];
   return [
-    group("ground", panel, { ...opens, class: "ground" },
+    group("ground", panel, { ...opens, class: `ground${panel.isOpen && scene.open?.length > 1 && scene.active === cluster.id && !layout.isPhone ? " is-active" : ""}` },
       box("box", 0, 0, panel.width, panel.height, panel.isOpen ? 16 : 12),
       words("name", x, y, isColumn ? cluster.id : name, `cluster-name${isColumn ? " centred" : ""}`, panel.isOpen || isColumn ? 19 : 16),
       panel.isOpen && words("note", x, 50, cluster.note || (layout.chosen === cluster.id && "‹ all clusters"), `note ${cluster.tone ? "is-bad" : ""}`, 14)),
@@ -88,8 +94,8 @@ function accountLine(account, { x, y, width, height }) {
   if (!account) return null;
   const amount = account.tag ?? `${account.balance === undefined ? "?" : count(account.balance)}${account.locked ? ", locked" : ""}`;
   return group("account", { x: x + width - 8, y: y + height / 2 }, {},
-    words("name", 0, -4, account.name?.split(":")[0] ?? `account ${account.id}`, "ended note", 13),
-    words("amount", 0, 14, amount, `ended ${account.locked ? "arc-label" : "strong"}`, 15));
+    words("name", 0, -4, (!account.tone && account.name?.split(":")[0]) || `account ${account.id}`, "ended note", 13),
+    words("amount", 0, 14, amount, `ended ${account.locked ? "arc-label" : account.tone ? "is-bad" : "strong"}`, 15));
 }
 
 const cardsOf = ({ accounts = [] }, { cards = [] }) => accounts.slice(0, cards.length).map((account, index) => cardOf(account, cards[index]));
@@ -117,24 +123,24 @@ function cellOf(node, cell, place, width, height, font) {
   const meaning = CELL_MEANINGS[cell?.label] ?? cell?.label;
   const title = cell && `${cell.state}: ${cell.title ?? (meaning || "its value was not recorded")}`;
   const note = height > 44 && cell?.note;
-  let label = cell?.label ?? "";
+  let label = cell ? cell.label || "…" : "";
   const isBatched = /^[\d,]+ [a-z]+$| \+[\d,]+$/.test(label) && !label.endsWith(" legs");
   if (widthOf(label, font) > width - 2) label = label.replace(/ transfers$/, " tx").replace(/ \+[\d,]+$/, " +");
   while (label.length > 2 && widthOf(label, font) > width - 2) label = `${label.replace("…", "").slice(0, -1)}…`;
-  return group(node.id, place, { class: `cell${node.state === "up" ? "" : " is-off"}`, "data-cell": cell?.state ?? "empty", "data-hue": cell?.hue, title },
+  return group(node.id, place, { class: `cell${node.state === "up" ? "" : " is-off"}${cell?.isSkipped ? " is-skipped" : ""}`, "data-cell": cell?.state ?? "empty", "data-hue": cell?.hue, title },
     isBatched && box("behind", 3, -2, width - 6, height, 5, "behind"),
     box("box", 0, 0, width, height, 5),
     words("label", width / 2, height / 2 + font * 0.36 - (note ? 9 : 0), label, "centred", font),
     words("note", width / 2, height / 2 + 17, note, "centred", 13));
 }
 
-function cardOf({ id, name, balance, was, locked, tone, text, tag, isAbsent }, place) {
+function cardOf({ id, name, balance, was, locked, tone, text, tag, isAbsent, isNew }, place) {
   const known = balance === undefined ? "?" : count(balance);
   const amount = text ?? (was === undefined || locked ? known : `${count(was)} → ${known}`);
   const size = Math.max(13, Math.min(23, (CARD.width - 24) / widthOf(amount, 1)));
   const title = locked && !tag ? "Locked until the decision. The undo record holds the balance to go back to." : balance === undefined && !text && "Its balance was not recorded.";
   const undo = tag ?? (locked && was !== undefined && `undo: ${count(was)}`);
-  return group(`account ${id}`, place, { class: `card${locked ? " is-locked" : ""}${tone ? " is-bad" : ""}${isAbsent ? " is-absent" : ""}${tag ? " is-batch" : ""}`, "data-account": id, "data-locked": locked ? "" : null, title },
+  return group(`account ${id}`, place, { class: `card${locked ? " is-locked" : ""}${tone ? " is-bad" : ""}${isAbsent ? " is-absent" : ""}${tag ? " is-batch" : ""}${isNew ? " is-new" : ""}`, "data-account": id, "data-locked": locked ? "" : null, title },
     box("box", 0, 0, CARD.width, CARD.height, 10),
     words("name", 11, 20, name ?? `account ${id}`, "note", 13),
     words("amount", 11, 48, amount, "amount", size),
@@ -156,7 +162,9 @@ function linksOf({ nodes }, panel, { scene, layout, pick }) {
   return nodes.flatMap((a, index) => nodes.slice(index + 1).map((b) => {
     const way = wayOf(layout, a.id, b.id);
     const [there, back] = [`${a.id}>${b.id}`, `${b.id}>${a.id}`];
-    const faults = [there, back].map((key) => scene.faults?.[key] ?? "");
+    // In a story, the faults of a dead node's links no longer matter.
+    const matters = !scene.open || scene.waits || [a, b].every(({ state }) => state !== "down");
+    const faults = [there, back].map((key) => (matters && scene.faults?.[key]) || "");
     const fault = faults[0] === faults[1] ? faults[0] : faults.filter(Boolean).map((text) => `${text}, one way`).join("; ");
     const isUsed = [a, b].every(({ state }) => state === "up") && [a, b].some(({ role }) => role !== "follower");
     const rate = (scene.rates?.[there] ?? 0) + (scene.rates?.[back] ?? 0);
@@ -167,7 +175,7 @@ function linksOf({ nodes }, panel, { scene, layout, pick }) {
       mark("path", "line", { class: "line", d: curve(way) }),
       dotsOf("there", beside(way), scene.rates?.[there]),
       dotsOf("back", beside(way.toReversed()), scene.rates?.[back]),
-      fault ? words("fault", middle.x, middle.y + 5, fault, "centred strong is-bad halo", 14)
+      fault ? words("fault", middle.x, middle.y + 5, nodes.length > 3 ? fault.replaceAll(", one way", "") : fault, "centred strong is-bad halo", 14)
         : rate > 0 && words("rate", middle.x, middle.y + 5, `${count(rate)}/s`, "centred note halo rate", 13));
   }));
 }
@@ -188,21 +196,40 @@ function arcsOf({ scene, layout }) {
   });
   return [...traffic, ...(scene.arcs ?? []).map(({ from, to, label }, index) => {
     const way = wayOf(layout, from, to);
-    const { x, y } = pointOn(way, 0.5);
+    const half = widthOf(label ?? "", 16) / 2 + 12;
+    const { client } = layout;
+    const [left, right] = !scene.client ? [0, layout.width] : client.x < layout.width / 2 ? [client.x + client.width, layout.width] : [0, client.x];
+    const middle = pointOn(way, 0.5);
+    const x = Math.max(left + half, Math.min(right - half, middle.x));
     return mark("g", `arc ${index}`, {}, mark("path", "line", { class: "arc", d: curve(way) }),
-      index === 0 && !layout.isPhone && words("label", x, y - 24, label, "centred arc-label", 16));
+      index === 0 && !layout.isPhone && words("label", x, Math.min(layout.apex, middle.y) - 24, label, "centred arc-label", 16));
   })];
+}
+
+/** The words beside a node, and the box that they take; null if there are none. */
+function noteOf(node, layout) {
+  const { x, y, r, isTop, isHigh, panel, cluster } = layout.nodes.get(node.id);
+  if (!node.note || !panel.isOpen || (isTop && layout.lane > 0 && node.note.startsWith("leader"))) return null;
+  const font = r > 40 ? 16 : 14;
+  const text = panel.width < 620 ? node.note.replace(", ballot", "") : node.note;
+  const width = widthOf(text, font) + 8;
+  const isAbove = isTop || (isHigh && !panel.hasCornerCard);
+  // A note above a side of the ring keeps clear of the links to the top.
+  const outward = isAbove && !isTop ? Math.sign(x - layout.nodes.get(cluster.nodes[0].id).x) * Math.max(0, width / 2 - r) : 0;
+  return {
+    text, font, width, height: font + 2, x: Math.max(panel.x + width / 2 + 2, Math.min(panel.x + panel.width - width / 2 - 2, x + outward)),
+    y: y + (isAbove ? -1 : 1) * (r * 1.2 + 7 + font / 2),
+  };
 }
 
 function nodesOf(cluster, panel, { layout, pick }) {
   return cluster.nodes.map((node) => {
-    const { x, y, r, isTop, isHigh } = layout.nodes.get(node.id);
+    const { x, y, r } = layout.nodes.get(node.id);
     const ring = r * 1.2;
     const votes = panel.isOpen && node.votes;
     const tally = votes ? `${votes.length} of ${cluster.nodes.length}` : "";
-    const font = r > 40 ? 16 : 14;
-    const half = widthOf(node.note ?? "", font) / 2 + 6;
-    const noteX = Math.max(panel.x + half, Math.min(panel.x + panel.width - half, x)) - x;
+    const holdsTally = r > 19;
+    const note = noteOf(node, layout);
     return group(node.id, { x, y }, {
       class: "node", "data-node": node.id, "data-state": node.state, "data-role": node.role, "data-lead": node.role === "leader" && node.state === "up" ? "" : null,
       "data-hue": node.hue, "data-tone": node.tone,
@@ -216,9 +243,9 @@ function nodesOf(cluster, panel, { layout, pick }) {
       r: round(ring), pathLength: cluster.nodes.length, "stroke-dasharray": `0.84 ${cluster.nodes.length}`, "stroke-dashoffset": -index - 0.08, class: index < votes.length ? "is-cast" : null,
     }))),
     mark("circle", "body", { class: "body", r: round(r) }),
-    r >= 12 && words("name", 0, tally && r > 27 ? -r * 0.04 : Math.max(13, r * 0.56) * 0.36, nameOf(node), "centred node-name", round(Math.max(13, r * 0.56))),
-    tally && words("tally", r > 27 ? 0 : ring + 30, r > 27 ? r * 0.46 : 5, tally, r > 27 ? "centred tally" : "centred strong halo", round(Math.max(13, r * 0.33))),
-    panel.isOpen && !(layout.isPhone && isTop && layout.lane > 0 && node.note?.startsWith("leader")) && words("note", noteX, isTop || (isHigh && !cluster.accounts?.length) ? -ring - 9 : ring + font + 5, node.note, `centred strong halo${node.state === "up" && !node.tone ? "" : " is-bad"}`, font));
+    r >= 11 && words("name", 0, tally && holdsTally ? -r * 0.04 : Math.max(13, r * 0.56) * 0.36, r < 15 ? nameOf(node).replace(/^n(?=\d\d)/, "") : nameOf(node), "centred node-name", round(Math.max(13, r * 0.56))),
+    tally && words("tally", holdsTally ? 0 : ring + 18, holdsTally ? Math.max(13, r * 0.46) : 5, r > 27 ? tally : tally.replace(" of ", "/"), `centred ${holdsTally ? "tally" : "strong halo"}`, round(Math.max(13, r * 0.33))),
+    note && words("note", note.x - x, note.y - y + note.font * 0.3, note.text, `centred strong halo${node.state === "up" && !node.tone ? "" : " is-bad"}`, note.font));
   });
 }
 
@@ -243,56 +270,89 @@ function shareInLane(way, { lane, panels }) {
   return Array.from({ length: 49 }, (_, index) => (index + 1) / 50).reduce((best, share) => (distance(share) < distance(best) ? share : best));
 }
 
-/** The place on a way, near `wanted`, at which a box of this size covers the least of the boxes that are `taken`. */
-function freeShare(way, wanted, { width, height }, taken) {
-  const cost = (share) => {
-    const { x, y } = pointOn(way, share);
-    const covered = (other) => Math.max(0, (width + other.width) / 2 - Math.abs(x - other.x)) * Math.max(0, (height + other.height) / 2 - Math.abs(y - other.y));
-    return taken.reduce((sum, other) => sum + covered(other), 300 * Math.abs(share - wanted));
-  };
-  return [0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8].reduce((best, share) => (cost(share) < cost(best) ? share : best), wanted);
+/** The place on a way, near `wanted`, at which a box of this size covers the least of the boxes that are `taken`, and how much. */
+function freeShare(way, wanted, size, taken) {
+  const places = [wanted, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8].map((share) => ({ share, covered: overlap({ ...pointOn(way, share), ...size }, taken) }));
+  const cost = ({ share, covered }) => covered + 300 * Math.abs(share - wanted);
+  return places.reduce((best, place) => (cost(place) < cost(best) ? place : best));
+}
+
+const linkOf = ({ from, to }) => [from, to].sort().join();
+const heightOf = ({ cargo = [] }) => PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5);
+const total = (stack) => stack.reduce((sum, message) => sum + heightOf(message), 0);
+
+/**
+ * Gives each message its `way`, its `label` and its `share` of the way, and the `stack` of those that rest with it. In a
+ * crowded ring, a message that is old, or a copy for which there is no room, is only a dot.
+ */
+function placeMessages(scene, layout) {
+  const isForDead = ({ to }) => layout.nodes.get(to).cluster.nodes.some(({ id, state }) => id === to && state === "down");
+  const messages = (scene.messages ?? [])
+    .filter(({ from, to, look }) => look === "twopc" || look === "client" || layout.nodes.get(from).panel.isOpen || layout.nodes.get(to).panel.isOpen)
+    .map((message) => {
+      const home = layout.nodes.get(message.from === "client" ? message.to : message.from);
+      const isLocal = message.look !== "twopc" && message.look !== "client";
+      const isCrowded = scene.waits ? home.r < 50 : isLocal && home.cluster.nodes.length > 3;
+      const label = (isCrowded && (scene.waits || home.panel.width < 700) && message.short) || message.label;
+      const font = home.r > 40 || message.look === "twopc" ? 16 : 14;
+      const width = widthOf(label, font) + (scene.waits ? 44 : 22);
+      const isDot = !scene.waits && (message.isOld ? isCrowded || home.panel.width < 440 : isCrowded && isForDead(message));
+      return { ...message, home, isLocal, isCrowded, label, font, width, isDot, way: wayOf(layout, message.from, message.to) };
+    });
+  const taken = [
+    ...layout.obstacles, ...scene.clusters.flatMap(({ nodes }) => nodes.map((node) => noteOf(node, layout))).filter(Boolean),
+    ...messages.filter(({ isDot }) => !isDot).map(({ way }) => ({ ...pointOn(way, 0.97), width: 18, height: 18 })),
+  ];
+  const lengthOf = ({ way, cargo }) => Math.hypot(way[3].x - way[0].x, way[3].y - way[0].y) + (cargo?.length ? 1e4 : 0);
+  const wordsOf = ({ home, label, cargo, lost }) => [home.cluster.id, label, cargo, lost].join();
+  const written = new Set();
+  for (const message of messages.toSorted((a, b) => lengthOf(b) - lengthOf(a))) {
+    if (message.stack || message.isDot) continue;
+    const { way, look, isLocal, isCrowded } = message;
+    const stack = messages.filter((other) => linkOf(other) === linkOf(message) && !other.isDot);
+    const widths = stack.flatMap(({ width, cargo = [], font }) => [width, ...cargo.map((text) => widthOf(text, font) + 18)]);
+    const size = { width: Math.max(...widths) + 6, height: total(stack) };
+    const wanted = isLocal ? 0.5 : look === "client" && !layout.lane ? 0.5 + (message.to === "client" ? 0.15 : -0.15) : shareInLane(way, layout);
+    const isFixed = scene.waits || look === "twopc" || (layout.lane > 0 && look === "client");
+    // What hangs on a single pill is above the link.
+    const raised = way.map(({ x, y }) => ({ x, y: y - (stack.length === 1 ? (size.height - PILL_HEIGHT - 3) / 2 : 0) }));
+    const { share, covered } = isFixed ? { share: wanted, covered: 0 } : freeShare(raised, wanted, size, taken);
+    const isDot = isCrowded && covered > COVERED_MAX && stack.every((other) => written.has(wordsOf(other)));
+    for (const other of stack) {
+      Object.assign(other, isDot ? { isDot } : { stack, share: other.from === message.from ? share : 1 - share });
+      written.add(wordsOf(other));
+    }
+    if (!isDot) taken.push({ ...pointOn(raised, share), ...size });
+  }
+  for (const message of messages.filter(({ isDot }) => isDot)) {
+    const { share } = freeShare(message.way, message.isOld ? 0.7 : 0.5, { width: DOT + 4, height: DOT + 4 }, taken);
+    Object.assign(message, { share, stack: [message], cargo: [], width: DOT });
+    taken.push({ ...pointOn(message.way, share), width: DOT, height: DOT });
+  }
+  return messages;
 }
 
 /** Pills rest halfway, one above the other if they share a link. `way` lets picture.js move them from end to end. */
 function messagesOf({ scene, layout, pick }) {
-  const linkOf = ({ from, to }) => [from, to].sort().join();
-  const heightOf = ({ cargo = [] }) => PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5);
-  const messages = (scene.messages ?? []).filter(({ from, to, look }) => look === "twopc" || look === "client" || layout.nodes.get(from).panel.isOpen || layout.nodes.get(to).panel.isOpen);
   const trails = new Map();
-  const shares = new Map();
-  const taken = [...layout.nodes.values()].map(({ x, y, r }) => ({ x, y, width: 2 * r, height: 2 * r }));
-  const pills = messages.map((message) => {
-    const { id, from, to, cargo = [], look = "ask", lost } = message;
-    const way = wayOf(layout, from, to);
-    const stack = messages.filter((other) => linkOf(other) === linkOf(message));
-    const total = (some) => some.reduce((sum, other) => sum + heightOf(other), 0);
-    const home = layout.nodes.get(from === "client" ? to : from);
+  const pills = placeMessages(scene, layout).map((message) => {
+    const { id, from, to, cargo = [], look = "ask", lost, home, way, share, stack, label, font, width, isDot, isOld } = message;
     const hue = (((home.cluster.hue ?? scene.clusters.indexOf(home.cluster) + 1) - 1) % 6) + 1;
-    const isCrowded = scene.waits ? home.r < 50 : home.cluster.nodes.length > 3 && home.panel.width < 700;
-    const label = (isCrowded && message.short) || message.label;
-    const font = home.r > 40 || look === "twopc" ? 16 : 14;
-    const width = widthOf(label, font) + (scene.waits ? 44 : 22);
-    // In a crowded ring, the links of one sender are furthest apart near their other ends.
-    const isHub = (node) => scene.messages.filter((other) => other.from === node || other.to === node).length > 2 && home.cluster.nodes.length > 3;
-    const wanted = look === "twopc" || look === "client" ? shareInLane(way, layout) : 0.5 + 0.13 * (Number(isHub(from)) - Number(isHub(to)));
-    if (!shares.has(linkOf(message))) {
-      const isFixed = scene.waits || look === "twopc" || (layout.lane > 0 && look === "client");
-      const found = isFixed ? wanted : freeShare(way, wanted, { width, height: total(stack) }, taken);
-      shares.set(linkOf(message), from < to || look === "client" ? found : 1 - found);
-      taken.push({ ...pointOn(way, found), width, height: total(stack) });
-    }
-    const share = from < to || look === "client" ? shares.get(linkOf(message)) : 1 - shares.get(linkOf(message));
+    const height = isDot ? DOT : PILL_HEIGHT;
     const middle = pointOn(way, share);
     const lift = total(stack.slice(0, stack.indexOf(message) + 1)) - (total(stack) + PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5) * Number(stack.length === 1)) / 2;
     const [dx, dy] = [way[3].x - way[0].x, way[3].y - way[0].y];
     // Waiting messages queue along a steep link, and the queue stays inside the picture.
     const slide = scene.waits && Math.abs(dy) > Math.abs(dx) / 2 ? (0.6 * lift * dx) / dy : 0;
     const rest = scene.waits ? Math.max(total(stack) / 2, Math.min(layout.height - total(stack) / 2 - 4, middle.y)) : middle.y;
-    const place = { x: Math.max(width / 2, Math.min(layout.width - width / 2, middle.x + slide)), y: rest + lift };
+    // In a phone's lane, the client's message keeps left and the others right.
+    const sharesLane = layout.lane > 0 && !message.isLocal && ["client", "twopc"].every((kind) => scene.messages.some((other) => other.look === kind));
+    const [left, right] = !sharesLane ? [0, layout.width] : look === "client" ? [0, LANE_SPLIT] : [LANE_SPLIT + 4, layout.width];
+    const place = { x: Math.max(left + width / 2, Math.min(right - width / 2, middle.x + slide)), y: rest + lift };
     const side = scene.waits ? Math.sign(dx) || 1 : 0;
-    const attributes = { "data-hue": message.hue ?? hue, "data-look": look, "data-lost": lost ? "" : null };
+    const attributes = { "data-hue": message.hue ?? hue, "data-look": look, "data-lost": lost ? "" : null, "data-old": isOld ? "" : null };
     const [tail, head] = [pointOn(way, 0.98), way[3]];
-    trails.set(`${from}>${to}`, mark("g", `trail ${from}>${to}`, { ...attributes, class: "trail" },
+    if (!isOld || !trails.has(`${from}>${to}`)) trails.set(`${from}>${to}`, mark("g", `trail ${from}>${to}`, { ...attributes, class: "trail" },
       mark("path", "line", { d: curve(way) }),
       mark("path", "head", {
         class: "head", d: lost ? "M-16 -7l14 14M-16 7l14 -14" : "M-11 -6L0 0L-11 6z",
@@ -303,11 +363,11 @@ function messagesOf({ scene, layout, pick }) {
         mark("path", "string", { d: `M0 0v${CARGO_HEIGHT}` }),
         box("box", -widthOf(text, font) / 2 - 9, -CARGO_HEIGHT / 2, widthOf(text, font) + 18, CARGO_HEIGHT, 5),
         words("text", 0, font * 0.36, text, "centred", font))),
-      box("box", -width / 2, -PILL_HEIGHT / 2, width, PILL_HEIGHT, look === "twopc" ? 3 : PILL_HEIGHT / 2),
+      box("box", -width / 2, -height / 2, width, height, look === "twopc" ? 3 : height / 2),
       scene.waits && mark("path", "arrow", {
         class: "arrow", d: "M-7 0H7M2 -5L7 0L2 5", transform: `translate(${round(side * (width / 2 - 17))} 0) rotate(${round((Math.atan2(dy, dx) * 180) / Math.PI)})`,
       }),
-      words("label", -11 * side, font * 0.35, label, "centred", font));
+      !isDot && words("label", -11 * side, font * 0.35, label, "centred", font));
     return { ...pill, trip: { way, share, place, lost } };
   });
   return [...trails.values(), ...pills];

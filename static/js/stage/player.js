@@ -60,6 +60,7 @@ export class BeatPlayer extends EventTarget {
     const wasWaiting = this.isPlaying && !this.timer;
     Object.assign(this, { beats, grows, index: Math.min(this.index, beats.length - 1) });
     this.#listPhases();
+    text(this.parts.note, beats[this.index].note ?? "");
     if (wasWaiting) this.#advance();
     else this.#showControls();
   }

@@ -11,7 +11,7 @@ const COLUMNS_MAX = 7;
 const CARGO_MAX = 2;
 const MESSAGE_NAMES = {
   accepted: "Accepted", prepare: "Prepare", promise: "Promise",
-  newview: "NEW-VIEW", nack: "Nack", snapshot: "Snapshot", "tx.prepare": "prepare?", "tx.ack": "ack", resolve: "decided?",
+  newview: "NEW-VIEW", nack: "Nack", "tx.prepare": "prepare?", "tx.ack": "ack", resolve: "decided?",
   "move.reserve": "reserve", "move.flip": "flipped!", "move.activate": "active", "move.rollback": "rolled back!", "move.resolve": "decided?",
   "read.confirm": "Still leader?", "read.ack": "Yes", "read.query": "Which slot?", "read.index": "Read index",
 };
@@ -35,14 +35,17 @@ export function entryOf({ entries }, cluster, slot, value) {
 
 /** What is written on a message. The vote or decision that it carries is in an earlier event of the `story`. */
 export function messageLabel(message, { story } = {}) {
-  const said = (kind) => [...story?.shown ?? []].findLast(({ k, ts }) => k === kind && ts <= message.ts);
+  const all = (kind) => [...story?.shown ?? []].filter(({ k }) => k === kind);
+  // A message that a fault drops is recorded before the event that it reports.
+  const said = (kind) => (message.k === "msg.drop" && all(kind).find(({ n }) => n === message.n)) || all(kind).findLast(({ ts }) => ts <= message.ts);
   switch (message.m) {
     case "accept": return `Accept ${message.s}`;
     // Named after what they say, because "commit" is a word of two-phase commit.
     case "commit": case "heartbeat": return message.w ? `Chosen ≤ ${message.w}` : "Heartbeat";
     case "prepare": return `Prepare ${ballotText(message.b)}`;
     case "prevote": return "granted" in message ? `Pre-vote: ${message.granted ? "yes" : "no"}` : "Pre-vote";
-    case "catchup": return "w" in message ? "Values" : "Fetch";
+    case "catchup": return message.checkpoint ? "Truncated" : "w" in message ? "Values" : "Fetch";
+    case "snapshot": return "done" in message ? "Snapshot" : "Snapshot?";
     case "move.install": return story?.batch ? `copy of ${accountsText(story.batch)}` : "copy";
     case "move.reply": return message.step ?? "unknown";
     case "tx.vote": return { true: "vote: yes", false: "vote: no" }[said("tx.vote")?.yes] ?? "vote";
@@ -52,16 +55,19 @@ export function messageLabel(message, { story } = {}) {
 }
 
 /** For a crowded ring. The ballot is written on the candidate too. */
-const shortLabel = ({ m, granted }) => (m === "prepare" ? "Prepare" : { true: "yes", false: "no" }[granted]);
+const shortLabel = ({ m, granted, w }) => ({ prepare: "Prepare", accept: "Accept", commit: "Chosen", heartbeat: w && "Chosen" })[m] ?? { true: "yes", false: "no" }[granted];
 
 function messagesOf(flying, moment) {
   const { nodes } = moment.world;
   const messages = new Map();
   for (const { send, lost } of flying.filter((message) => message.send.n in nodes && message.send.to in nodes)) {
     // Messages of one type on one link share a pill.
-    const key = `${send.n}>${send.to} ${send.m} ${lost}`;
+    const key = `${send.n}>${send.to} ${send.m} ${"granted" in send} ${lost}`;
     const first = messages.get(key);
+    const isLate = send.m === "promise" && nodes[send.to].role === "leader";
+    const isOld = !lost && Boolean(moment.events) && (isLate || !moment.events.includes(send)) && !isBetweenClusters(send);
     if (first) {
+      first.isOld &&= isOld;
       first.count += 1;
       if (send.m === "accept" && send.s > first.slot) first.label = `Accept ${first.slot}–${send.s}`;
       continue;
@@ -70,10 +76,12 @@ function messagesOf(flying, moment) {
     const cargo = reported.slice(0, CARGO_MAX).map((slot) => `${slot}: ${nodes[send.n].log[slot]?.value || "?"}`);
     if (reported.length > CARGO_MAX) cargo[CARGO_MAX - 1] = `and ${reported.length - CARGO_MAX + 1} more`;
     if (send.m === "catchup" && send.first) cargo.push(send.first === send.last ? `slot ${send.first}` : `${send.first}–${send.last}`);
-    const isReply = REPLIES.has(send.m) || "granted" in send || (send.m === "catchup" && "w" in send);
+    if (send.checkpoint) cargo.push(`no log up to ${send.checkpoint}`);
+    if (send.done) cargo.push(`all accounts at slot ${send.w}`);
+    const isReply = REPLIES.has(send.m) || "granted" in send || "done" in send || (send.m === "catchup" && "w" in send);
     messages.set(key, {
       id: `m${send.q}`, from: send.n, to: send.to, type: send.m, label: messageLabel(send, moment), short: shortLabel(send), slot: send.s, count: 1, cargo,
-      look: isBetweenClusters(send) ? "twopc" : isReply ? "reply" : "ask", lost: Boolean(lost),
+      look: isBetweenClusters(send) ? "twopc" : isReply ? "reply" : "ask", lost: Boolean(lost), isOld,
     });
   }
   return [...messages.values()];
@@ -188,11 +196,13 @@ export function storyScene(moment) {
     cluster.slot = isCurrent ? slots.findLast((slot) => slot <= (kind === "chosen" ? world.nodes[head.n].chosen : head.s)) : open ?? proposed;
     const hasElection = [...story.shown].some((event) => isHere(event) && (event.k === "paxos.ballot" || event.k === "paxos.leader"));
     for (const node of cluster.nodes) annotate(node, world, isVoting ? cluster.slot : open, hasElection);
-    for (const node of cluster.nodes) describeCells(node, cluster.id, story);
+    for (const node of cluster.nodes) describeCells(node, world.nodes[node.id], story, hasElection);
+    if (cluster.id === moment.cluster && kind === "chosen") cluster.nodes.find(({ id }) => id === head.n).note = "majority: chosen";
     const vote = past.findLast((event) => event.k === "tx.vote" && isHere(event));
     cluster.note = vote ? `voted ${vote.yes ? "yes" : "no"}` : story.roles[cluster.id];
     cluster.accounts = story.batch ? batchCards(cluster, moment) : story.request?.bulk ? bulkCards(past.filter(isHere), story)
       : story.accounts.filter((account) => account.cluster === cluster.id).map((account) => accountOf(account, cluster, moment));
+    if (cluster.id === moment.cluster && kind === "applied") for (const account of cluster.accounts) account.isNew = account.slot === cluster.slot;
     cluster.hasCard = Boolean(story.batch || story.request?.bulk);
     markConfirmation(cluster, past, world);
     markLag(cluster, moment);
@@ -218,8 +228,15 @@ function requestCard(request) {
 }
 
 /** A slot with several entries is named after the one that is followed. A chosen slot has the same value everywhere. */
-function describeCells({ cells }, cluster, story) {
+function describeCells({ cells }, { cluster, log, snapshot, truncated, chosen }, story, showsBallot) {
   for (const [slot, cell] of Object.entries(cells)) {
+    const isInstalled = slot >= snapshot?.first && slot <= snapshot.last && snapshot.last <= chosen;
+    if (isInstalled || slot <= Math.min(truncated, chosen)) {
+      Object.assign(cell, { label: isInstalled ? "snapshot" : "truncated", isSkipped: true });
+      continue;
+    }
+    const { b } = log[slot] ?? UNKNOWN;
+    if (showsBallot && cell.state === "accepted" && b[0] > 0) Object.assign(cell, { ballot: b, note: ballotText(b) });
     const final = story.entries[`${cluster} ${slot}`];
     if (cell.state === "chosen" && final?.isChosen) cell.label ||= final.value;
     const { word, holds, others } = entryOf(story, cluster, slot, cell.label);
@@ -262,7 +279,9 @@ function markConfirmation({ nodes }, past, world) {
 function markLag({ nodes }, { world, story }) {
   const node = nodes.find(({ id, state }) => id === story.returning && state === "up");
   const lag = node && Math.max(...nodes.map(({ id }) => world.nodes[id].chosen)) - world.nodes[node.id].chosen;
-  if (lag > 0 && node.role !== "leader") Object.assign(node, { note: `${count(lag)} slot${lag > 1 ? "s" : ""} behind`, tone: "bad" });
+  if (!lag || node.role === "leader") return;
+  const leader = nodes.find(({ id, role }) => id === world.nodes[node.id].leader && role === "leader");
+  Object.assign(node, { note: `${count(lag)} slot${lag > 1 ? "s" : ""} behind${leader ? ` n${leader.id}` : ""}`, tone: "bad" });
 }
 
 /** An account at the replica that is furthest ahead. Before the first slot that names it, it has the balance before that slot. */
@@ -275,10 +294,14 @@ function accountOf({ id, balance }, cluster, { world, story, done }) {
   if (!newest) return { id, balance };
   const isShort = id === story.request?.from && [...story.own].some((event) => event.why === "insufficient_funds" && done.has(event));
   const isOurs = story.slots[cluster.id].includes(newest.slot) && newest.was !== newest.balance;
-  return { id, at: newest.at, slot: newest.slot, balance: newest.balance, locked: newest.locked, was: isOurs ? newest.was : undefined, ...(isShort && { tone: "bad", name: `${id} has too little` }) };
+  const isUndone = isOurs && !newest.locked && [...story.own].some((event) => event.k === "tx.apply" && event.n === newest.at && event.s === newest.slot && event.outcome === "aborted");
+  const trouble = (isShort && "has too little") || (isUndone && "is undone");
+  return { id, at: newest.at, slot: newest.slot, balance: newest.balance, locked: newest.locked, was: isOurs ? newest.was : undefined, ...(trouble && { tone: "bad", name: `${id} ${trouble}` }) };
 }
 
 function markElection(cluster, { kind, head, ts, world, events, story }) {
+  const missed = cluster.nodes.find(({ id, state }) => state !== "up" && id === (kind === "fault" && story.led.has(head) ? head.n : kind === "silence" && head.silent));
+  if (missed) missed.note = kind === "fault" ? `leader ${missed.note}` : "no heartbeat";
   if (kind === "silence" || (kind === "timeout" && head.silent)) {
     const silentMs = head.since_ms - (head.ts - ts) / 1_000;
     for (const node of cluster.nodes.filter(({ id, timer }) => timer === 1 && id !== head.silent)) {
@@ -293,7 +316,9 @@ function markElection(cluster, { kind, head, ts, world, events, story }) {
   for (const node of cluster.nodes) if (node.timer === 1 && kind !== "fault" && !hasLeader(node)) node.timer = null;
   if (kind === "elected") cluster.nodes.find(({ id }) => id === head.n).votes = head.quorum;
   const again = events.find((event) => event.again?.length > 0)?.again[0] ?? (kind === "newview" && head.first <= head.last && head.first);
-  if (again && story.slots[cluster.id].includes(again)) Object.assign(cluster, { slot: again, mark: "may be chosen: it must survive" });
+  if (again && ["promise", "elected", "newview"].includes(kind) && story.slots[cluster.id].includes(again)) Object.assign(cluster, { slot: again, mark: "may be chosen: it must survive" });
+  const isProposedAgain = kind === "propose" && [...story.shown].some((event) => event.k === "paxos.leader" && event.n === head.n && event.again?.includes(head.s));
+  if (isProposedAgain) Object.assign(cluster, { slot: head.s, mark: "the same value, in the new ballot" });
 }
 
 /** Where two-phase commit stands. */

@@ -5,7 +5,8 @@
  * @typedef {object} Scene
  * @property {Cluster[]} clusters
  * @property {{id: string, from: number | "client", to: number | "client", label: string, type?: string, cargo?: string[],
- *   look?: "ask" | "reply" | "twopc" | "client", lost?: boolean, title?: string}[]} [messages] those on their way; an id names one trip
+ *   look?: "ask" | "reply" | "twopc" | "client", lost?: boolean, isOld?: boolean, title?: string}[]} [messages] those on their way; an
+ *   id names one trip, and an old one left in an earlier beat
  * @property {{text: string, title?: string, node?: number, outcome?: string}} [client]
  * @property {{from: number, to: number, label?: string}[]} [arcs] two-phase commit or a migration
  * @property {Record<string, string>} [faults] words on a link, such as `{"1>2": "cut"}`
@@ -24,7 +25,8 @@
  * @property {number[]} [own] the slots that matter; the others are dimmed
  * @property {number} [slot] the slot in hand, which is framed; in red and with these words if there is a `mark`
  * @property {{id: number, name?: string, balance?: number, was?: number, locked?: boolean, tone?: "bad", text?: string, tag?: string,
- *   isAbsent?: boolean}[]} [accounts] `text` replaces the balance, and `isAbsent` draws a card that the cluster does not own
+ *   isAbsent?: boolean, isNew?: boolean}[]} [accounts] `text` replaces the balance, `isAbsent` draws a card that the cluster does not own,
+ *   and `isNew` one that has just changed
  * @property {boolean} [hasCardRow] keeps room for accounts, so that the nodes stay where they are when some appear; `hasCard` for one
  * @property {string} [note] below the name; red with `tone: "bad"`
  */

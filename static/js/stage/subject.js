@@ -28,13 +28,16 @@ const FINDERS = { tx: transaction, slot, ballot: election, node: faultOrReturn, 
 
 const isAbout = (event, tx) => event.tx === tx || Boolean(event.txs?.includes(tx));
 const isRefusal = (event) => event?.k === "tx.reply" && event.outcome === "refused";
+/** Of a snapshot's many chunks, the first request and the last answer stand for all. */
+const isStepOfCatchingUp = (event) => "first" in event || "checkpoint" in event || (event.done ?? event.chunk === 0);
 const accountsOf = (request) => request.legs?.filter((_, index) => index % 2 === 0) ?? [request.from, request.to];
 
 /**
  * @param {object[]} events those after `state`, from `inTimeOrder`
  * @returns {object | null} null if the subject is not in the events. `shown` is the set of its events, `led` that of
  *   all events which happen at a leader, `slots` has its slots by cluster, `isWhole` and `isOver` say whether its start
- *   and end are there, and `entries` has what is known of the value that each slot ends up with.
+ *   and end are there, `mayGoOn` that it is over only because its time is up, and `entries` has what is known of the
+ *   value that each slot ends up with.
  */
 export function select(state, events, subject) {
   const led = new Set();
@@ -91,7 +94,7 @@ function shows(state, story, clusterAt) {
     if (event.k === "paxos.accepted" || event.k === "paxos.applied") return slots.includes(event.s);
     if (event.k.startsWith("msg.")) {
       if (state.nodes[event.n]?.cluster !== state.nodes[event.to]?.cluster) return false;
-      if (event.m === "catchup") return isInTime && "first" in event && [event.n, event.to].includes(story.returning);
+      if (event.m === "catchup" || event.m === "snapshot") return isInTime && isStepOfCatchingUp(event) && [event.n, event.to].includes(story.returning);
       if (ELECTION_MESSAGES.has(event.m)) return isInTime;
       const reportsChosen = isNews(`${event.k} ${event.n}>${event.to}`, slots, event.w);
       return event.m === "accept" || event.m === "accepted" ? slots.includes(event.s) : reportsChosen && !story.returning;
@@ -254,13 +257,20 @@ function election(trace, { cluster, ballot }) {
 }
 
 function untilNewView({ state, events, led, clusterAt }, cluster, from) {
-  const limit = from + Math.max(ELECTION_US, ...state.clusters[cluster].nodes.map((id) => 4_000 * (state.nodes[id].timeout_ms ?? 0)));
+  const { nodes } = state.clusters[cluster];
   const own = events.filter((event) => clusterAt(event) === cluster && event.ts >= from);
   const end = own.find((event) => event.k === "paxos.applied" && event.has?.includes("new view") && led.has(event));
-  const isOver = Boolean(end) || events.at(-1).ts > limit;
+  if (end) return { clusters: [cluster], from, to: end.ts, isOver: true };
+  const won = own.find(({ k, n, leader }) => k === "paxos.leader" && leader === n);
+  const limit = (won?.ts ?? from) + Math.max(ELECTION_US, ...nodes.map((id) => 4_000 * (state.nodes[id].timeout_ms ?? 0)));
+  if (events.at(-1).ts <= limit) return { clusters: [cluster], from, to: limit, isOver: false };
+  if (won) return { clusters: [cluster], from, to: limit, isOver: true, note: "The end of the NEW-VIEW round was not recorded." };
   // Without a majority the same attempt repeats for ever. The first one says it all.
   const again = own.filter(({ k }) => k === "timer.fire")[1];
-  return { clusters: [cluster], from, to: end?.ts ?? (isOver && again ? again.ts - 1 : limit), isOver };
+  const world = worldOf(state);
+  for (const event of events) advance(world, event);
+  const mayGoOn = 2 * nodes.filter((id) => world.nodes[id].up === "up").length > nodes.length;
+  return { clusters: [cluster], from, to: again ? again.ts - 1 : limit, isOver: true, mayGoOn, note: mayGoOn ? "No winner of the election is in the trace so far." : "" };
 }
 
 function faultOrReturn(trace, { node, since }) {
@@ -294,5 +304,7 @@ function catchUp({ state, events }, cluster, back, pick) {
   const end = events.find((event) => event.n === node && event.ts >= back.ts
     && (event.k === "status" ? event.watermark : event.k === "paxos.chosen" && event.s) >= target);
   const to = end?.ts ?? back.ts + ELECTION_US;
-  return { clusters: [cluster], slots: { [cluster]: missed }, returning: node, to, isOver: events.at(-1).ts >= to };
+  const isOver = events.at(-1).ts >= to;
+  const mayGoOn = isOver && !end && missed.length > 0;
+  return { clusters: [cluster], slots: { [cluster]: missed }, returning: node, to, isOver, mayGoOn, note: mayGoOn ? `n${node} has not caught up in the trace so far.` : "" };
 }

@@ -149,6 +149,7 @@ const HANDLERS = {
   },
   "msg.send"(node, event, world) {
     if (event.m === "read.confirm" && node.confirms?.round !== event.round) node.confirms = { round: event.round, by: [node.id] };
+    if (event.checkpoint) node.truncated = event.checkpoint;
     // Reporting a value shows that the node has it. If another node holds it under the same ballot, it is known.
     const reported = event.m === "accepted" ? [event.s] : (event.m === "promise" && event.again) || [];
     for (const slot of reported.filter((number) => node.log[number] === UNKNOWN)) {
@@ -160,6 +161,9 @@ const HANDLERS = {
   },
   "msg.recv"(node, event) {
     if (event.m === "read.ack" && node.confirms?.round === event.round) node.confirms.by.push(event.n);
+    if (event.m === "snapshot" && event.done && event.w > node.chosen) node.snapshot = { first: node.chosen + 1, last: event.w };
+    // A node that is sent values of these slots has not installed the snapshot.
+    if (event.m === "catchup" && "w" in event && event.first <= node.snapshot?.last && node.chosen < node.snapshot.last) node.snapshot = null;
     // Fetched values replace accepted ones, whatever their ballot.
     for (const slot of event.m === "catchup" && "w" in event ? Object.keys(node.log) : []) {
       if (slot >= event.first && slot <= event.last && node.log[slot] !== UNKNOWN) node.log[slot] = { ...node.log[slot], b: [0, 0] };
