@@ -220,8 +220,9 @@ class Run {
     for (const { id } of main.kind.startsWith("link.") ? soon.slice(0, 1) : soon) {
       for (let move = this.#moveOf(id, this.plan.get(id)); move && joins(move); move = this.#moveOf(id, move.end)) {
         const plan = new Map(this.plan);
-        // A leader's count of votes stands still for the beat in which it is reached.
-        if ((id === main.id && move.kind === "receive") || !this.#reach(plan, id, move.end)) break;
+        // A leader's count of votes stands still for the beat in which it is reached, and while another cluster acts.
+        const isVote = move.head.m === "accepted" && move.head.s > this.world.nodes[id]?.chosen && clusterOf(move) !== clusterOf(main);
+        if ((move.kind === "receive" && (id === main.id || isVote)) || !this.#reach(plan, id, move.end)) break;
         this.plan = plan;
         moves.push(move);
       }

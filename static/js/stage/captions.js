@@ -64,13 +64,15 @@ function propose(moment) {
 }
 
 function chosen(moment) {
-  const { head, events, world, story } = moment;
+  const { head, events, world, story, done } = moment;
   const watermark = events.findLast(({ k, n }) => k === "paxos.chosen" && n === head.n).s;
   const slot = story.slots[clusterOf(moment, head.n)].findLast((number) => number <= watermark);
   const votes = world.nodes[head.n].votes[slot]?.length ?? 0;
   const { length } = membersOf(moment, head.n);
   if (2 * votes <= length) return `Slot ${slot} is chosen. Not all of its votes were recorded.`;
-  return `${votes} of ${length} ${votes > 1 ? "have" : "has"} accepted, a majority: slot ${slot} is chosen and can never change.`;
+  const before = [...story.shown].findLast((event) => event.k === "paxos.chosen" && event.n === head.n && done.has(event) && !events.includes(event))?.s ?? 0;
+  const slots = story.slots[clusterOf(moment, head.n)].filter((number) => number === slot || (number > before && number < slot && world.nodes[head.n].votes[number]));
+  return `${votes} of ${length} ${votes > 1 ? "have" : "has"} accepted, a majority: ${slotsText(slots)} ${slots.length > 1 ? "are" : "is"} chosen and can never change.`;
 }
 
 function applied(moment) {

@@ -193,16 +193,16 @@ export function storyScene(moment) {
     const leading = cluster.nodes.map(({ id }) => world.nodes[id]).find((node) => node.role === "leader" && node.up === "up");
     const open = slots.find((slot) => leading?.votes[slot] && slot > leading.chosen);
     const isCurrent = cluster.id === moment.cluster && (kind === "chosen" || kind === "applied");
-    cluster.slot = isCurrent ? slots.findLast((slot) => slot <= (kind === "chosen" ? world.nodes[head.n].chosen : head.s)) : open ?? proposed;
+    cluster.slot = isCurrent ? slots.findLast((slot) => slot <= moment.events.findLast(({ k, n }) => k === head.k && n === head.n).s) : open ?? proposed;
     const hasElection = [...story.shown].some((event) => isHere(event) && (event.k === "paxos.ballot" || event.k === "paxos.leader"));
     for (const node of cluster.nodes) annotate(node, world, isVoting ? cluster.slot : open, hasElection);
     for (const node of cluster.nodes) describeCells(node, world.nodes[node.id], story, hasElection);
-    if (cluster.id === moment.cluster && kind === "chosen") cluster.nodes.find(({ id }) => id === head.n).note = "majority: chosen";
+    if (cluster.id === moment.cluster && kind === "chosen") cluster.nodes.find(({ id }) => id === head.n).note = story.clusters.length > 1 ? "chosen" : "majority: chosen";
     const vote = past.findLast((event) => event.k === "tx.vote" && isHere(event));
     cluster.note = vote ? `voted ${vote.yes ? "yes" : "no"}` : story.roles[cluster.id];
     cluster.accounts = story.batch ? batchCards(cluster, moment) : story.request?.bulk ? bulkCards(past.filter(isHere), story)
       : story.accounts.filter((account) => account.cluster === cluster.id).map((account) => accountOf(account, cluster, moment));
-    if (cluster.id === moment.cluster && kind === "applied") for (const account of cluster.accounts) account.isNew = account.slot === cluster.slot;
+    if (cluster.id === moment.cluster && kind === "applied") for (const account of cluster.accounts) account.isNew = account.slot >= head.s;
     cluster.hasCard = Boolean(story.batch || story.request?.bulk);
     markConfirmation(cluster, past, world);
     markLag(cluster, moment);
@@ -212,7 +212,7 @@ export function storyScene(moment) {
   const messages = messagesOf(moment.flying, moment);
   // A bulk that has run may hold transfers that aborted.
   const outcome = story.request?.bulk && latest?.outcome === "committed" ? "answered" : latest?.outcome;
-  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: latest?.n, outcome } : undefined;
+  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: world.nodes[latest?.n]?.up === "up" ? latest.n : undefined, outcome } : undefined;
   const trip = { id: `m${head.q}`, type: kind, look: "client" };
   if (client && kind === "request") messages.push({ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" });
   if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcome });
@@ -300,6 +300,7 @@ function accountOf({ id, balance }, cluster, { world, story, done }) {
 }
 
 function markElection(cluster, { kind, head, ts, world, events, story }) {
+  if (kind === "applied" && events.some(({ n, has }) => n === head.n && has?.includes("new view"))) cluster.nodes.find(({ id }) => id === head.n).note = "leader, serving";
   const missed = cluster.nodes.find(({ id, state }) => state !== "up" && id === (kind === "fault" && story.led.has(head) ? head.n : kind === "silence" && head.silent));
   if (missed) missed.note = kind === "fault" ? `leader ${missed.note}` : "no heartbeat";
   if (kind === "silence" || (kind === "timeout" && head.silent)) {
@@ -332,6 +333,7 @@ function commitText(past, { story, world }) {
 
 /** Two-phase commit or a migration, between the nodes that last spoke for the first cluster and for each other one. */
 function arcsOf(past, { story, world }) {
+  if (!story.batch && past.includes(story.closing)) return [];
   const clusterOf = (id) => world.nodes[id]?.cluster;
   const speaker = (id) => Object.values(world.nodes).find((node) => node.cluster === id && node.role === "leader" && node.up === "up")?.id;
   return story.clusters.slice(1).flatMap((id) => {
