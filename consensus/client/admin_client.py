@@ -25,7 +25,6 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 POLL_S: Final = 0.01
 RESET_TIMEOUT_S: Final = 15.0
 ASK_TIMEOUT_S: Final = 1.0
-"""The short timeout of :meth:`AdminClient.ask_one` and :meth:`AdminClient.owner`."""
 CLAIM_TIMEOUT_S: Final = 2.0
 
 Status = dict[str, Any]
@@ -54,7 +53,6 @@ class AdminClient:
         await self.close()
 
     async def close(self) -> None:
-        """Close every connection."""
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
     async def call(self, node: NodeId, name: str, *, timeout_s: float = CALL_TIMEOUT_S, **args: Any) -> Any:

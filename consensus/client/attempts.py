@@ -12,7 +12,6 @@ from consensus.client.results import ABORTED, TRANSIENT, TxResult
 
 PAUSE_FIRST_S: Final = 0.005
 PAUSE_MAX_S: Final = 0.16
-"""The pause between attempts doubles each time, up to this limit."""
 
 
 async def submit_until(

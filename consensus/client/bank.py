@@ -86,7 +86,6 @@ The count is checked only then, so the sessions in use can still fill up (see ``
 SESSIONS_KEPT_MAX: Final = 16
 """Maximum number of earlier sessions kept so that their unknown outcomes can still be resolved."""
 READ_ACCOUNTS_MAX: Final = 1_000
-"""Maximum number of accounts in one read."""
 READS_AT_ONCE: Final = 8
 """How many full reads ``balances`` has in flight. With many more, a node would fall behind on its heartbeats,
 and the client would resend reads that merely wait for their turn."""
@@ -136,7 +135,7 @@ class BankClient:
         """A counter that the bank increases each time it is reset; 0 until a node has sent it."""
         self._secret = secret
         self._name = name
-        self._raises = raises  # whether failed transactions and reads raise, instead of returning a result
+        self._raises = raises
         self._loop: asyncio.AbstractEventLoop | None = None
         self._links: dict[NodeId, NodeLink] = {}
         self._new_addresses: dict[NodeId, Place] = {}
@@ -358,7 +357,7 @@ class BankClient:
         if not flat_legs:
             raise ValueError("legs: none were given")
         if self._raises:
-            self._require_accounts(flat_legs[::2])  # accounts and deltas alternate
+            self._require_accounts(flat_legs[::2])
         if tx_id is not None:
             tx_id = check_tx_id(tx_id)
         elif keep:
@@ -434,7 +433,6 @@ class BankClient:
     ) -> TxResult:
         self.require_running()
         session = self._sessions.get(tx_id.session)
-        # A transaction is *unsettled* if the client has given up waiting, and *pending* if it still waits.
         unsettled = session.unknown.get(tx_id.number) if session is not None else None
         pending = session.pending.get(tx_id.number) if session is not None else None
         if session is not None and unsettled is not None and unsettled.stored is not None:
@@ -739,7 +737,6 @@ class BankClient:
         return self._loop
 
     def require_running(self) -> None:
-        """Raise ClientError before :meth:`start` and after :meth:`close`."""
         if not self._running:
             raise ClientError("the client is not started, or closed; connect again")
 
@@ -791,13 +788,12 @@ class BankClient:
     # --- connections (connection.LinkOwner) -------------------------------
 
     def _update_members(self, welcome: Welcome) -> None:
-        """Record newly added clusters, and the addresses of replaced nodes."""
         for cluster, places in welcome.added.items():
             if cluster not in self._channels:
                 self._add_cluster(cluster, places)
         for place in welcome.places:
             known_address = self._new_addresses.get(place.node) or self.topology.nodes.get(place.node)
-            if known_address is not None and place.life > known_address.life:  # `life` counts replacements
+            if known_address is not None and place.life > known_address.life:
                 self._new_addresses[place.node] = place
                 if place.node in self._links:
                     self._links[place.node].move(place.host, place.port)
@@ -835,7 +831,6 @@ class BankClient:
         return any(link.unauthorized for link in links) and not any(link.up for link in links)
 
     def _refuse_all(self) -> None:
-        """Fail all pending requests because the bank refuses the client's secret."""
         self._reads.refuse_all(WRONG_SECRET, SECRET_REFUSED)
         self._resolves.give_up_all(WRONG_SECRET, SECRET_REFUSED)
         for session in self._sessions.all():
@@ -843,7 +838,6 @@ class BankClient:
                 self.give_up(pending)
 
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
-        """Dispatch the messages of one frame."""
         if incarnation != self.incarnation and not self._adopt_incarnation(incarnation):
             return
         for message in messages:
@@ -973,7 +967,6 @@ class BankClient:
         self._deliver(pending, result)
 
     def _tick(self) -> None:
-        """Called every 50 ms: handles deadlines, retries and silent leaders."""
         self._timer = self.loop.call_later(TICK_S, self._tick)
         now = self.now()
         if self.secret_refused:

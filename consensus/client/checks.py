@@ -33,16 +33,9 @@ _RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
     refusal_name(0): " once its nodes run",  # code 0 means that no node answered
 }
-"""Maps a refusal reason to a message suffix that says when the cluster can accept a retry."""
 
 
 def require_committed(result: TxResult) -> TxResult:
-    """Return ``result`` if the transaction committed.
-
-    Raises:
-        AbortedError, RefusedError, OutcomeUnknownError: it did not commit, or its outcome is unknown.
-        SecretError: the bank refuses the client's secret.
-    """
     if result.outcome == COMMITTED:
         return result
     reason = result.reason or ""
@@ -70,7 +63,6 @@ def require_committed(result: TxResult) -> TxResult:
 
 
 def require_complete(result: BulkResult) -> BulkResult:
-    """Return ``result`` if every transfer has committed or aborted; otherwise raise IncompleteError."""
     if result.complete:
         return result
     counts = result.counts
@@ -83,19 +75,12 @@ def require_complete(result: BulkResult) -> BulkResult:
 
 
 def require_answered(values: ReadValues) -> ReadValues:
-    """Return ``values`` if the bank has answered the read.
-
-    Raises:
-        ReadError: the bank refused the read or did not answer in time.
-        SecretError: the bank refuses the client's secret.
-    """
     if values.outcome == "ok":
         return values
     raise read_error(values)
 
 
 def read_error(values: ReadValues) -> ClientError:
-    """Build the exception for a read that was refused or not answered in time."""
     reason = values.reason or ""
     if reason == WRONG_SECRET:
         return SecretError(values.detail)
@@ -123,7 +108,6 @@ def _balance_note(result: TxResult) -> str:
 
 
 def _reason_text(reason: str) -> str:
-    """Translate a reason code into plain English."""
     from consensus.trace.words import in_words  # imported here, because only errors need its table of texts
 
     return in_words(reason)

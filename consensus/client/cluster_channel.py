@@ -42,7 +42,6 @@ value.
 RESEND_S: Final = 0.15
 """Time until the second attempt. The delay doubles with each further attempt."""
 _DOUBLINGS_MAX: Final = 3
-"""How many times a delay between attempts can double."""
 EXTRA_RESEND_DELAY_S: Final = 0.35
 """Added to the resend delay while the leader is responsive, since the last attempt has probably arrived."""
 RETRY_MIN_S: Final = 0.005
@@ -102,14 +101,6 @@ class Host(Protocol):
 
 
 class ClusterChannel:
-    """The channel of one client to one cluster.
-
-    Attributes:
-        id: the cluster's id.
-        leadership: tracks the leader, to which requests are sent.
-        outage: evidence that the cluster has lost its majority.
-    """
-
     def __init__(self, cluster: Cluster, host: Host) -> None:
         self.id = cluster.id
         self.leadership = Leadership(cluster)
@@ -200,7 +191,6 @@ class ClusterChannel:
             self._host.call_soon(self.flush)
 
     def flush(self) -> None:
-        """Send the queued transactions of every session that the cluster has opened."""
         self._flush_scheduled = False
         link = self.leader_link
         if link is None or not self._queue:
@@ -270,7 +260,6 @@ class ClusterChannel:
         """Queue every unanswered transaction for this cluster, and ask it to open any unopened sessions."""
         for session in self._host.open_sessions():
             self.open_session(session)
-            # The first cluster of a transaction coordinates it and gets the request.
             self.resend([p for p in session.pending.values() if p.clusters[0] == self.id])
         if self._queue:
             self.flush()
@@ -378,7 +367,6 @@ class ClusterChannel:
             self.flush()
 
     def extra_resend_delay_s(self, now: float) -> float:
-        """Extra time to wait for an answer before the next attempt."""
         leader = self.leadership.leader
         is_responsive = leader and now - self._host.link(leader).last_frame_at < SILENT_S
         return EXTRA_RESEND_DELAY_S if is_responsive else 0.0

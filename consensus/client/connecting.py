@@ -104,7 +104,6 @@ class Connector:
 
 
 async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
-    """Connect to the nodes of the bank in ``folder``. See :func:`connect` for errors."""
     deadline = asyncio.get_running_loop().time() + timeout_s
     topology_path = folder / "nodes.yaml"
     while True:
@@ -165,7 +164,6 @@ def _raise_unless_starting(client: BankClient, folder: Path, has_timed_out: bool
 
 
 def _start_advice() -> str:
-    """Advice to append to an error message when no bank runs."""
     return (
         f"; start one with `{project.START_COMMAND}`, or pass connect() the data folder of a running bank "
         "or the URL of its site"

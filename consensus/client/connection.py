@@ -41,15 +41,13 @@ class LinkOwner(Protocol):
     def link_refused(self, link: NodeLink) -> None:
         """Called when the node refuses the secret. The link keeps trying, as the node's secret may change."""
 
-    def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
-        """Handle the messages of one frame."""
+    def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None: ...
 
 
 class NodeLink:
     """A connection to ``node`` that is kept open until :meth:`close`.
 
     Attributes:
-        node: the node at the other end.
         up: whether messages can be sent now.
         last_frame_at: when the last frame arrived, on the monotonic clock.
         unauthorized: whether the node refused the secret at the last attempt.

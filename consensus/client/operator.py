@@ -103,7 +103,6 @@ class Operator:
 
     @property
     def secret_refused(self) -> bool:
-        """Whether the node refused the secret at the last attempt to connect."""
         return self._link is not None and self._link.unauthorized
 
     @property

@@ -23,8 +23,6 @@ SECRET_REFUSED: Final = (
 
 
 class Outage:
-    """Uses the answers to WhoLeads to decide whether a cluster has lost its majority."""
-
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._unanswered_since: dict[NodeId, float] = {}
@@ -33,21 +31,14 @@ class Outage:
         """For each node that cannot reach a majority, the time of its report and the members it reaches."""
 
     def record_probe(self, now: float) -> None:
-        """Record that a WhoLeads was sent to every node of the cluster."""
         for node in self._cluster.members:
             self._unanswered_since.setdefault(node, now)
 
     def forget(self) -> None:
-        """Discard all reports, because they are out of date."""
         self._unanswered_since.clear()
         self._reports.clear()
 
     def record_answer(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
-        """Record a node's answer to a WhoLeads.
-
-        ``minority`` is empty if ``node`` can reach a majority. Otherwise it lists ``node`` and the members
-        that it can reach.
-        """
         self._unanswered_since.pop(node, None)
         if minority:
             self._reports[node] = (now, minority)

@@ -2,7 +2,6 @@
 
 The module serves two kinds of connection: one that this process opens to the node
 (:mod:`consensus.client.operator`), and one that the node opens to the site's ``/ws/worker/`` endpoint.
-Commands are listed in docs/protocol/operator-commands.md.
 """
 
 from __future__ import annotations
@@ -17,8 +16,6 @@ from consensus.protocol.messages.control import Command, CommandReply
 
 
 class PendingCommands:
-    """Commands waiting for a reply. ``len()`` gives their count."""
-
     def __init__(self) -> None:
         self._next_id = 1
         self._futures: dict[int, asyncio.Future[CommandReply]] = {}

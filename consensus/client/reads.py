@@ -25,13 +25,9 @@ from consensus.protocol.messages.client import Level, Read, ReadItem, ReadRefuse
 from consensus.protocol.types import ClusterId
 
 READS_MAX: Final = 1_000
-"""Maximum number of reads in one message."""
 REFUSED_WAIT_S: Final = 0.02
-"""Wait before a refused read is retried."""
 BOUND_MS_DEFAULT: Final = 1_000
-"""Default maximum age for bounded reads."""
 FOLLOWER_LEVELS: Final = frozenset((Level.RYW, Level.BOUNDED, Level.EVENTUAL))
-"""The consistency levels at which a follower may answer by itself. RYW stands for read your writes."""
 WAIT_SHARE: Final = 0.9
 """The fraction of a read's timeout for which a node may wait before it answers.
 
@@ -82,7 +78,6 @@ class Reads:
         return len(self._pending)
 
     def new_request_id(self) -> int:
-        """Allocate the request id for a new :class:`ReadItem`."""
         request_id = self._next_request_id
         self._next_request_id = request_id + 1
         return request_id
@@ -108,7 +103,6 @@ class Reads:
         self._send(unsent)
 
     def send_due(self) -> None:
-        """Send the reads whose first or next attempt is due."""
         now = self._host.now()
         self._send([read for read in self._pending.values() if read.resend_s <= now])
 
@@ -153,7 +147,7 @@ class Reads:
             read = self._pending.pop(result.request, None)
             if read is None:
                 continue
-            flat_values = result.values  # version and balance of each account, in the order of the request
+            flat_values = result.values
             accounts = read.item.accounts
             if len(accounts) == 1:
                 values = {accounts[0]: (flat_values[0], flat_values[1])}
@@ -172,7 +166,6 @@ class Reads:
             read = self._pending.get(request_id)
             if read is None:
                 continue
-            # A negative reason is a negated Status, such as UNKNOWN_ACCOUNT. A retry would not help.
             if message.reason <= 0 or message.reason == Refusal.UNSUPPORTED:
                 self._refuse_with_code(read, message.reason, now)
                 continue
@@ -213,7 +206,6 @@ class Reads:
         read.on_done(ReadValues("refused", reason, read.cluster, 0, {}, 0, latency_ms, detail))
 
     def refuse_all(self, reason: str, detail: str) -> None:
-        """Fail every read as refused."""
         now = self._host.now()
         for read in list(self._pending.values()):
             self._refuse(read, reason, detail, now)
@@ -221,7 +213,6 @@ class Reads:
     # --- time -------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Called every 50 ms: fails reads at their deadline and retries the others."""
         for read in [read for read in self._pending.values() if now >= read.deadline_s]:
             self._refuse_with_code(read, read.refusal, now)
         for cluster in self.busy_since_s():

@@ -1,8 +1,4 @@
-"""The client's pending requests to *resolve* transactions whose outcome is unknown.
-
-A resolve request makes the outcome final: the cluster reports the stored outcome, or aborts the transaction
-if there is none. Only the cluster that owns the *payer*, the first debited account, may do this.
-"""
+"""The client's pending requests to *resolve* transactions whose outcome is unknown."""
 
 from __future__ import annotations
 
@@ -18,7 +14,6 @@ from consensus.protocol.messages.client import Outcome, Refusal, Refused, Resolv
 from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
 
 NUMBERS_MAX: Final = 1_000
-"""Maximum number of transactions in one message."""
 NEXT_CLUSTER_DELAY_S: Final = 0.02
 """Delay before asking the next cluster when the payer's owner is unknown, for example during a migration."""
 _FINAL_REFUSALS: Final = (Refusal.SESSION_EXPIRED, Refusal.SESSION_UNKNOWN, Refusal.UNSUPPORTED)
@@ -60,7 +55,6 @@ class Resolves:
         self._channels = lanes
         self._pending: dict[TxId, PendingResolve] = {}
         self._send_scheduled = False
-        """Whether :meth:`send_due` is scheduled for the end of this event-loop iteration."""
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -91,7 +85,6 @@ class Resolves:
         return oldest_start_by_cluster
 
     def send_due(self) -> None:
-        """Send the requests whose first or next attempt is due."""
         self._send_scheduled = False
         now = self._host.now()
         # (cluster, session) -> {transaction number: payer}
@@ -189,7 +182,6 @@ class Resolves:
         )
 
     def give_up_all(self, reason: str, detail: str) -> None:
-        """Complete every request with the result ``unknown``."""
         for resolve in list(self._pending.values()):
             self._give_up(resolve, reason, detail)
 
@@ -200,7 +192,6 @@ class Resolves:
     # --- time -------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Called every 50 ms: gives up requests at their deadline and retries the others."""
         for resolve in [resolve for resolve in self._pending.values() if now >= resolve.deadline_s]:
             self._give_up_unanswered(resolve)
         self.send_due()

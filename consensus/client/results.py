@@ -27,9 +27,7 @@ They locate the participant's prepare entry: cluster, slot, index, ballot round,
 NO_MAJORITY: Final = "no_majority"
 """The cluster cannot elect a leader. This reason comes from the client, not from a node."""
 WRONG_SECRET: Final = "wrong_secret"
-"""The nodes refuse the client's secret."""
 TRANSIENT: Final = frozenset(("lock_conflict", "lock_timeout", "participant_unavailable"))
-"""Transient abort reasons: a lock conflict or timeout, or a cluster without a leader."""
 
 VERSION_UNKNOWN: Final = Refusal.VERSION_UNKNOWN.name.lower()
 """The bank does not have the version that a read requires, or no longer has it."""
@@ -66,7 +64,6 @@ class TxResult(msgspec.Struct, frozen=True):
 
     Attributes:
         id: the transaction's id, the same for all attempts.
-        outcome: see above.
         reason: why the transaction was aborted or refused; None if it committed.
         clusters: the clusters of the transaction, the coordinator first.
         legs: the balance changes as a flat tuple (account, delta, …); empty if only the id was known.
@@ -118,7 +115,6 @@ class TxResult(msgspec.Struct, frozen=True):
         """The version and balance of each account after a commit, or as an aborted transaction read them."""
         if self.stored is None:
             return {}
-        # For each leg, `values` holds (version, balance) and `self.legs` holds (account, delta).
         values = self.stored.legs
         leg_count = min(len(values), len(self.legs)) // 2
         return {

@@ -18,7 +18,6 @@ from consensus.protocol.types import NodeId
 
 TITLE: Final = "A restart of all nodes"
 RESTART_TIMEOUT_S: Final = 60.0
-"""Timeout for a node to restart and catch up."""
 STATUS_TIMEOUT_S: Final = 10.0
 """Timeout for status replies, including the TLS handshakes with all nodes."""
 POLL_S: Final = 0.1

@@ -10,7 +10,6 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import BALLOT_NONE, AccountId, Ballot, ClusterId, NodeId
 
 REDIRECTS_MAX: Final = 3
-"""After this many redirects in a row, the client stops following them and asks every node for the leader."""
 
 
 class Directory(ShardMap):
@@ -58,7 +57,6 @@ class Directory(ShardMap):
         return tuple(clusters) if clusters else self._fallback_clusters
 
     def clusters_of_accounts(self, accounts: Sequence[AccountId]) -> tuple[ClusterId, ...]:
-        """The clusters that own any of ``accounts``, in the order of ``accounts``."""
         if len(accounts) == 1:
             owner = self.owner(accounts[0])
             return self._fallback_clusters if owner is None else self._cluster_tuples[owner]
@@ -85,7 +83,6 @@ class Leadership:
         self._redirect_count = 0
 
     def reset(self) -> None:
-        """Start over after a reset of the bank, with the cluster's initial leader."""
         self.leader = self.cluster.first_leader
         self.ballot = BALLOT_NONE
         self._redirect_count = 0
@@ -122,5 +119,4 @@ class Leadership:
         return True
 
     def on_outcome(self) -> None:
-        """Called when the leader has answered. Resets the count of consecutive redirects."""
         self._redirect_count = 0

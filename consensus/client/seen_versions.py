@@ -29,7 +29,6 @@ class SeenVersions:
         self.note_versions((int(account), fields["version"]) for account, fields in accounts.items())
 
     def note_versions(self, pairs: Iterable[tuple[AccountId, int]]) -> None:
-        """Record the (account, version) pairs of a read's result."""
         for account, version in pairs:
             # Removing and reinserting moves the account to the end, as the most recently seen.
             previous_version = self._versions.pop(account, 0)

@@ -34,18 +34,14 @@ class Pending(msgspec.Struct, gc=False, eq=False):
 
     Attributes:
         item: the transaction as it appears in a Submit message, identical in every attempt.
-        session: the session that the transaction belongs to.
         clusters: the clusters of the transaction; the first one coordinates and gets the request.
-        on_done: called once, with the result.
         started_s: when the transaction was submitted, on the monotonic clock.
         deadline_s: when the client gives up, on the monotonic clock.
         sent_to: the node that the last attempt was sent to; 0 before the first attempt.
         resend_s: when the next attempt is due.
-        attempts: the number of times that the transaction was sent.
         unanswered: the number of attempts that were not refused. If above 0, the transaction may have run.
         refusal: the reason of the last refusal; 0 if there was none.
         queued: whether the transaction is waiting to be sent, in its cluster's queue or after a delay.
-        done: whether ``on_done`` was called.
         bulk: the request, if the transaction is a bulk. ``item`` then has only the number.
     """
 
@@ -70,7 +66,6 @@ class Unsettled(msgspec.Struct, gc=False):
 
     Attributes:
         clusters: the clusters to ask for its outcome.
-        legs: its changes to balances, as a flat tuple (account, delta, …).
         stored: its outcome from the log, if an answer arrived after the client had given up.
         epoch: from the same late answer, the number of account ownership changes that the node had applied.
     """
@@ -133,7 +128,6 @@ class Session:
         return number
 
     def is_reserved(self, number: int) -> bool:
-        """Whether ``number`` was reserved and is still unused."""
         return (
             number in self._reserved_or_unknown and number not in self.pending and number not in self.unknown
         )

@@ -1,7 +1,5 @@
 """The sessions of one client: those in use, and earlier ones that still have unsettled transactions.
 
-A session numbers its transactions, and a number is *open* (unsettled) until the client has its outcome.
-
 A session id may start with a *prefix* that marks the session's transactions. For example, transactions with
 ``types.KEPT_PREFIX`` are always traced. The client has one session in use for each prefix. The *current*
 session is the one in use for transactions without a prefix.
@@ -15,12 +13,9 @@ from consensus.protocol.types import SessionId, TxId
 
 
 class Sessions:
-    """Finds sessions by id or by prefix, and starts new ones."""
-
     def __init__(self) -> None:
         self.current = Session()
         self._by_prefix: dict[bytes, Session] = {}
-        """The session in use for each prefix."""
         self._by_id: dict[SessionId, Session] = {self.current.id: self.current}
 
     def get(self, session_id: SessionId) -> Session | None:
@@ -31,7 +26,6 @@ class Sessions:
         return list(self._by_id.values())
 
     def in_use_for_prefix(self, prefix: bytes) -> Session | None:
-        """The session in use for ``prefix``; the current one for an empty prefix."""
         return self._by_prefix.get(prefix) if prefix else self.current
 
     @property
@@ -41,7 +35,6 @@ class Sessions:
 
     @property
     def outstanding(self) -> int:
-        """The number of transactions that are waiting for an answer, in all sessions."""
         return sum(len(session.pending) for session in self._by_id.values())
 
     def begin(self, prefix: bytes, earlier_max: int) -> Session:

@@ -12,7 +12,6 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, Position, Slot, majority
 
 FAR_US: Final = 1 << 62
-"""A time that is never reached, which stands for "no deadline"."""
 LEASE_SHARE: Final = 0.6
 """Lease duration as a fraction of the minimum election timeout; the rest is a margin for clock drift."""
 _MASK_64 = (1 << 64) - 1
@@ -59,7 +58,6 @@ class Context:
         return self.now_us + self.wall_offset_us
 
     def persist(self, record: Record, slot: Slot = 0) -> Position:
-        """Append a record to the journal; returns its position."""
         self.position += 1
         self.out.persist.append(Append(record, slot))
         return self.position
@@ -79,7 +77,6 @@ class Context:
         return self.others[(index + 1) % len(self.others)]
 
     def election_timeout_us(self) -> int:
-        """A random election timeout, uniform in [election_min, election_max)."""
         span_us = max(1, self.election_max_us - self.election_min_us)
         return self.election_min_us + self.draw() % span_us
 

@@ -89,7 +89,6 @@ class Waiting:
         return not self.claims and not self._queues and not self._locks()
 
     def free(self, accounts: Iterable[AccountId]) -> bool:
-        """Whether none of ``accounts`` is locked, claimed, or waited for."""
         locks, claims, queues = self._locks(), self.claims, self._queues
         for account in accounts:  # noqa: SIM110  (faster than a generator for the usual single account)
             if account in locks or account in claims or account in queues:
@@ -97,7 +96,6 @@ class Waiting:
         return True
 
     def claim(self, accounts: Iterable[AccountId], age: Age, payload: Any = None) -> None:
-        """Claim locks for a prepare entry that is about to be proposed."""
         for account in accounts:
             assert account not in self.claims
             self.claims[account] = age
@@ -138,7 +136,6 @@ class Waiting:
         return True
 
     def waiting_ages(self, accounts: Iterable[AccountId]) -> list[Age]:
-        """The ages of the cross-cluster transactions that are already waiting for ``accounts``."""
         return [
             waiter.age
             for account in accounts
@@ -171,7 +168,6 @@ class Waiting:
         return None
 
     def pop_expired(self, now_us: int) -> list[Waiter]:
-        """Remove and return the waiters whose deadline has passed."""
         timed_out: list[Waiter] = []
         for waiter in self.waiters.values():
             if waiter.deadline_us > now_us:
@@ -194,7 +190,6 @@ class Waiting:
         return next(iter(self.waiters.values())).deadline_us if self.waiters else 0
 
     def clear(self) -> list[Waiter]:
-        """Drop claims and queues. Returns the waiters."""
         waiters = list(self.waiters.values())
         self.waiters.clear()
         self._queues.clear()

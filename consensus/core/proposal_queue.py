@@ -43,7 +43,6 @@ from consensus.protocol.topology import Limits
 from consensus.protocol.types import ClusterId, SessionId, Slot
 
 CONTROL_MAX: Final = 4_096
-"""Maximum number of queued control entries."""
 
 ROW_BYTES: Final = 32
 INTEGER_BYTES: Final = 9
@@ -65,8 +64,6 @@ def resolve_numbers_max(batch_bytes: int) -> int:
 
 
 class Group:
-    """Consecutive transactions (``items``) of one session in the queue."""
-
     __slots__ = ("arrived_us", "items", "session", "settled_below")
 
     def __init__(self, session: SessionId, settled_below: int, items: list[Item], arrived_us: int) -> None:
@@ -96,7 +93,6 @@ class Room:
         return True
 
     def take_transactions(self, items: list[Item]) -> int:
-        """Use up room for as many of the first ``items`` as fit, and return their number."""
         count, free_bytes = 0, self.bytes
         for item in items[: max(0, self.rows)]:
             size = ROW_BYTES + INTEGER_BYTES * (1 + len(item.legs) + len(item.conditions))
@@ -124,8 +120,6 @@ class Room:
 
 
 class ProposalQueue:
-    """The entries that the leader has queued, by kind."""
-
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self.queued = 0
@@ -194,15 +188,10 @@ class ProposalQueue:
         return True
 
     def has_control(self, entry: Entry) -> bool:
-        """Whether an equal entry is queued."""
         return codec.encode(entry) in self._control
 
     def note_finished_below(self, coordinator: ClusterId, finished_below: Slot) -> None:
-        """Remember a coordinator's ``finished_below``, to be copied into the entries for its transactions.
-
-        All participants have acknowledged the coordinator's decisions on the transactions that it prepared
-        below that slot.
-        """
+        """Remember a coordinator's ``finished_below``, to be copied into the entries for its transactions."""
         if finished_below > self._finished_below.get(coordinator, 0):
             self._finished_below[coordinator] = finished_below
 

@@ -114,11 +114,7 @@ class Hold(msgspec.Struct, frozen=True, gc=False):
 
 
 class Cut(msgspec.Struct, frozen=True, gc=False):
-    """Start an audit cut.
-
-    The leader logs the cut's ``number``. Its later messages carry that number to the other clusters, which
-    then take the same cut.
-    """
+    """Start an audit cut."""
 
     number: int
 

@@ -377,7 +377,6 @@ def _account_fields(state: BankState, before: dict[AccountId, int]) -> dict[str,
 
 
 def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
-    """The trace fields of a slot: the names of its entries (``has``) and its number of transactions."""
     names: dict[str, None] = {}  # an ordered set
     tx_count = 0
     for entry in batch.entries:

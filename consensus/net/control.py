@@ -68,7 +68,6 @@ class Control:
     """Keeps the connection to the site open.
 
     Args:
-        owner: the node, which executes the commands.
         place: this node's generation number and address, if it replaces an earlier node with the same id.
     """
 
@@ -89,12 +88,10 @@ class Control:
         await self._connection.stop()
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Stamp all frames from now on with ``incarnation``. Call it when the bank has been reset."""
         if self._connection.wire is not None:
             self._connection.wire.incarnation = incarnation
 
     def check_alive(self) -> None:
-        """Ping the site if it is silent, and abort the connection if it stays silent."""
         if self._connection.wire is not None:
             self._connection.wire.check_alive()
 

@@ -8,16 +8,12 @@ from typing import Final
 _MACOS_MAX: Final = 10_240
 """The actual maximum on macOS, which reports an infinite hard limit."""
 _UNLIMITED: Final = 1 << 30
-"""The number that :func:`limit` returns if there is no limit."""
 
 
 def raise_limit() -> int:
     """Raise the soft limit of this process to the hard limit. Call it when the process starts.
 
     Programs often start with a soft limit of only 1,024. Child processes inherit the raised limit.
-
-    Returns:
-        The new limit.
     """
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     for new_limit in (hard_limit, _MACOS_MAX):

@@ -18,7 +18,6 @@ from consensus.protocol import codec
 from consensus.protocol.messages.control import Role
 
 ROLE_HEADER: Final = "Paxos-Bank-Role"
-"""The HTTP header in which the caller states its role: client, peer or operator."""
 _protocol_log = logging.getLogger("consensus.net.wire.protocol")
 _protocol_log.setLevel(logging.WARNING)
 

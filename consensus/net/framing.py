@@ -74,10 +74,8 @@ def unmask(data: bytes, start: int, end: int) -> bytes:
 
 
 def binary_header(length: int) -> bytes:
-    """The header of an unmasked binary frame."""
     if length < 126:
         return bytes((BINARY, length))
-    # The values 126 and 127 announce that the actual length follows in 2 and in 8 bytes, respectively.
     if length < 1 << 16:
         return bytes((BINARY, 126, length >> 8, length & 0xFF))
     return bytes((BINARY, 127)) + length.to_bytes(8, "big")

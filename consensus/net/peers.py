@@ -55,8 +55,6 @@ class Peers:
 
     Args:
         counters: used to count ``connections_overloaded``.
-        queue_bytes_max: limit of the bytes that wait to be sent to one peer.
-        lease: whether this node uses leader leases; sent in the ``Hello``.
         place: the life and address of this node, if it is a replacement.
     """
 
@@ -103,7 +101,6 @@ class Peers:
         return self._wires
 
     def send(self, to: NodeId, message: bytes) -> None:
-        """Send an encoded message; drop it if ``to`` is not connected."""
         wire = self._wires.get(to)
         if wire is not None:
             wire.send(message)
@@ -125,11 +122,9 @@ class Peers:
             wire.discard()
 
     def move(self, place: Place) -> None:
-        """Dial a replaced node at its new address."""
         self._dialers[place.node].move(place.host, place.port)
 
     def check_alive(self) -> None:
-        """Ping silent connections, and abort those that stay silent."""
         for wire in list(self._wires.values()):
             wire.check_alive()
 
@@ -169,7 +164,6 @@ class Peers:
             dialer.mark_hello_accepted()  # any frame shows that the peer has accepted the hello
             for welcome in messages:
                 if dialer.wire is not None:
-                    # Whether the peer accepts heartbeats inside websocket pongs.
                     dialer.wire.takes_pongs = welcome.takes_pongs
                 self._owner.learn_places(welcome.places)
                 self._owner.peer_incarnation(node.id, welcome.incarnation)

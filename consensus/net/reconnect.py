@@ -41,11 +41,8 @@ class Reconnecting:
         on_frame: called with the incarnation and the messages of each received frame.
         on_down: called when the connection has closed, before the next attempt to connect.
         back_off_s: minimum and maximum time from the start of one attempt to the start of the next.
-        queue_bytes_max: limit of the bytes that wait to be sent.
         role: the role in the ``Hello`` that ``on_up`` sends.
-        dial_timeout_s: timeout of one attempt; the default is :data:`DIAL_TIMEOUT_S`.
         on_failure: called when an attempt to connect has failed, after :attr:`failure` was set.
-        log_level: level at which failures and recoveries are logged.
 
     Attributes:
         wire: the connection, or None while disconnected.

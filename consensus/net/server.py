@@ -85,13 +85,11 @@ class ServerOwner(Protocol):
     incarnation: int
     clock: LamportClock
 
-    def wire_dirty(self, wire: Wire) -> None:
-        """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
+    def wire_dirty(self, wire: Wire) -> None: ...
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None: ...
 
-    def learn_places(self, places: Iterable[Place]) -> None:
-        """Called with the new addresses of members that were replaced."""
+    def learn_places(self, places: Iterable[Place]) -> None: ...
 
     def life_of(self, node: NodeId) -> int:
         """The highest known life of ``node``."""
@@ -117,7 +115,6 @@ class Server:
     Args:
         topology: the bank's nodes and clusters. Only members of this node's cluster may send Paxos messages.
         counters: used to count ``connections_refused``, ``connections_overloaded`` and ``frames_malformed``.
-        queue_bytes_max: limit of the bytes that wait to be sent on one connection.
 
     Attributes:
         clients: client connections by number. The dict is updated in place, so callers may keep a reference.
@@ -164,7 +161,6 @@ class Server:
         self._hello_timers: dict[Wire, asyncio.TimerHandle] = {}
         """The timeout of each connection whose hello has not arrived yet."""
         self._unanswered_hellos: dict[Wire, Hello] = {}
-        """Hellos that arrived while :attr:`silent` was set, and are not answered yet."""
         self._last_client_number = 0
         self._server: asyncio.Server | None = None
         self._certificate = ServerCertificate(me.tls) if me.tls else None
@@ -200,7 +196,6 @@ class Server:
             wire.close(GOING_AWAY, "the node stops")
 
     def resume(self) -> None:
-        """Clear :attr:`silent`, and answer the hellos that arrived while it was set."""
         self.silent = False
         hellos, self._unanswered_hellos = self._unanswered_hellos, {}
         for wire, hello in hellos.items():
@@ -347,7 +342,6 @@ class Server:
                 self._accept_hello(wire, hello)
 
     def _lease_differs(self, hello: Hello) -> bool:
-        """Whether the sender is a member of this cluster whose lease setting differs from this node's."""
         is_member = hello.role is Role.PEER and hello.node in self._cluster.members
         return is_member and hello.lease is not None and hello.lease is not self._uses_leases
 

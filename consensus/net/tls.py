@@ -19,7 +19,6 @@ CA_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "host.crt"
 KEY_FILE: Final = "host.key"
 MAKE_CERTIFICATES: Final = f"`{project.command('certificates')}`"
-"""The command that creates the certificates, quoted for use in error messages."""
 # OpenSSL's certificate verification codes (X509_V_ERR_*).
 _EXPIRED_CODE: Final = 10
 _NOT_YET_VALID_CODE: Final = 9
@@ -113,7 +112,6 @@ def site_context(folder: str) -> ssl.SSLContext:
 
 
 def explain_tls_error(error: ssl.SSLError, host: str) -> str:
-    """Build a message that says why a TLS connection to ``host`` failed, and what to do."""
     if not isinstance(error, ssl.SSLCertVerificationError):
         if error.reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):
             return f"{host} uses plain sockets; give every host the same topology file and restart its nodes"

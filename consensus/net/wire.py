@@ -60,10 +60,7 @@ class Wire(asyncio.Protocol):
     """One end of a connection, on the dialling or the listening side.
 
     Attributes:
-        incarnation: the incarnation that is written into outgoing frames.
         on_frame: called with every frame; may be replaced at any time.
-        on_lost: called when the connection has ended.
-        on_open: called when the websocket handshake is done.
         allowed: the message types that the other end may send; None for all. Any other type is malformed.
         sent, received: the numbers of messages sent and received on this connection.
         close_code: the websocket close code once the connection is closing; 0 before.
@@ -127,7 +124,6 @@ class Wire(asyncio.Protocol):
 
     @property
     def open(self) -> bool:
-        """Whether messages can be exchanged."""
         return self._protocol.state is OPEN and not self._is_lost
 
     @property
@@ -137,7 +133,6 @@ class Wire(asyncio.Protocol):
 
     @property
     def peer(self) -> str:
-        """The address of the other end, for logs."""
         address = self._transport and self._transport.get_extra_info("peername")
         return f"{address[0]}:{address[1]}" if isinstance(address, tuple) else "unknown"
 
@@ -187,7 +182,6 @@ class Wire(asyncio.Protocol):
         self._queued_bytes = 0
 
     def flush(self) -> None:
-        """Write the queued messages to the transport now."""
         self._is_flush_scheduled = False
         protocol = self._protocol
         if protocol.state is not OPEN or self._is_lost:
@@ -208,7 +202,6 @@ class Wire(asyncio.Protocol):
             self._schedule_network_check()
 
     def _next_frame(self, messages: list[bytes]) -> bytes:
-        """Build the next outgoing frame from ``messages``, and count them as sent."""
         count = len(messages)
         if self.on_sent is not None:
             self.on_sent(messages, self.sent)
@@ -406,7 +399,6 @@ class Wire(asyncio.Protocol):
             self.refuse("a text frame; messages are binary")
 
     def _handle_message(self, data: bytes) -> None:
-        """Decode a complete websocket message, and pass the codec messages in it to ``on_frame``."""
         try:
             incarnation, messages, lamport = codec.decode_stamped(data)
         except codec.CodecError as error:
@@ -425,7 +417,6 @@ class Wire(asyncio.Protocol):
         self.on_frame(incarnation, messages)
 
     def refuse(self, reason: str, code: int = MALFORMED) -> None:
-        """Log a violation of the protocol by the other end, and close the connection."""
         _log.warning("closing the connection with %s: %s", self.peer, reason)
         self.close(code, reason.encode()[:REASON_BYTES_MAX].decode(errors="ignore"))
 

@@ -51,7 +51,6 @@ class ConfigError(Exception):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a node; returns the exit status."""
     return run(_parse_arguments(arguments))
 
 
@@ -91,7 +90,6 @@ async def _run_node(
     import asyncio
 
     first_ballot = Ballot(1, topology.cluster_by_node[node_id].first_leader)
-    # NEMESIS_VARIABLE is an environment variable that enables simulated disk faults.
     files = BreakableFiles() if os.environ.get(NEMESIS_VARIABLE) else Files()
     folder = NodeFolder(data_dir, node_id, first_ballot, topology.limits.segment_bytes, files)
     try:
@@ -111,7 +109,6 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add a node's command-line options to ``parser``."""
     parser.add_argument("--node", type=int, required=True, help="id of the node in the topology")
     parser.add_argument(
         "--topology", "--config", dest="config", required=True, metavar="FILE", help="the topology (YAML)"
@@ -140,7 +137,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target]]:
-    """Load and check the topology, the shared secret and the addresses of the sites."""
     try:
         topology = topology_file.load(Path(args.config))
     except topology_file.TopologyError as error:
@@ -169,7 +165,6 @@ def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[T
 
 
 def _report_failure(status: int, reason: str) -> int:
-    """Print ``reason`` as one line on stderr, and return the exit status ``status``."""
     # If stderr is a file on a full disk, the write fails. The exit status still reports the kind of failure.
     with contextlib.suppress(OSError):
         sys.stderr.write(reason.replace("\n", " ") + "\n")

@@ -30,9 +30,7 @@ from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 PAIR_CAPACITY: Final = 1 << 17
 """Number of pairs that are stored; they take 1 MiB."""
 SET_CAPACITY: Final = 1 << 12
-"""Number of sets that are stored."""
 READ_CAPACITY: Final = 1 << 17
-"""Number of account ids that are stored for reads."""
 MARK_INTERVAL_US: Final = 250_000
 """Time between two marks. An entry's age is known only to this precision."""
 MARKS_MAX: Final = 2_048
@@ -44,7 +42,6 @@ ACCOUNT_BITS: Final = 32
 The first account is usually the payer, but the planner does not depend on that.
 """
 TOP_ACCOUNT_COUNT: Final = 10
-"""How many of the most used accounts a trace event lists."""
 
 Position = tuple[int, int, int]
 """The write positions of the three buffers: the numbers of (pairs, sets, read accounts) added so far."""
@@ -116,12 +113,11 @@ class AccessRecords:
         self._next_mark_us = 0
 
     def submitted(self, items: list[Item], now_us: int) -> None:
-        """Record transactions that arrived at this leader."""
         if now_us >= self._next_mark_us:
             self._add_mark(now_us)
         pairs: list[int] = []
         for item in items:
-            legs = item.legs  # a flat sequence with two values per account: its id and its balance change
+            legs = item.legs
             if len(legs) == 4:  # two accounts
                 first, _, second, _ = legs
                 if not second >> ACCOUNT_BITS:  # the second id fits into the lower 32 bits
@@ -146,7 +142,6 @@ class AccessRecords:
         self._pairs.extend(array("Q", halves.tobytes()))
 
     def read(self, items: list[ReadItem], now_us: int) -> None:
-        """Record reads that arrived at this node."""
         if now_us >= self._next_mark_us:
             self._add_mark(now_us)
         self._reads.add([account for item in items for account in item.accounts])

@@ -15,7 +15,6 @@ from typing import Final
 
 
 def _choose_clock() -> int:
-    """The id of the system clock to read."""
     boot_clock_id: int | None = getattr(time, "CLOCK_BOOTTIME", None)
     if boot_clock_id is not None:
         try:

@@ -95,7 +95,6 @@ class Engine:
         self._gate = Gate()
         self._is_closed = False
         self._queued_inputs: list[Input] = []
-        """The inputs of this turn."""
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_us: float = _NEVER
         self._loop = asyncio.get_running_loop()
@@ -119,13 +118,11 @@ class Engine:
             _log.error("this node does not vote until it has caught up: %s", data_loss)
 
     def enqueue(self, input: Input) -> None:
-        """Queue an input for the end of this turn."""
         self._queued_inputs.append(input)
         if len(self._queued_inputs) == 1:
             self._host.end_turn_soon()
 
     def process_queued(self) -> None:
-        """Step the replica with all queued inputs together."""
         inputs, self._queued_inputs = self._queued_inputs, []
         if inputs:
             self._step_or_fail(InputGroup(inputs))
@@ -166,7 +163,7 @@ class Engine:
             for send in outputs.sends:
                 to, message = send.to, send.message
                 data = encode(message)
-                if send.after > synced_position:  # the message depends on an unsynced record
+                if send.after > synced_position:
                     self._gate.hold(send.after, to, data)
                 elif type(message) in _URGENT_TYPES:
                     transmit(to, data, urgent=True, is_idle=send.is_idle)
@@ -221,7 +218,6 @@ class Engine:
             self._host.end_turn_soon()
 
     def clear_gate(self) -> None:
-        """Drop the messages that wait for a sync."""
         self._gate.clear()
 
     def close(self) -> bool:
@@ -292,15 +288,14 @@ class Gate:
 
     def hold(self, after: Position, to: tuple[NodeId, ...], message: bytes) -> None:
         queue = self._queue
-        if queue and queue[-1][0] > after:  # the last message waits for a later position
+        if queue and queue[-1][0] > after:
             insort(queue, (after, to, message), key=_awaited_position)
         else:
             queue.append((after, to, message))
 
     def release(self, synced: Position) -> Iterator[HeldMessage]:
-        """Remove and yield the messages that wait for a position up to ``synced``, in order."""
         queue = self._queue
-        while queue and queue[0][0] <= synced:  # the first message's position is synced
+        while queue and queue[0][0] <= synced:
             yield queue.popleft()
 
     def clear(self) -> None:
@@ -308,11 +303,9 @@ class Gate:
 
 
 def wall_offset_us() -> int:
-    """The wall clock (UTC) minus the node's clock, in microseconds."""
     return time.time_ns() // 1_000 - read_us()
 
 
 def describe_journal(engine: Engine) -> dict[str, Any]:
-    """The part of a node's status that describes its journal."""
     waited_us = engine.journal.oldest_unsynced_age_us(read_us())
     return {"journal_bytes": engine.journal.bytes_used, "disk_wait_ms": waited_us / 1e3}

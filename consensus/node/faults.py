@@ -20,8 +20,6 @@ class Faults:
 
     Attributes:
         failed: whether the node is disconnected, as it is after the operator command ``fail``.
-        links: the fault of each faulty link, by destination node.
-        delayed_bytes: total size of the messages that are being delayed.
     """
 
     def __init__(self) -> None:

@@ -17,8 +17,6 @@ class Latencies:
     Once that transaction is answered or refused, the first transaction of the next ``Submit`` is measured.
 
     Attributes:
-        buckets: the number of measurements in each histogram bucket.
-        sum_us: the sum of all measured latencies.
         since: the time (``time.monotonic``) at which measuring began.
     """
 
@@ -30,7 +28,6 @@ class Latencies:
         self.since = time.monotonic()
 
     def submitted(self, connection: int, message: Submit, now_us: int) -> None:
-        """Start to measure the first transaction of ``message``, unless one is being measured already."""
         if connection not in self._pending_by_connection and message.items:
             self._pending_by_connection[connection] = (message.session, message.items[0].number, now_us)
 
@@ -62,7 +59,6 @@ class Latencies:
             del self._pending_by_connection[connection]
 
     def forget(self, connection: int) -> None:
-        """Drop the measurement of a connection that has closed."""
         self._pending_by_connection.pop(connection, None)
 
     def figures(self) -> dict[str, Any]:

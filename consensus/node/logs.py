@@ -18,7 +18,6 @@ _encode_json: Final = msgspec.json.Encoder(enc_hook=str).encode
 
 
 def configure(node: int, level: str = "INFO") -> None:
-    """Write all logs to stderr as JSON lines with the node's id."""
     structlog = _import_structlog()
 
     def add_node_id(logger: Any, method: str, event: dict[str, Any]) -> dict[str, Any]:

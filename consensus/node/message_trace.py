@@ -50,8 +50,6 @@ class MessageTrace:
         node: this node's id.
         note: records an event, given its kind, the minimum watcher level, and its fields.
         admit_kept: returns whether the rate limit allows another event of a kept transaction.
-        slots: records the messages of traced slots.
-        elections: records the messages of elections.
 
     Attributes:
         level: the highest level among the watchers, or -1 if there are none.
@@ -78,7 +76,6 @@ class MessageTrace:
 
     @property
     def has_counts(self) -> bool:
-        """Whether messages were sent since the last :meth:`take_counts`."""
         return bool(self._tags_by_receiver)
 
     @property
@@ -162,7 +159,6 @@ class MessageTrace:
     def _inspect_received(
         self, sender: NodeId, connection: str, messages: list[Message], first_index: int
     ) -> Collection[int]:
-        """Record the election messages, and kept transactions' 2PC messages. Returns their indices."""
         recorded_indices = set()
         for index, message in enumerate(messages, first_index):
             message_type = type(message)
@@ -184,7 +180,6 @@ class MessageTrace:
     def _received_fields(
         self, sender: NodeId, connection: str, index: int, message: Message
     ) -> dict[str, Any]:
-        """The trace fields of a received message: those of :meth:`_sent_fields`, and the sender as ``n``."""
         message_id = f"{connection}.{sender}.{self._node}.{index}"
         size_bytes = len(codec.encode(message))
         return {
@@ -196,13 +191,11 @@ class MessageTrace:
         }
 
     def _record_for_kept_txs(self, event_kind: str, kept_txs: list[str], fields: dict[str, Any]) -> None:
-        """Record a message once for each kept transaction in it."""
         for tx in kept_txs:
             if self._admit_kept(tx):
                 self._record_event(event_kind, 0, {**fields, "tx": tx})
 
     def _record_for_batches(self, event_kind: str, message: Message, fields: dict[str, Any]) -> None:
-        """Record a message of a migration once for each batch in it."""
         for number, own_fields in batch_fields(message).items():
             is_traced = self._slot_trace.light_traffic or migration.is_traced_batch(number)
             self._record_event(event_kind, 1 if is_traced else 2, {**fields, **own_fields})

@@ -49,7 +49,6 @@ CLAIMED_COMMANDS: Final = frozenset(("snapshot", "snapshot_rows", "restore", "re
 _log = logging.getLogger(__name__)
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
-"""A non-negative integer, such as an id or a position."""
 
 
 class CommandError(Exception):
@@ -124,8 +123,6 @@ class _LinkArgs(LinkFault, frozen=True, kw_only=True):
 
 
 class _WatchArgs(_Args):
-    """Subscribes to ``hz`` telemetry messages per second, with this ``level`` of detail."""
-
     hz: Annotated[float, msgspec.Meta(ge=0)] = 1.0
     level: Annotated[int, msgspec.Meta(ge=0, le=2)] = 0
 
@@ -205,8 +202,6 @@ class _FormArgs(_Args):
 
 
 class _AccessArgs(_Args):
-    """The positions at which to start in the node's three lists of recently used accounts."""
-
     pairs: Count = 0
     sets: Count = 0
     reads: Count = 0
@@ -282,7 +277,6 @@ class CommandHandler:
             wire.send(reply)
 
     def forget(self, wire: Wire) -> None:
-        """End the claim of a connection that has closed."""
         if self._claim is not None and self._claim.wire is wire:
             self._claim = None
 
@@ -508,5 +502,4 @@ def _refusal(command: Command, reason: str) -> CommandReply:
 
 
 def _reply_bytes(body: Any) -> int:
-    """The size of a reply with ``body``, allowing 32 bytes for the reply's other fields."""
     return len(codec.encode(body)) + 32

@@ -15,10 +15,7 @@ _log = logging.getLogger(__name__)
 
 
 def is_exposed(me: Node, listening: Iterable[str]) -> bool:
-    """Whether other machines can reach this node (``me``) without TLS. Logs a warning if so.
-
-    ``listening`` holds the IP addresses on which the node listens.
-    """
+    """Whether other machines can reach this node (``me``) without TLS. Logs a warning if so."""
     if me.tls or all(map(_is_loopback, listening)):
         return False
     _log.warning(

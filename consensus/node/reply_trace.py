@@ -29,14 +29,10 @@ class ReplyTrace:
     """Records slow replies, replies to traced transactions, and refusals caused by a migrating account.
 
     Args:
-        sampler: selects the sample of transactions.
         class_limits: rate limits for two classes of events that are recorded in addition to the sample:
             slow replies ("late") and refusals ("moving").
         note: records an event, given its kind, the minimum watcher level, and its fields.
         drop: counts an event that a rate limit has suppressed, given the event's minimum level.
-
-    Attributes:
-        level: the highest level among the watchers, or -1 if there are none.
     """
 
     def __init__(
@@ -94,7 +90,6 @@ class ReplyTrace:
             del self._arrivals_by_session[message.session]
 
     def _record_reply(self, message: Replies, index: int, latency_us: int) -> None:
-        """Record one of the replies in ``message``."""
         tx = str(TxId(message.session, message.numbers[index]))
         outcome = message.outcomes[index]
         is_aborted = outcome.status != Status.COMMITTED
@@ -135,7 +130,6 @@ class _Frame(NamedTuple):
     """
 
     last_number: int
-    """The highest transaction number in the frame."""
     arrived_us: int
 
 
@@ -153,7 +147,6 @@ class SlowReplies:
         self._latency_count = 0
 
     def add_sample(self, bucket: int) -> None:
-        """Add a measured latency. ``bucket`` is its histogram bucket, from ``trace.events.hist_index``."""
         self._histogram[bucket] += 1
         self._latency_count += 1
         if self._latency_count >= SAMPLES_MIN:
@@ -162,7 +155,6 @@ class SlowReplies:
             self._latency_count = 0
 
     def _quantile_us(self) -> int:
-        """The upper bound of the histogram bucket that contains the 99th percentile."""
         slow_latencies_left = self._latency_count * (1 - QUANTILE)
         for bucket in sorted(self._histogram, reverse=True):
             slow_latencies_left -= self._histogram[bucket]
@@ -171,7 +163,6 @@ class SlowReplies:
         raise AssertionError("the histogram has fewer samples than were counted")
 
     def submitted(self, message: Submit, now_us: int) -> None:
-        """Record the arrival time of a frame of transactions."""
         if not message.items:
             return
         frames = self._frames.get(message.session)
@@ -180,7 +171,6 @@ class SlowReplies:
                 del self._frames[next(iter(self._frames))]  # the oldest session
             frames = self._frames[message.session] = deque(maxlen=FRAMES_MAX)
         last_number = message.items[-1].number
-        # The client already has the outcome of every number below ``settled_below``.
         while frames and frames[0].last_number < message.settled_below:
             frames.popleft()
         # A frame with only retries is not stored, so retries are timed from their first attempt.

@@ -65,7 +65,6 @@ class Node:
     Args:
         folder: the node's data folder, already locked by this process.
         bootstrap: whether the node may start a new bank (incarnation 1) if its folder is empty.
-        sites: the addresses of the sites that the node reports to.
 
     Raises:
         StorageError: the folder cannot be used.
@@ -250,7 +249,7 @@ class Node:
         self, to: tuple[NodeId, ...], data: bytes, urgent: bool = False, is_idle: bool = False
     ) -> None:
         faults = self.faults
-        if faults.failed:  # an injected fault makes this node act as if it were disconnected
+        if faults.failed:
             return
         wires = self._peer_wires
         for node in to:
@@ -304,7 +303,7 @@ class Node:
     def record(self, events: list[Event]) -> None:
         for event in events:
             if event.kind == "paxos.leader":
-                ballot, leader = tuple(event.fields["b"]), event.fields["leader"]  # "b" is the ballot
+                ballot, leader = tuple(event.fields["b"]), event.fields["leader"]
                 _log.info("ballot %s: node %s leads", ballot, leader or "unknown")
         self.telemetry.record(events)
 
@@ -441,7 +440,6 @@ class Node:
         }
 
     def counters(self, reset: bool) -> dict[str, float]:
-        """Return the values of all counters. If ``reset`` is true, set the counters to zero afterwards."""
         replica_counters = self.replica.ctx.counters
         values: dict[str, float] = {**replica_counters, **self._node_counters}
         values["uptime_s"] = round(time.monotonic() - self._started_s, 3)
@@ -522,6 +520,5 @@ class Node:
             self._update_send_tracing(node, name, wire)
 
     def _update_send_tracing(self, node: NodeId, name: str, wire: Wire) -> None:
-        """Trace the frames sent to ``node`` if an operator watches this node; otherwise stop tracing them."""
         is_watched = self.telemetry.level >= 0
         wire.on_sent = partial(self.telemetry.messages.sent, node, name) if is_watched else None

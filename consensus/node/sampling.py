@@ -59,7 +59,6 @@ class KeptLimit:
         self._current_second = 0
 
     def admits(self, tx: str) -> bool:
-        """Whether to record an event of ``tx``."""
         second = time.monotonic_ns() // 1_000_000_000
         if second != self._current_second:
             events_per_s = self._events_this_second / max(1, second - self._current_second)
@@ -82,7 +81,6 @@ class ClassLimits:
         self._current_second = 0
 
     def admits(self, name: str) -> bool:
-        """Whether to record another transaction of class ``name`` in this second."""
         second = time.monotonic_ns() // 1_000_000_000
         if second != self._current_second:
             self._counts.clear()

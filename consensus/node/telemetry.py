@@ -57,7 +57,6 @@ class Watcher:
         self.dropped = 0
         """Number of events dropped since the last message."""
         self.seq = 0
-        """Sequence number of the last message."""
         self.timer: asyncio.TimerHandle | None = None
 
 
@@ -65,17 +64,12 @@ class Telemetry:
     """The telemetry of one node.
 
     Args:
-        node, cluster: the ids that are added to every event.
-        others: the other members of the cluster.
-        clock: the node's logical clock, which stamps events.
-        status: returns the status document.
         counts: returns running totals of transactions. Each window reports their increase as ``tx``.
         on_level: called with the new :attr:`level` when it changes.
         applied: returns the number of transaction outcomes applied so far.
         slot: returns the last applied slot.
         on_sample: called with the two values of :attr:`sample` when they change; see
             :meth:`consensus.core.replica.replica.Replica.sample`.
-        heat: counts how often each account is used.
 
     Attributes:
         level: the highest level among the watchers:
@@ -84,8 +78,6 @@ class Telemetry:
             * 0: status, windows, elections and kept transactions;
             * 1: also slots, message counts, a sample of transactions, and the messages about their slots;
             * 2: also every message.
-        messages: the trace of messages between nodes.
-        replies: the trace of replies to clients.
     """
 
     def __init__(
@@ -157,12 +149,10 @@ class Telemetry:
         return self._sampler.every, self._slot_trace.light_traffic
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Called when the node has switched to another incarnation, after a reset of the bank."""
         self.incarnation = incarnation
         self._slot_trace.forget()
 
     def forget(self, wire: Wire) -> None:
-        """Remove the watcher of ``wire``, which has closed."""
         if self._remove_watcher(wire) is not None:
             self._update_level()
 
@@ -191,7 +181,6 @@ class Telemetry:
             self._start_window()
 
     def _send_report(self, watcher: Watcher) -> None:
-        """Send the status and the buffered events to a watcher."""
         loop = asyncio.get_running_loop()
         period_s = watcher.period_s if self._sampler.includes_all() else max(watcher.period_s, BUSY_PERIOD_S)
         watcher.timer = loop.call_later(_aligned_delay_s(period_s), self._send_report, watcher)
@@ -258,14 +247,12 @@ class Telemetry:
         return False
 
     def _admit_kept(self, tx: str) -> bool:
-        """Whether to record another event of a kept transaction; if not, it counts as dropped."""
         if self._kept_limit.admits(tx):
             return True
         self._count_dropped(min_level=0)
         return False
 
     def _count_dropped(self, min_level: int) -> None:
-        """Count a rate-limited event as dropped, for watchers of level ``min_level`` or above."""
         for watcher in self._watchers.values():
             if watcher.level >= min_level:
                 watcher.dropped += 1
@@ -303,7 +290,6 @@ class Telemetry:
         return self._event_count
 
     def count_latency(self, bucket: int) -> None:
-        """Count a reply's latency. ``bucket`` is its histogram bucket, from ``trace.events.hist_index``."""
         if self.level < 0:
             return
         self._latency_histogram[bucket] += 1

@@ -4,8 +4,6 @@ A *frame* is one binary websocket message: ``[incarnation, [message, …], lampo
 number that increases with each reset of the bank. ``lamport`` is the sender's logical clock (Lamport 1978).
 A sender that has no such clock leaves it out.
 
-A *batch* is the value of one log slot.
-
 Each message is encoded only once, even if it is sent to several peers or has to wait for a disk sync. Frames
 are built by concatenating the encoded messages.
 """
@@ -32,7 +30,6 @@ CHUNK_BYTES = 1 << 16
 LAMPORT_MAX = 1 << 53
 """Upper limit of Lamport clocks. Larger integers are inexact in JavaScript. No node gets this far."""
 MESSAGES_MAX = 16_384
-"""Maximum messages in one frame."""
 
 AnyMessage = PaxosMessage | TxnMessage | MigrationMessage | ClientRequest | ClientReply | ControlMessage
 
@@ -61,10 +58,7 @@ def encode(message: Message) -> bytes:
 
 
 def frame(incarnation: int, encoded: Iterable[bytes], count: int, lamport: int = 0) -> bytes:
-    """Join ``count`` encoded messages into a frame.
-
-    ``lamport`` is the sender's clock, or 0 if it has none.
-    """
+    """Join ``count`` encoded messages into a frame."""
     # In MessagePack, 0x92 starts an array of two items, and 0x93 an array of three.
     # 0xdd starts an array whose length follows in 32 bits.
     header = (b"\x93" if lamport else b"\x92") + _encoder.encode(incarnation)
@@ -75,20 +69,12 @@ def frame(incarnation: int, encoded: Iterable[bytes], count: int, lamport: int =
 
 
 def decode_frame(data: bytes) -> tuple[int, list[AnyMessage]]:
-    """Decode a frame and return (incarnation, messages).
-
-    Raises:
-        CodecError: the frame is malformed or too large, or has a message of an unknown type.
-    """
+    """Decode a frame and return (incarnation, messages)."""
     return decode_stamped(data)[:2]
 
 
 def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
-    """Decode a frame with its Lamport timestamp, and return (incarnation, messages, lamport).
-
-    Raises:
-        CodecError: the frame is malformed or too large, or has a message of an unknown type.
-    """
+    """Decode a frame with its Lamport timestamp, and return (incarnation, messages, lamport)."""
     if len(data) > FRAME_BYTES_MAX:
         raise CodecError(f"frame of {len(data)} bytes is over the limit of {FRAME_BYTES_MAX}")
     try:
@@ -107,11 +93,6 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def decode_batch(value: bytes) -> Batch:
-    """Inverse of :func:`encode_batch`.
-
-    Raises:
-        CodecError: the value is not a batch, or has an entry of an unknown type.
-    """
     try:
         return _batch_decoder.decode(value)
     except _DECODE_ERRORS as error:

@@ -32,16 +32,7 @@ SKEW_MS_MAX: Final = 3_600_000.0
 def _argument(
     label: str, description: str, state_template: str, suggested: float = 0, maximum: float | None = None
 ) -> msgspec.Meta:
-    """Describe a field of :class:`LinkFault`.
-
-    Args:
-        label: the text of the button that causes the fault.
-        description: what happens, as a sentence.
-        state_template: describes a link with this fault, as in "link 1 → 2 delayed by 20 ms". ``{}`` stands
-            for the value.
-        suggested: the value that forms suggest and ``manage.py verify`` uses.
-        maximum: the upper bound. A bound of 1 marks a fraction, which users see and enter as a percentage.
-    """
+    """Describe a field of :class:`LinkFault`."""
     extra = {"state": state_template, "usual": suggested}
     bounds: dict[str, Any] = {} if maximum is None else {"ge": 0, "le": maximum}
     return msgspec.Meta(title=label, description=description, extra=extra, **bounds)
@@ -86,7 +77,6 @@ class Argument(NamedTuple):
     """A field of :class:`LinkFault`, as forms and schemas need it.
 
     Attributes:
-        name: the name of the field.
         label: the text of the button that causes the fault.
         about: what happens, as a sentence.
         state: a template that describes a link with this fault. ``{}`` stands for the value.
@@ -139,7 +129,6 @@ class Tampering(msgspec.Struct, forbid_unknown_fields=True):
     disk: Literal["", "stall", "fail", "full"] | None = None
     """The disk fault to start. "" ends the current fault, and None changes nothing."""
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=SPAN_MS_MAX)] = 0.0
-    """How long the disk fault lasts."""
     skew_ms: Annotated[float, msgspec.Meta(ge=-SKEW_MS_MAX, le=SKEW_MS_MAX)] | None = None
     """The error to give the wall clock. None changes nothing."""
 

@@ -13,7 +13,6 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 EXTRA_HINTS: Final = 200
-"""How many moved accounts :meth:`ShardMap.hints` reports by default, in addition to the requested ones."""
 
 
 class ShardMap:
@@ -44,7 +43,6 @@ class ShardMap:
         self._next_hint_index = 0
 
     def add_cluster(self, cluster: ClusterId) -> None:
-        """Allow claims that name ``cluster``, which was added to the bank."""
         self._cluster_ids.add(cluster)
 
     def owner(self, account: AccountId) -> ClusterId | None:
@@ -64,11 +62,9 @@ class ShardMap:
         return list(map(self._new_owners.get, accounts, owners))
 
     def destinations(self) -> set[ClusterId]:
-        """The clusters that own an account which has moved."""
         return set(self._new_owners.values())
 
     def epoch(self, account: AccountId) -> int:
-        """How often ``account`` has moved according to this map."""
         return self.epochs.get(account, 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
@@ -111,7 +107,6 @@ class ShardMap:
         return [(account, self._new_owners[account], self.epochs[account]) for account in accounts]
 
     def clear(self) -> None:
-        """Forget all moves, after a reset of the bank."""
         self._new_owners.clear()
         self.epochs.clear()
         self._hint_order.clear()

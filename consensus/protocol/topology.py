@@ -10,8 +10,6 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 
 
 class Node(msgspec.Struct, frozen=True):
-    """One replica and its address."""
-
     id: NodeId
     host: str
     port: int
@@ -24,7 +22,6 @@ class Node(msgspec.Struct, frozen=True):
 
     @property
     def bind(self) -> str:
-        """The address to listen on."""
         return self.listen or self.host
 
 
@@ -55,48 +52,36 @@ class Cluster(msgspec.Struct, frozen=True, dict=True):
 
 
 class Timings(msgspec.Struct, frozen=True):
-    """Timeouts and intervals, in milliseconds."""
+    """Timeouts and intervals, in milliseconds. ``topology_keys.TIMINGS`` describes each."""
 
     heartbeat_ms: float = 25
     election_min_ms: float = 100
     election_max_ms: float = 200
     resend_ms: float = 50
-    """An unanswered message is sent again after this time."""
     batch_delay_ms: float = 5
-    """While a slot is in flight, the leader waits up to this long for the next batch to fill."""
     commit_delay_ms: float = 15
     """How long an idle leader waits before it sends a separate message to announce chosen slots.
 
     Waiting often saves that message, because the next proposal or heartbeat carries the same information.
     """
     lock_wait_ms: float = 100
-    """How long a transaction waits for account locks before it aborts."""
     twopc_ms: float = 500
-    """How long a two-phase commit waits for votes."""
     client_deadline_ms: float = 3000
-    """How long a client waits for an outcome."""
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """Bounds of queues, batches and logs."""
+    """Bounds of queues, batches and logs. ``topology_keys.LIMITS`` describes each."""
 
     batch_transactions: int = 512
     batch_bytes: int = 49_152
     window_slots: int = 8
-    """Number of slots that a leader may have in flight."""
     queue_transactions: int = 20_000
-    """Maximum length of a leader's queue. Further transactions are refused as ``overloaded``."""
     checkpoint_slots: int = 10_000
     checkpoint_bytes: int = 8 << 20
-    """A checkpoint (a snapshot) starts when the log has grown by ``checkpoint_slots`` or by this size."""
     retain_slots: int = 4_096
-    """Number of chosen slots from before the checkpoint that stay in memory, for lagging followers."""
     retain_bytes: int = 4 << 20
-    """Maximum total size of the retained slots."""
     segment_bytes: int = 8 << 20
-    """Size of one file of the write-ahead log."""
     peer_queue_bytes: int = 8 << 20
-    """A connection to a peer or client is closed if more than this many bytes are waiting to be sent."""
 
 
 class Topology(msgspec.Struct, frozen=True, dict=True):

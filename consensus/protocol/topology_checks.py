@@ -104,10 +104,6 @@ _Value = TypeVar("_Value", bound=Hashable)
 
 
 def _check_unique(path_by_value: dict[_Value, str], value: _Value, path: str) -> None:
-    """Record that ``value`` is used at ``path``, and raise an error if it is already used elsewhere.
-
-    A path is the position of a key in the topology file, such as ``clusters[0].id``.
-    """
     if value in path_by_value:
         # A tuple is a (host, port) address.
         text = f"{value[0]}:{value[1]}" if isinstance(value, tuple) else value
@@ -149,7 +145,6 @@ def _check_ranges(topology: Topology) -> None:
 
 
 def _check_settings(settings: Timings | Limits, specs: dict[str, Key], section: str) -> None:
-    """Each setting must be between its minimum (``least``) and its maximum (``most``)."""
     for name, spec in specs.items():
         value = getattr(settings, name)
         if not spec.least <= value <= spec.most:
@@ -179,17 +174,12 @@ def _check_timings(timings: Timings) -> None:
 
 
 def check_host(value: Any, key: str) -> str:
-    """Return ``value`` if it looks like a host name or address.
-
-    Raises:
-        TopologyError: it does not. The message starts with ``key``, the position of the value in the file.
-    """
+    """Return ``value`` if it looks like a host name or address."""
     if not isinstance(value, str) or not re.fullmatch(r"[0-9A-Za-z_.:%-]{1,253}", value):
         raise TopologyError(f"{key}: must be a host name or address, not {abbreviated(value)}")
     return value
 
 
 def abbreviated(value: Any) -> str:
-    """The ``repr`` of ``value`` for an error message, shortened to at most 60 characters."""
     text = repr(value)
     return text if len(text) <= 60 else f"{text[:57]}..."

@@ -156,10 +156,7 @@ _Settings = TypeVar("_Settings", Timings, Limits)
 def _parse_settings(
     settings_type: type[_Settings], specs: dict[str, Key], value: Any, key_path: str
 ) -> _Settings:
-    """Read the section ``timings`` or ``limits``. Missing keys get their defaults.
-
-    ``specs`` has the minimum (``least``) and the maximum (``most``) for each key.
-    """
+    """Read the section ``timings`` or ``limits``. Missing keys get their defaults."""
     if value is None:
         return settings_type()
     fields = _parse_mapping(value, key_path, optional=tuple(specs))
@@ -344,7 +341,6 @@ def dump(topology: Topology) -> str:
 
 
 def _dump_multi_host_keys(topology: Topology) -> list[str]:
-    """The lines for ``init``, ``tls`` and ``sites``. Keys that are not set are omitted."""
     lines: list[str] = []
     if topology.init:
         lines += [f"# {topology_keys.INIT_COMMENT}", "init: true", ""]

@@ -16,7 +16,6 @@ from consensus.protocol.topology_keys import BASE_PORT, TopologyError
 from consensus.protocol.types import NodeId
 
 ALL_INTERFACES: Final = "0.0.0.0"
-"""The address to bind to in order to listen on all interfaces."""
 TLS_FOLDER: Final = "tls"
 """The folder of the certificates, next to the topology file."""
 
@@ -80,7 +79,6 @@ def generate_hosts(
 
 
 def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
-    """The nodes that run on each host."""
     node_ids_by_host: dict[str, list[NodeId]] = {}
     for node in topology.nodes.values():
         node_ids_by_host.setdefault(node.host, []).append(node.id)

@@ -35,7 +35,6 @@ class Key(NamedTuple):
 TOP: Final = {
     "initial_balance": Key("Balance of each account in a new or reset bank.", 0, BALANCE_MAX),
 }
-"""The numeric keys at the top level of the file."""
 
 # The code that writes the file puts "# " before the first line of a comment only. So in the comments below,
 # every further line has its own indentation and "#".

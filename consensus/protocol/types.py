@@ -9,7 +9,6 @@ NodeId = int
 ClusterId = int
 AccountId = int
 Slot = int
-"""Position in a cluster's log. Slot 0 is the initial state; the first entry is slot 1."""
 Position = int
 """A position in the journal (the write-ahead log): the number of records that this process has appended.
 
@@ -19,10 +18,7 @@ SessionId = bytes
 """16 random bytes from the client. They may start with :data:`KEPT_PREFIX` or :data:`AMBIENT_PREFIX`."""
 
 AMOUNT_MAX: Final = 10**15
-"""Largest amount by which one leg may raise or lower a balance.
-
-A *leg* is one part of a transaction: an account and the change (delta) to its balance.
-"""
+"""Largest amount by which one leg may raise or lower a balance."""
 BALANCE_MAX: Final = 2**62
 """Largest balance. Even with ``AMOUNT_MAX`` added, it fits SQLite's signed 64-bit integers."""
 LEGS_MIN: Final = 2
@@ -49,12 +45,9 @@ class Ballot(NamedTuple):
 
 
 BALLOT_NONE: Final = Ballot(0, 0)
-"""A ballot that is lower than any that a node can propose."""
 
 
 class TxId(NamedTuple):
-    """The id of a transaction. A retry has the same id as the first attempt."""
-
     session: SessionId
     number: int
 
@@ -120,8 +113,6 @@ def payer_of(legs: Sequence[int]) -> AccountId:
 
     If no account is debited, the payer is the first account, or 0 if there are no legs. The cluster that owns
     the payer coordinates the transaction and stores the outcome.
-
-    ``legs`` is a flat sequence: account, delta, account, delta, and so on.
     """
     if len(legs) > 1 and legs[1] < 0:  # the usual case: the first leg is a debit
         return legs[0]
@@ -130,5 +121,4 @@ def payer_of(legs: Sequence[int]) -> AccountId:
 
 
 def majority(members: int) -> int:
-    """The size of the smallest majority in a cluster of ``members`` nodes."""
     return members // 2 + 1

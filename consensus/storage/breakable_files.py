@@ -16,7 +16,6 @@ FAIL: Final = "fail"
 FULL: Final = "full"
 _ERRNO_BY_KIND: Final = {FAIL: errno.EIO, FULL: errno.ENOSPC}
 KINDS: Final = ("", STALL, FAIL, FULL)
-"""The kinds of fault. The empty string means no fault."""
 
 
 class BreakableFiles(Files):

@@ -51,7 +51,6 @@ _ACCESS_ERRORS: Final = frozenset(
 )
 """Result codes for access and I/O problems, as opposed to damaged content."""
 _COLUMNS: Final = {table: tuple(column.split()[0] for column in columns) for table, columns in TABLES.items()}
-"""The column names of each table, without their SQL types. The first column is the key."""
 
 
 class CheckpointDamaged(Exception):
@@ -90,7 +89,6 @@ class CheckpointWriter:
         return self._capture is not None
 
     def begin(self, capture: Capture) -> None:
-        """Start to write ``capture``. The event loop reads its rows in pieces."""
         assert self._capture is None, "one checkpoint at a time"
         self._capture = capture
         self._pieces = SimpleQueue()
@@ -119,12 +117,10 @@ class CheckpointWriter:
         return True
 
     def _send_piece(self) -> None:
-        """Read the next piece of the capture on the event loop, and pass it to the thread."""
         if self._capture is not None:
             self._pieces.put(self._capture.take(PIECE_ROWS))
 
     def _finish(self, slot: Slot, failure: StorageError | None) -> None:
-        """Report the result of a checkpoint, unless :meth:`stop` was called."""
         if self._stopping.is_set():
             return
         self._capture = None
@@ -243,7 +239,6 @@ def load(path: Path) -> list[Row]:
 
 
 def slot_in(rows: list[Row]) -> Slot:
-    """The slot at which the checkpoint with these ``rows`` was taken; 0 if no row gives the slot."""
     for row in rows:
         if row.table == "meta" and row.key == "slot" and row.values and isinstance(row.values[0], int):
             return row.values[0]

@@ -20,9 +20,7 @@ from typing import Final
 from consensus.storage.files import Files
 
 LOCK_WAIT_S: Final = 1.0
-"""How long a connection waits by default for another program to release its lock."""
 _PRIMARY_CODE_MASK: Final = 0xFF
-"""The low byte of an extended SQLite result code is its primary result code."""
 _COPY_PAGES: Final = 2_000
 """The number of pages in one step of a copy. After each step, the copy is aborted if the node is stopping."""
 _BUSY_CODES: Final = frozenset((sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL))

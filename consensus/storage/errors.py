@@ -41,9 +41,5 @@ class WrongFolder(StorageError):
 
 
 def storage_error(action: str, path: Path | str, error: OSError) -> StorageError:
-    """Convert an OSError into a StorageError whose message includes advice.
-
-    ``action`` says what was being done to ``path``, for example ``writing``.
-    """
     advice = _ADVICE_BY_ERRNO.get(error.errno or 0, error.strerror or str(error))
     return StorageError(f"{action} {path} failed: {advice}")

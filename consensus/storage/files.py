@@ -117,7 +117,6 @@ class Files:
             os.fsync(fd)
 
     def _try_full_sync(self, fd: int) -> bool:
-        """Sync with ``F_FULLFSYNC``. Returns False if the system does not support that."""
         if self._can_full_sync:
             try:
                 fcntl.fcntl(fd, _FULL_SYNC)

@@ -43,7 +43,6 @@ UNKNOWN_INCARNATION: Final = 0
 
 class OpenedIncarnation(NamedTuple):
     recovered: Recovered
-    """The checkpoint's rows and the journal's records, from which the replica starts."""
     journal_folder: Path
     journal: RecoveredJournal
     checkpoint_path: Path
@@ -51,7 +50,6 @@ class OpenedIncarnation(NamedTuple):
     """A description of the data loss that makes the node a learner; empty if there is none."""
 
     def life_of(self, node: NodeId) -> int:
-        """The life of ``node`` according to the journal."""
         return self.journal.tracked.lives.get(node, 0)
 
 
@@ -60,7 +58,6 @@ class NodeFolder:
 
     Args:
         first: the first ballot. A new incarnation starts as if the node had promised it.
-        segment_bytes: the size of each of the journal's segment files.
 
     Raises:
         FolderInUse: another process uses the folder.

@@ -58,7 +58,6 @@ COMMIT_BYTES_MAX: Final = 4 << 20
 _HEADER: Final = Packing("<8sIIQQQ")
 _U32: Final = Packing("<I")
 _RECORD_PREFIX: Final = Packing("<II")
-"""The first eight bytes of a record: the two u32 fields in the layout above."""
 _ALIGNMENT_BYTES: Final = 8
 _LENGTH_BITS: Final = 20
 _LENGTH_CHECKSUM_MASK: Final = 0xFFF
@@ -141,7 +140,6 @@ def encode_record(record: Record, seed: int) -> bytes:
 
 
 def slot_of(record: Record) -> Slot:
-    """The slot whose value a record contains; 0 for a record without a value."""
     return record.slot if isinstance(record, (AcceptedValue, ChosenValue)) else 0
 
 
@@ -239,5 +237,4 @@ def _classify_stop(data: bytes, offset: int, stop: _ScanStop) -> tuple[Verdict, 
 
 
 def _content_end(data: bytes) -> int:
-    """The offset after the last nonzero byte of ``data``."""
     return len(data.rstrip(b"\0"))

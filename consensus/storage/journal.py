@@ -36,12 +36,8 @@ class Journal:
     """An open journal. Its methods and callbacks run on the loop's thread.
 
     Args:
-        folder: the journal's folder, after recovery.
         found: the result of :func:`consensus.storage.segments.recover`.
-        segment_bytes: the size of each new segment.
         post: thread-safe; schedules a callback on the loop's thread (``loop.call_soon_threadsafe``).
-        on_synced: called with the highest durable position; it may skip positions.
-        on_failure: called once, with the first failure.
         soon: like ``post``, but called only from the loop's thread (``loop.call_soon``).
 
     Attributes:
@@ -73,10 +69,6 @@ class Journal:
         self._callbacks_disabled = False
         self._is_callback_scheduled = False
         self._head_state: SegmentHeadState = found.tracked
-        """The state that each new segment repeats in its first record, which is called its *head*.
-
-        It includes the promised ballot, which would otherwise be lost when older segments are removed.
-        """
         self._last_accepted: AcceptedValue | None = None
         """The latest accepted value. It is applied to ``_head_state`` only when a new segment starts."""
         self._highest_slot_by_closed_segment = dict(found.closed)
@@ -198,7 +190,6 @@ class Journal:
         return self._writer.stop(timeout_s)
 
     def _start_next_segment(self) -> None:
-        """Close the current segment and start the next one with its head."""
         self.flush(self._last_flush_us)
         self._highest_slot_by_closed_segment[self._segment_id.number] = self._highest_slot
         self._segment_id = self._next_segment_id
@@ -225,7 +216,6 @@ class Journal:
             self._post(self._on_progress)
 
     def _on_progress(self) -> None:
-        """Report the writer's failure or its newly synced position. Runs on the event loop."""
         self._is_callback_scheduled = False
         if self._callbacks_disabled:
             return
@@ -236,6 +226,6 @@ class Journal:
         elif synced > self.synced:
             self.synced = synced
             unsynced_flushes = self._unsynced_flushes
-            while unsynced_flushes and unsynced_flushes[0][0] <= synced:  # the oldest flush is durable
+            while unsynced_flushes and unsynced_flushes[0][0] <= synced:
                 unsynced_flushes.popleft()
             self._on_synced(synced)

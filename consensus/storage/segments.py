@@ -59,7 +59,6 @@ class SegmentHeadState(NamedTuple):
     lives: Mapping[NodeId, int] = MappingProxyType({})
 
     def after(self, record: Record) -> SegmentHeadState:
-        """The state after one more record."""
         if isinstance(record, SegmentHead):
             return SegmentHeadState(
                 max(self.promised, record.promised),
@@ -82,7 +81,6 @@ class SegmentHeadState(NamedTuple):
         return self
 
     def head(self, incarnation: int) -> SegmentHead:
-        """The first record of a new segment."""
         return SegmentHead(incarnation, self.promised, self.watermark, self.learner, dict(self.lives))
 
 
@@ -90,9 +88,7 @@ class OpenSegment(NamedTuple):
     fd: int
     identity: SegmentId
     seed: int
-    """The seed for the checksums of the segment's records."""
     offset: int
-    """Where the next record is written."""
     slot: Slot
     """The highest slot with a record in the segment."""
 
@@ -114,7 +110,6 @@ def segment_path(folder: Path, number: int) -> Path:
 
 
 def identity_for(node: NodeId, incarnation: int, number: int) -> SegmentId:
-    """An identity for the segment ``number``, with a new random nonce."""
     return SegmentId(node, incarnation, number, secrets.randbits(63))
 
 
@@ -164,12 +159,11 @@ def recover(
     The last segment is rewritten and synced, because after a crash of the process, some of its data may be
     only in the page cache.
 
-    If a segment is damaged, it and all later segments are renamed to ``*.damaged``, and :attr:`Found.loss`
-    gives the reason. After any loss, the journal marks the node as a *learner*, which must not vote.
+    If a segment is damaged, it and all later segments are renamed to ``*.damaged``, and the result's ``loss``
+    gives the reason. After any loss, the journal marks the node as a learner.
 
     Args:
         node, incarnation: the expected owner of the journal.
-        size: size of a segment in bytes.
         checkpoint: the slot of the checkpoint that precedes the records.
         lost: a description of a loss outside the journal, such as a damaged checkpoint; or empty.
 
@@ -236,7 +230,6 @@ def _temporary_path(folder: Path, number: int) -> Path:
 
 
 def highest_slot_in(records: list[Record]) -> Slot:
-    """The highest slot with a value in ``records``; 0 if there is none."""
     return max(map(slot_of, records), default=0)
 
 

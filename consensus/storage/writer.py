@@ -28,7 +28,6 @@ BATCH_BYTES_MAX: Final = 1 << 20
 The last job may take the write beyond this size, but not beyond ``format.COMMIT_BYTES_MAX``.
 """
 SLOW_NS: Final = 5_000_000
-"""A write that takes longer than this counts as slow."""
 SLOW_FOR_NS: Final = 1_000_000_000
 """After a slow write, all writes go to the writer's thread for this long."""
 
@@ -52,7 +51,6 @@ class Writer:
 
     Args:
         following: the identity of the next segment.
-        size: size of a segment in bytes.
         notify: called on the writer's thread after that thread has changed :attr:`synced` or :attr:`failure`.
     """
 

@@ -129,9 +129,7 @@ class AccountCut:
 
 
 def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
-    """The report of the cluster ``own`` for cut ``number``, made from its current ``state``."""
     two_phase_state = state.cross
-    # Legs are flat (account, delta, account, delta, …), so legs[1::2] are the deltas.
     prepared_parts = [
         PreparedPart(tx_key(tx), prepared.coordinator, sum(prepared.legs[1::2]))
         for tx, prepared in sorted(two_phase_state.prepared.items())

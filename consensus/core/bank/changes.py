@@ -27,24 +27,20 @@ class Changes(Generic[K]):
         self.changed: set[K] = set()
 
     def put(self, key: K) -> None:
-        """Record that a row was added."""
         if key not in self.changed:  # a row that was deleted and is added again stays in `changed`
             self.added.add(key)
 
     def update(self, key: K) -> None:
-        """Record that a row was updated."""
         if key not in self.added:
             self.changed.add(key)
 
     def drop(self, key: K) -> None:
-        """Record that a row was deleted."""
         if key in self.added:
             self.added.remove(key)
         else:
             self.changed.add(key)
 
     def take(self) -> set[K]:
-        """Return the keys of both sets, and empty the sets."""
         keys = self.added | self.changed
         self.added.clear()
         self.changed.clear()

@@ -20,8 +20,6 @@ _SUM_MASK: Final = (1 << 128) - 1
 
 
 class StateHash:
-    """Sum of the digests of named parts."""
-
     def __init__(self) -> None:
         self._digest_by_part: dict[Hashable, int] = {}
         self._sum = 0
@@ -37,5 +35,4 @@ class StateHash:
         digest_by_part[part] = digest
 
     def digest(self) -> bytes:
-        """The 16-byte hash of all parts."""
         return blake2b(self._sum.to_bytes(16, "big"), digest_size=16).digest()

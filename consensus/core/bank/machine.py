@@ -52,7 +52,6 @@ HASH_EVERY_SLOTS = 1_000
 ACCOUNTS_PER_HASH_FACTOR = 20_000
 """The hash interval grows by :data:`HASH_EVERY_SLOTS` for each group of this many accounts in the bank."""
 HASH_FACTOR_MAX = 10
-"""The hash interval is at most this many times :data:`HASH_EVERY_SLOTS`."""
 HASHES_KEPT = 32
 AUDITS_KEPT = 8
 ACCOUNT_CUTS_KEPT = 2
@@ -79,25 +78,17 @@ Result = Applied | CrossPrepared | PartPrepared | Decided | PartDecided | MoveRe
 
 
 class Machine:
-    """State machine of the cluster whose id is ``own``.
-
-    Only this class and the rule classes that it calls change ``state``.
-    """
-
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
         self.two_phase = TwoPhase(state, own)
         self.migration = MigrationRules(state, own)
         self.own = own
         self.audits: dict[int, AuditReport] = {}
-        """Reports of the last few audit cuts, by number."""
         self.account_cuts: dict[int, AccountCut] = {}
-        """Copies of all accounts at the most recent cuts, by cut number."""
         self.hashes: dict[Slot, bytes] = {}
         """State hashes at recent multiples of :data:`HASH_EVERY_SLOTS`; a large bank hashes less often."""
 
     def apply(self, slot: Slot, batch: Batch) -> list[Result]:
-        """Apply the batch of ``slot``, which must be the next one. Returns the results of its entries."""
         state = self.state
         assert slot == state.slot + 1, f"slot {slot} applied after {state.slot}"
         state.slot = slot
@@ -163,7 +154,6 @@ class Machine:
         return Applied(entry.session, numbers, outcomes_to_send, refused, False)
 
     def _mark_used(self, session: Session, slot: Slot) -> None:
-        """Mark the session as used: it moves to the end of the eviction order."""
         if session.used_slot != slot:
             session.used_slot = slot
             sessions = self.state.sessions
@@ -172,7 +162,6 @@ class Machine:
         self.state.touched_sessions.add(session.id)
 
     def _run(self, item: Item, slot: Slot, index: int, ballot: Ballot) -> Outcome | Refusal:
-        """Execute one transaction, all legs or none."""
         legs = item.legs
         if not well_formed(legs, item.conditions):
             return Outcome(Status.INVALID, slot, index, ballot, ())
@@ -200,19 +189,19 @@ class Machine:
         if locks and any(account_id in locks for account_id in legs[::2]):
             return Refusal.LOCKED
         status = check_balances_and_conditions(accounts, leg_accounts, legs, item.conditions)
-        if status:  # an abort; COMMITTED is 0
+        if status:
             old_values = tuple(
                 [value for account in leg_accounts for value in (account.version, account.balance)]
             )
             return Outcome(status, slot, index, ballot, old_values, (), payer)
         new_values: list[int] = []
         touched_accounts = state.touched_accounts
-        captures = state.captures  # snapshots of the state that are still being read
+        captures = state.captures
         for account, delta in zip(leg_accounts, legs[1::2], strict=True):
             if delta:
                 if captures:
                     for capture in captures:
-                        capture.copy_before_change(account.id)  # saves the row as it was before this change
+                        capture.copy_before_change(account.id)
                 account.balance += delta
                 account.version += 1
                 touched_accounts.add(account.id)
@@ -357,7 +346,6 @@ class Machine:
         return index
 
     def _take_audit_cut(self, number: int) -> None:
-        """Take the audit cut ``number``, unless this cut or a later one has been taken already."""
         if number <= self.state.audit:
             return
         self.state.audit = number
@@ -382,7 +370,6 @@ class Machine:
         return Applied(session_id, [], [], [], True)
 
     def _is_owned_elsewhere(self, account: AccountId) -> bool:
-        """Whether the account exists and this cluster does not own it."""
         return account not in self.state.accounts and 1 <= account <= self.state.accounts_total
 
     def _abort_undecided(

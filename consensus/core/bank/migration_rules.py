@@ -39,7 +39,6 @@ INTEGER_BYTES: Final = 9
 """Upper bound of the encoded size of each integer in those tuples."""
 
 NO_OUTCOMES: Final = Session(b"").pack()
-"""The encoding of an empty set of outcomes."""
 EMPTY_SESSION_BYTES: Final = 32
 """Upper bound of the encoded size of a session without outcomes."""
 
@@ -49,10 +48,7 @@ MoveEntry = (
 
 
 class BatchStarted(NamedTuple):
-    """Result of MovePrepare, which starts the batch for one part of a plan.
-
-    ``answer`` describes the batch. If the entry is a duplicate, this is the batch that was started earlier.
-    """
+    """Result of MovePrepare, which starts the batch for one part of a plan."""
 
     plan: bytes
     part: int
@@ -83,14 +79,11 @@ MoveResult = BatchStarted | BatchEnded | BatchProgress
 
 
 class MigrationRules:
-    """Applies the migration entries (``Move…``) to the state of the cluster whose id is ``own``."""
-
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
         self.own = own
 
     def apply(self, slot: Slot, entry: MoveEntry) -> MoveResult | None:
-        """Apply one entry. Returns its result for the leader, if there is any."""
         if isinstance(entry, MovePrepare):
             return self._prepare(slot, entry)
         if isinstance(entry, MoveFlip):
@@ -135,7 +128,6 @@ class MigrationRules:
         return BatchStarted(*part, answer)
 
     def _flip(self, number: int) -> BatchEnded | None:
-        """Remove the accounts from this cluster, and store their new owner."""
         state = self.state
         batch = state.moves.batches.get(number)
         if batch is None or batch.phase != Phase.MIGRATING:
@@ -243,7 +235,6 @@ class MigrationRules:
 
 
 def accounts_to_send(state: BankState, number: int) -> list[MovedAccount]:
-    """Copies of the accounts in the outgoing batch ``number``. The batch must not be flipped yet."""
     batch = state.moves.batches[number]
     assert batch.phase == Phase.MIGRATING
     accounts = [state.accounts[account_id] for account_id in batch.accounts]

@@ -1,7 +1,4 @@
-"""The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts.
-
-The functions at the end convert this state to and from table rows, for checkpoints and the state hash.
-"""
+"""The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts."""
 
 from __future__ import annotations
 
@@ -21,7 +18,6 @@ PARTS_KEPT: Final = 4_096
 This is enough because a plan runs only a few parts at a time, and requests are repeated promptly.
 """
 NUMBER_BYTES: Final = 8
-"""Size of an integer within the key of a row."""
 Part = tuple[bytes, int]
 """A plan's id, and the number of a part of that plan."""
 BatchId = tuple[ClusterId, int]
@@ -78,8 +74,6 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class MigrationState:
-    """The migrations of one cluster, both as a source and as a destination."""
-
     def __init__(self) -> None:
         self.batches: dict[int, Leaving] = {}
         """Outgoing batches, by number."""
@@ -104,7 +98,6 @@ class MigrationState:
     # --- at the source -----------------------------------------------------------------
 
     def start_batch(self, number: int, batch: Leaving) -> None:
-        """Start to migrate a batch. Transactions on its accounts are refused from now on."""
         self.batches[number] = batch
         self.migrating.update(dict.fromkeys(batch.accounts, number))
         self.touched.add(("batches", number))
@@ -124,14 +117,12 @@ class MigrationState:
             self.touched.add(("parts", part_key(batch.part)))
 
     def finish(self, number: int) -> None:
-        """Mark a batch as *finished* by deleting it. Does nothing if the batch is still migrating."""
         batch = self.batches.get(number)
         if batch is not None and batch.phase != Phase.MIGRATING:
             del self.batches[number]
             self.touched.add(("batches", number))
 
     def store_answer(self, part: Part, answer: PartAnswer) -> None:
-        """Store the answer for a part. Only the latest :data:`PARTS_KEPT` answers are kept."""
         assert answer.number == self.next_number
         self.next_number += 1
         self.parts[part] = answer
@@ -143,18 +134,15 @@ class MigrationState:
 
     @property
     def finished_below(self) -> int:
-        """The number of the oldest unfinished outgoing batch, or ``next_number`` if there is none."""
         return min(self.batches, default=self.next_number)
 
     # --- at the destination ---------------------------------------------------------------
 
     def set_incoming(self, batch: BatchId, arriving: Arriving) -> None:
-        """Store ``arriving`` as the new state of the incoming batch with the id ``batch``."""
         self.incoming[batch] = arriving
         self.touched.add(("incoming", batch_key(batch)))
 
     def forget_batches_below(self, source: ClusterId, below: int) -> None:
-        """Forget the batches that ``source`` has finished: those with numbers less than ``below``."""
         if below <= self.moves_below.get(source, 0):
             return
         self.moves_below[source] = below
@@ -169,7 +157,6 @@ class MigrationState:
             self.touched.add(("incoming", batch_key(batch_id)))
 
     def step(self, batch: BatchId) -> int:
-        """The :class:`Step` that an incoming batch has reached in this cluster."""
         arriving = self.incoming.get(batch)
         return Step.UNKNOWN if arriving is None else arriving.step
 
@@ -187,8 +174,6 @@ class MigrationState:
     # --- restoring ----------------------------------------------------------------------------
 
     def rebuild_derived(self) -> None:
-        """Rebuild derived attributes, and the order of ``parts``, after all rows are restored."""
-        # Sort the (part, answer) pairs by batch number, so that the oldest part comes first.
         self.parts = dict(sorted(self.parts.items(), key=lambda item: item[1].number))
         self.next_number = 1 + max([answer.number for answer in self.parts.values()], default=0)
         self.migrating = {
@@ -234,7 +219,6 @@ def migration_row_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes
 
 
 def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
-    """The row of the migration table ``table`` for ``key``. Its values are None if there is no such row."""
     values: tuple[int | bytes, ...] | None = None
     if isinstance(key, bytes):  # the table is "parts" or "incoming"
         if table == "parts":

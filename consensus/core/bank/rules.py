@@ -1,8 +1,4 @@
-"""The rules for every transaction: when it is well formed, and when balances and conditions let it commit.
-
-``legs`` is a flat tuple (account, delta, account, delta, …). ``conditions`` is flat too: (account, kind,
-value, …). A condition requires a minimum balance or an exact version.
-"""
+"""The rules for every transaction: when it is well formed, and when balances and conditions let it commit."""
 
 from __future__ import annotations
 
@@ -32,7 +28,6 @@ It has up to ``LEGS_MAX`` legs of two integers each, and as many conditions of t
 
 
 def is_within_size_limit(item: Item) -> bool:
-    """Whether the transaction ``item`` has no more than :data:`ITEM_INTEGERS_MAX` integers."""
     return len(item.legs) + len(item.conditions) <= ITEM_INTEGERS_MAX
 
 
@@ -51,11 +46,7 @@ def coordinator_of(legs: tuple[int, ...], leg_clusters: tuple[ClusterId, ...]) -
 
 
 def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
-    """Whether a transaction is well formed, regardless of the state of its accounts.
-
-    It needs 2–16 legs on distinct accounts, whose deltas sum to zero and are each within ±AMOUNT_MAX. Each
-    condition must be of a known kind, and must refer to the account of a leg.
-    """
+    """Whether a transaction is well formed, regardless of the state of its accounts."""
     integer_count = len(legs)
     if integer_count == 4 and not conditions:  # fast path for two legs
         payer, debit, payee, credit = legs
@@ -113,5 +104,4 @@ def check_balances_and_conditions(
 
 
 def has_no_effect(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
-    """Whether a transaction neither changes a balance nor checks anything."""
     return not conditions and not any(legs[1::2])

@@ -1,8 +1,5 @@
 """Replicated client sessions. They store outcomes, so that a retried transaction runs once.
 
-The numbers below a client's ``settled_below`` are *settled*: the session drops their outcomes and refuses
-late duplicates of them.
-
 The design follows section 6.3 of Ongaro's Raft dissertation. Here, ``settled_below`` lets a client have many
 requests in flight instead of one at a time.
 """
@@ -42,7 +39,6 @@ class Session:
         self.outcomes: dict[int, Outcome] = {}
 
     def settle(self, below: int) -> None:
-        """Drop outcomes of numbers lower than ``below``; ``settled_below`` never decreases."""
         if below <= self.settled_below:
             return
         outcomes = self.outcomes
@@ -55,7 +51,6 @@ class Session:
         self.settled_below = below
 
     def accepts(self, number: int) -> bool:
-        """Whether a transaction with this number may run."""
         # The test of `in_window` is inlined here, to save a call per transaction on every replica.
         return self.opened and 0 <= number - self.settled_below < OPEN_NUMBERS_MAX
 

@@ -50,8 +50,6 @@ class StateError(ValueError):
 
 
 class Account(msgspec.Struct, gc=False):
-    """An account. ``version`` counts its committed changes, and ``epoch`` its migrations between clusters."""
-
     id: AccountId
     balance: int
     version: int = 0
@@ -82,14 +80,11 @@ class BankState:
         self.views_total = 0
         """The number of views so far, including those that ``views`` has dropped."""
         self.audit = 0
-        """Number of the last audit cut, a consistent snapshot across all clusters."""
         self.level = 0
         """The feature level that a node needs for this log; 0 while every release can apply it."""
         self.origin = Origin()
         self.cross = TwoPhaseState()
-        """The state of cross-cluster transactions."""
         self.moves = MigrationState()
-        """The state of account migrations."""
         # "Touched" means changed since the last hash.
         self.touched_accounts: set[AccountId] = set()
         self.touched_sessions: set[SessionId] = set()
@@ -105,7 +100,6 @@ class BankState:
 
     @classmethod
     def genesis(cls, accounts_total: int, first: AccountId, last: AccountId, balance: int) -> BankState:
-        """The initial state, at slot 0: the accounts ``first..last``, each with ``balance``."""
         state = cls(accounts_total)
         state.origin = Origin(complete=True)
         for account_id in range(first, last + 1):
@@ -174,7 +168,6 @@ class BankState:
         return [*items, ("level", self.level)] if self.level else items
 
     def add_view(self, slot: Slot, body: NewView) -> None:
-        """Store a NEW-VIEW entry. If :data:`VIEWS_MAX` views are stored already, the oldest is dropped."""
         if len(self.views) == VIEWS_MAX:
             self._hash.put(("v", self.views[0].number), None)
         view = View(self.views_total, slot, body)
@@ -294,7 +287,6 @@ class StateCapture:
             state.captures.append(self)
 
     def copy_before_change(self, account: AccountId) -> None:
-        """Copy an account's row before its first change since the capture."""
         if account in self._uncopied_ids:
             del self._uncopied_ids[account]
             self._rows.append(self._account_row(account))
@@ -313,7 +305,6 @@ class StateCapture:
         return rows
 
     def close(self) -> None:
-        """Abandon the capture."""
         self._uncopied_ids.clear()
         self._rows.clear()
         if self in self._state.captures:
@@ -326,7 +317,6 @@ class StateCapture:
 
 
 def all_rows(capture: StateCapture) -> Iterator[Row]:
-    """All rows of a capture, for simulation and tests."""
     while rows := capture.take(10_000):
         yield from rows
 
@@ -340,7 +330,6 @@ def _view_row(view: View) -> Row:
 
 
 def _check_column_types(row: Row) -> None:
-    """Check that the key and the values have their columns' types, and that integers fit in 64 bits."""
     assert row.values is not None
     for value, column_type in zip((row.key, *row.values), _COLUMN_TYPES[row.table], strict=True):
         if column_type is not object and type(value) is not column_type:

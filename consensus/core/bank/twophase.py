@@ -9,14 +9,11 @@ client tries again.
 
 Conventions in this module:
 
-* ``legs`` is a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` holds the accounts.
 * In names, ``Cross`` is the coordinator's side and ``Part`` a participant's. A cluster's *part* of a
   transaction is the legs and conditions on its accounts.
 * A *row* is one transaction's share of a message or a log entry.
 * ``homes`` lists the cluster of each leg.
 * ``index`` is the position of a transaction within its slot.
-* A status of 0 means committed, or a yes vote.
-* ``state.cross`` is the state of cross-cluster transactions.
 """
 
 from __future__ import annotations
@@ -67,18 +64,14 @@ class PartPrepared(NamedTuple):
 
     coordinator: ClusterId
     votes: list[VoteRow]
-    """The votes to send to the coordinator."""
     locked: list[PrepareRow]
-    """The rows that were not prepared, because another transaction has locked an account."""
 
 
 class Decided(NamedTuple):
     """Result of a coordinator's decision entry."""
 
     decided: list[tuple[TxId, Unfinished]]
-    """The decisions to send. A decision is *unfinished* until all participants have acknowledged it."""
     freed: list[AccountId]
-    """The accounts whose locks were released."""
 
 
 class PartDecided(NamedTuple):
@@ -86,9 +79,7 @@ class PartDecided(NamedTuple):
 
     coordinator: ClusterId
     acks: list[TxRow]
-    """The decisions to acknowledge to the coordinator."""
     freed: list[AccountId]
-    """The accounts whose locks were released."""
     stale: list[TxId]
     """The transactions whose decision was ignored, because a later attempt at them is prepared here."""
 
@@ -98,18 +89,14 @@ class CrossAnswer(NamedTuple):
 
     session: SessionId
     numbers: list[int]
-    """The transaction number of each element of ``outcomes``."""
     outcomes: list[Outcome]
     refused: list[tuple[int, Refusal]]
-    """Pairs of transaction number and reason."""
 
 
 # --- applying entries ----------------------------------------------------------------------
 
 
 class TwoPhase:
-    """Applies the two-phase-commit entries to the state of this cluster, whose id is ``own``."""
-
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
         self.own = own
@@ -163,7 +150,6 @@ class TwoPhase:
         result: CrossPrepared,
         aborted: Decided,
     ) -> None:
-        """Prepare one transaction if possible. Reports in ``answer``, ``result`` and ``aborted``."""
         state = self.state
         legs, conditions = local_part(item, self.own)
         is_valid = well_formed(item.legs, item.conditions) and len(item.homes) == len(item.legs) // 2
@@ -191,7 +177,7 @@ class TwoPhase:
                     return
                 else:
                     status = check_balances_and_conditions(state.accounts, leg_accounts, legs, conditions)
-            if status:  # a reason to abort
+            if status:
                 payer = 0 if status == Status.INVALID else first_debited(item.legs)
                 leg_values = self._leg_values(item, leg_accounts)
                 outcome = Outcome(status, slot, index, ballot, leg_values, payer=payer)
@@ -279,7 +265,6 @@ class TwoPhase:
         return answers, result
 
     def finish(self, entry: Finish) -> None:
-        """Forget the decisions that all participants have acknowledged."""
         for row in entry.rows:
             self.state.cross.finish(TxId(row.session, row.number))
 
@@ -289,7 +274,6 @@ class TwoPhase:
         """Apply a prepare entry at a participant. A yes vote needs this entry; a no vote changes no state."""
         cross = self.state.cross
         coordinator = entry.coordinator
-        # The coordinator has finished all attempts in slots below ``finished_below``.
         cross.advance_finished_below(coordinator, entry.finished_below)
         finished_below = cross.finished_below.get(coordinator, 0)
         result = PartPrepared(coordinator, [], [])
@@ -361,7 +345,7 @@ class TwoPhase:
             return None
         else:
             status = check_balances_and_conditions(state.accounts, leg_accounts, row.legs, row.conditions)
-        if status:  # a reason to abort
+        if status:
             values = tuple(
                 [value for account in leg_accounts for value in (account.version, account.balance)]
             )
@@ -449,7 +433,6 @@ class TwoPhase:
         return tuple(after_commit)
 
     def _settle(self, tx: TxId, prepared: Prepared, commit: bool) -> None:
-        """Commit a prepared transaction's changes, or undo its deltas; then release its locks."""
         state = self.state
         legs = prepared.legs
         # A single leg is an (account, delta) pair already, which saves the zip.
@@ -480,10 +463,7 @@ def _contains_any(account_ids: Container[AccountId], leg_accounts: list[Account]
 
 
 def yes_vote(prepared: Prepared) -> VoteRow:
-    """The yes vote of a prepared participant. Repeated prepares get the same vote.
-
-    ``prepared.after`` holds the versions and balances that the accounts will have after a commit.
-    """
+    """The yes vote of a prepared participant. Repeated prepares get the same vote."""
     return VoteRow(
         prepared.session, prepared.number, prepared.attempt_slot, Status.COMMITTED, prepared.slot,
         prepared.index, prepared.ballot, prepared.after,
@@ -496,12 +476,8 @@ def no_vote(row: PrepareRow, status: int) -> VoteRow:
 
 
 def moved_vote(state: BankState, row: PrepareRow) -> VoteRow:
-    """The vote to send if an account is migrating or has left this cluster.
-
-    The vote's ``legs`` field holds the new owners, as flat (account, cluster, epoch) triples. An account's
-    epoch counts its migrations.
-    """
-    forwards = state.moves.forwards  # where each account that left this cluster has gone
+    """The vote to send if an account is migrating or has left this cluster."""
+    forwards = state.moves.forwards
     new_owners: list[int] = []
     for account in row.legs[::2]:
         forward = forwards.get(account)
@@ -525,7 +501,6 @@ def decision_row(tx: TxId, unfinished: Unfinished) -> DecisionRow:
 
 
 def local_part(item: CrossItem, own: ClusterId) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """The legs and conditions of the transaction ``item`` that concern the cluster with the id ``own``."""
     if len(item.homes) == 2 and not item.conditions and item.homes[0] != item.homes[1]:
         # Fast path: a transfer between two clusters, with one leg in each.
         if item.homes[0] == own:
@@ -540,7 +515,6 @@ def local_part(item: CrossItem, own: ClusterId) -> tuple[tuple[int, ...], tuple[
             legs += item.legs[2 * leg_index : 2 * leg_index + 2]
             local_accounts.add(item.legs[2 * leg_index])
     conditions: list[int] = []
-    # A condition consists of three integers, the first of which is its account.
     for start in range(0, len(item.conditions), 3):
         if item.conditions[start] in local_accounts:
             conditions += item.conditions[start : start + 3]

@@ -29,14 +29,12 @@ from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot, TxId
 
 NUMBER_BYTES = 8
-"""The length of the transaction number at the end of a :func:`tx_key`."""
 
 HEAP_CLEANUP_SIZE_MIN: Final = 1_024
 """The heap of the transactions coordinated here is not cleaned up while it has fewer entries than this."""
 
 
 def tx_key(tx: TxId) -> bytes:
-    """The canonical bytes of a TxId, used as the key in tables of transactions."""
     return tx.session + tx.number.to_bytes(NUMBER_BYTES, "big")
 
 
@@ -45,7 +43,6 @@ def tx_of_key(key: bytes) -> TxId:
 
 
 def clusters_other_than(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, ...]:
-    """The cluster ids in ``homes`` except ``own`` (this cluster), sorted and without duplicates."""
     if len(homes) == 2 and own in homes and homes[0] != homes[1]:
         return (homes[0] + homes[1] - own,)  # fast path: whichever of the two is not ``own``
     return tuple(sorted(set(homes) - {own}))
@@ -54,7 +51,6 @@ def clusters_other_than(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[C
 class Prepared(msgspec.Struct, array_like=True, gc=False):
     """A transaction between its prepare entry and its decision, in one of its clusters.
 
-    * ``session``, ``number``: the transaction's id.
     * ``age_us``: when the transaction first arrived at a coordinator. The older one wins a lock conflict.
     * ``legs``: the balance changes in this cluster, as a flat tuple (account, delta, …).
     * ``after``: the values of these accounts after a commit, as a flat tuple (version, balance, …).
@@ -89,21 +85,16 @@ class Prepared(msgspec.Struct, array_like=True, gc=False):
 
     @property
     def coordinates(self) -> bool:
-        """Whether this cluster coordinates the transaction."""
         return bool(self.homes)
 
 
 class Unfinished(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A decision of this coordinator that not all participants have acknowledged."""
-
     attempt_slot: Slot
     commit: bool
     participants: tuple[ClusterId, ...]
 
 
 class FinishedTx(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A decision that this participant has applied. It is stored until the coordinator has finished it."""
-
     coordinator: ClusterId
     attempt_slot: Slot
     commit: bool
@@ -129,11 +120,8 @@ class TwoPhaseState:
         self.prepared: dict[TxId, Prepared] = {}
         self.locks: dict[AccountId, TxId] = {}
         self.undo: dict[AccountId, int] = {}
-        """For each locked account, the delta that an abort subtracts."""
         self.unfinished: dict[TxId, Unfinished] = {}
-        """Decisions that this cluster has made as the coordinator."""
         self.finished: dict[TxId, FinishedTx] = {}
-        """Decisions that this cluster has applied as a participant."""
         self.finished_below: dict[ClusterId, Slot] = {}
         """The highest ``finished_below`` that each coordinator has reported."""
         self.prepared_changes: Changes[TxId] = Changes()
@@ -151,7 +139,6 @@ class TwoPhaseState:
     # --- prepared ------------------------------------------------------------------
 
     def store_prepared(self, tx: TxId, prepared: Prepared) -> None:
-        """Store a prepared transaction; lock its local accounts and add their undo records."""
         self.prepared[tx] = prepared
         self.prepared_changes.put(tx)
         legs, locks, undo = prepared.legs, self.locks, self.undo
@@ -165,7 +152,6 @@ class TwoPhaseState:
             self.track_open_tx(tx, prepared.attempt_slot)
 
     def release(self, tx: TxId, prepared: Prepared) -> None:
-        """Delete a decided transaction with its locks and undo records."""
         del self.prepared[tx]
         accounts = prepared.legs[::2]
         # If the transaction was prepared after the last take_changes(), no hash or checkpoint includes its
@@ -181,7 +167,6 @@ class TwoPhaseState:
     # --- at the coordinator ------------------------------------------------------------
 
     def store_unfinished(self, tx: TxId, unfinished: Unfinished) -> None:
-        """Store a decision until every participant has acknowledged it."""
         if tx in self.unfinished:
             self.unfinished_changes.update(tx)
         else:
@@ -205,7 +190,6 @@ class TwoPhaseState:
         return tx in self.unfinished or tx in self.prepared
 
     def finish(self, tx: TxId) -> None:
-        """Drop a decision that all participants have acknowledged."""
         if self.unfinished.pop(tx, None) is not None:
             self.unfinished_changes.drop(tx)
 
@@ -249,7 +233,6 @@ class TwoPhaseState:
         heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
 
     def advance_finished_below(self, coordinator: ClusterId, below: Slot) -> None:
-        """Raise the coordinator's ``finished_below`` to ``below``, and drop its decisions in lower slots."""
         if below <= self.finished_below.get(coordinator, 0):
             return
         self.finished_below[coordinator] = below
@@ -266,7 +249,6 @@ class TwoPhaseState:
     # --- hash and checkpoint -------------------------------------------------------------
 
     def take_changes(self) -> Changed:
-        """The keys of the rows that may have changed since the last call."""
         changed_txs = self.prepared_changes.take()
         changed_accounts, self._changed_undo_accounts = self._changed_undo_accounts, set()
         for tx in changed_txs:
@@ -322,7 +304,6 @@ def cross_row(cross: TwoPhaseState, table: str, key: int | bytes) -> Row:
 
 
 def changed_rows(cross: TwoPhaseState) -> Iterator[Row]:
-    """The current row for each key that has changed since the last call."""
     changed_keys = cross.take_changes()
     yield from [_prepared_row(cross, tx) for tx in changed_keys.prepared]
     yield from [_undo_row(cross, account) for account in changed_keys.undo]
@@ -395,4 +376,3 @@ def restore_cross(cross: TwoPhaseState, row: Row) -> None:
 
 
 _ROW_BUILDERS: Final = {"prepared": _prepared_row, "unfinished": _unfinished_row, "finished": _finished_row}
-"""For each table whose key is a transaction, the function that builds its rows."""

@@ -105,7 +105,6 @@ class Destination:
             self._propose_entry(batch, MoveDrop(*batch, message.below))
 
     def _is_finished(self, batch: BatchId) -> bool:
-        """Whether the source has reported that it has finished the batch."""
         source, number = batch
         return number < self._state().moves.moves_below.get(source, 0)
 
@@ -120,7 +119,6 @@ class Destination:
     # --- applied entries ---------------------------------------------------------------------------
 
     def on_batch_progress(self, progress: BatchProgress) -> None:
-        """Called when an entry of a batch has been applied. Reports the batch's step to the source."""
         batch = (progress.source, progress.number)
         chunk = self._proposed_chunks.pop(batch, NO_CHUNK)
         if batch in self._early_chunks:
@@ -130,7 +128,6 @@ class Destination:
         else:
             self._query_at_us.pop(batch, None)
         if progress.accounts:
-            # This cluster owns these accounts now.
             cluster_id = self._ctx.cluster.id
             accounts = self._state().accounts
             epochs = [accounts[account_id].epoch for account_id in progress.accounts]
@@ -146,7 +143,6 @@ class Destination:
     # --- timer; start and end of a term --------------------------------------------------------------
 
     def on_timer(self) -> None:
-        """Ask the source about overdue batches."""
         now_us = self._ctx.now_us
         overdue_by_source: dict[ClusterId, list[int]] = {}
         get_step = self._state().moves.step

@@ -36,9 +36,7 @@ from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot
 ACCOUNTS_MAX: Final = 64
 """Maximum accounts per batch. They are all unavailable while they migrate, and must fit in one log entry."""
 UNAVAILABLE_HISTORY_MAX: Final = 1_024
-"""The number of recent batches that :attr:`Source.unavailable_ms` remembers."""
 OPEN_BATCHES_MAX: Final = 64
-"""Maximum number of batches that a source migrates at the same time."""
 FLIP_WITHIN_US: Final = 300_000
 """A batch that is not flipped within this time is rolled back, so that its accounts are available again."""
 
@@ -50,8 +48,6 @@ NODE_ID_LIMIT: Final = 1 << 16
 
 
 class OutgoingBatch:
-    """The leader's progress with a batch that is being migrated."""
-
     __slots__ = (
         "chunk_index",
         "chunks",
@@ -102,7 +98,6 @@ class Source:
         self._proposed_parts: set[Part] = set()
         """The parts whose MovePrepare entry is proposed but not yet applied."""
         self._outgoing: dict[int, OutgoingBatch] = {}
-        """The unfinished batches, by batch number."""
         self._chunk_number_base = 0
         """Added to a chunk's index to give its number in messages. It differs for each ballot."""
         self._sessions_installed_slot: dict[ClusterId, Slot] = {}
@@ -114,7 +109,6 @@ class Source:
     # --- step 1: stop the accounts ---------------------------------------------------------
 
     def refusal(self, plan: bytes, part: int, destination: ClusterId, count: int) -> str | None:
-        """The reason why a part with ``count`` accounts cannot start now, or None if it can."""
         if self._is_started((plan, part)):
             return None
         if destination not in self._ctx.topology.cluster_by_id or destination == self._ctx.cluster.id:
@@ -175,7 +169,6 @@ class Source:
         return chunks
 
     def _send(self, number: int, outgoing: OutgoingBatch, is_retry: bool = False) -> None:
-        """Send the batch's next message. A retry goes to all nodes of the destination."""
         cluster_id = self._ctx.cluster.id
         audit = self._state().audit
         outgoing.sent_us = self._ctx.now_us
@@ -198,7 +191,6 @@ class Source:
 
     @property
     def _below(self) -> int:
-        """Every batch of this source with a lower number is finished."""
         return self._state().moves.finished_below
 
     # --- step 3: flip or roll back -------------------------------------------------------------
@@ -214,7 +206,6 @@ class Source:
             self._advance(message.number, outgoing, message)
 
     def _advance(self, number: int, outgoing: OutgoingBatch, message: MoveReply) -> None:
-        """React to the destination's progress with an undecided batch: decide, or send the next chunk."""
         if message.step == Step.INSTALLED:
             destination = outgoing.destination
             previous_slot = self._sessions_installed_slot.get(destination, 0)

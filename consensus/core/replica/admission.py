@@ -2,9 +2,6 @@
 
 A transaction is *open* while it waits for locks, is queued or is proposed. It gets its outcome only when its
 log entry is applied.
-
-A transaction's ``legs`` are a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` are its
-accounts.
 """
 
 from __future__ import annotations
@@ -78,7 +75,6 @@ class ItemWait:
 
 
 def _is_local(local_accounts: Mapping[AccountId, object], item: Item) -> bool:
-    """Whether a transaction has a valid size and some effect, and uses only ``local_accounts``."""
     legs = item.legs
     if len(legs) == 4 and legs[1] and not item.conditions:  # two legs: a simple transfer
         return legs[0] in local_accounts and legs[2] in local_accounts
@@ -108,7 +104,6 @@ class Admission:
     # --- requests ------------------------------------------------------------------
 
     def submit(self, state: BankState, connection: int, message: Submit) -> None:
-        """Queue new transactions of a client, and reply to those that already have an outcome."""
         if message.settled_below > NUMBER_MAX or len(message.session) != SESSION_BYTES:
             self._refuse(connection, message.session, [i.number for i in message.items], Refusal.UNSUPPORTED)
             return
@@ -172,7 +167,6 @@ class Admission:
             self._refuse(connection, message.session, numbers, reason, owners=owner_hints)
 
     def submit_bulk(self, state: BankState, connection: int, message: SubmitBulk, bank_level: int) -> None:
-        """``bank_level`` is the feature level that every node of the bank has announced."""
         tx = session_id, number = TxId(message.session, message.number)
         is_well_formed = (
             len(session_id) == SESSION_BYTES
@@ -201,7 +195,6 @@ class Admission:
             self.ctx.trace.submitted_bulk(bulk)
 
     def _would_overflow(self, count: int) -> bool:
-        """Whether ``count`` further transactions would exceed the queue's limit."""
         backlog = self.queue.queued + len(self.waiting.waiters)
         return backlog + count > self.ctx.limits.queue_transactions
 
@@ -264,7 +257,6 @@ class Admission:
         return tuple(leg_clusters)
 
     def _admit(self, tx: TxId, accounts: tuple[AccountId, ...], item_wait: ItemWait) -> None:
-        """Queue a transaction whose accounts are free; claim their locks if it spans clusters."""
         if item_wait.cross is None:
             group = Group(tx.session, item_wait.settled_below, [item_wait.item], item_wait.arrived_us)
             self.queue.add_transactions(group)
@@ -276,15 +268,12 @@ class Admission:
         self.queue.add_cross(tx.session, item_wait.settled_below, item_wait.cross, self.ctx.now_us)
 
     def resume(self, waiter: Waiter) -> None:
-        """Continue with a client transaction that waited for locks."""
         self._admit(waiter.tx, waiter.accounts, waiter.payload)
 
     def timed_out(self, waiter: Waiter) -> None:
-        """Abort a transaction because it has waited too long for its locks."""
         self._abort_lock_wait(waiter.tx, waiter.payload.item)
 
     def _abort_lock_wait(self, tx: TxId, item: Item) -> None:
-        """Queue an Abort entry for the transaction. If the queue is full, refuse the transaction."""
         self.ctx.counters["locks_timed_out"] += 1
         session, number = tx
         if self.queue.add_control(Abort(session, number, Status.LOCK_TIMEOUT, first_debited(item.legs))):
@@ -306,7 +295,6 @@ class Admission:
             self.queue.add_transactions(Group(session, 0, ready_items, self.ctx.now_us))
 
     def open(self, state: BankState, connection: int, message: Open) -> None:
-        """Queue the entry that opens a client's session, or reply if the session is already open."""
         if len(message.session) != SESSION_BYTES:
             self._refuse(connection, message.session[:SESSION_BYTES], [], Refusal.UNSUPPORTED)
             return

@@ -40,7 +40,6 @@ STEPS: Final = {
     Step.ACTIVE: "active",
     Step.DROPPED: "dropped",
 }
-"""The reported name of each step of a batch at its destination."""
 
 
 def status(replica: Replica) -> dict[str, Any]:
@@ -126,7 +125,6 @@ def _account_row(state: BankState, account: Account) -> list[int]:
 
 
 def summary(replica: Replica, first: AccountId, last: AccountId) -> dict[str, Any]:
-    """Count, minimum, maximum and sum of the balances of this cluster's accounts in ``first..last``."""
     state = replica.machine.state
     balances = [state.committed_balance(a) for a in state.accounts.values() if first <= a.id <= last]
     return {
@@ -139,7 +137,6 @@ def summary(replica: Replica, first: AccountId, last: AccountId) -> dict[str, An
 
 
 def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
-    """Up to ``limit`` slots above ``after`` that the log still holds, each with its decoded commands."""
     paxos_log = replica.acceptor.log
     limit = max(1, min(limit, LOG_MAX))
     rows: list[dict[str, Any]] = []
@@ -164,7 +161,6 @@ def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
 
 
 def _batch_fields(value: bytes) -> dict[str, Any]:
-    """Describe the value of a slot, which is an encoded batch of commands."""
     try:
         batch = decode_batch(value)
     except CodecError as error:
@@ -311,7 +307,6 @@ def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
 
 
 def batches(replica: Replica) -> dict[str, Any]:
-    """Batches that leave this cluster and batches that arrive, with their phases."""
     moves = replica.machine.state.moves
     leaving = []
     for number, leaving_batch in sorted(moves.batches.items()):

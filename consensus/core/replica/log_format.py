@@ -53,7 +53,6 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
 
 
 def document(entry: Struct) -> dict[str, Any]:
-    """Convert an entry to JSON-like data: its printed name under ``kind``, followed by its fields."""
     kind, _ = KINDS[type(entry)]
     return {"kind": kind, **_printed_fields(entry)}
 
@@ -68,7 +67,6 @@ def _printed_fields(struct: Struct) -> dict[str, Any]:
 
 
 def _to_json_value(value: Any) -> Any:
-    """Convert the value of a field: bytes become a hex string, and a nested struct becomes a dict."""
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, Struct):

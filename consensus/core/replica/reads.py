@@ -42,16 +42,12 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import AccountId, NodeId, Slot
 
 READS_WAITING_MAX = 20_000
-"""Maximum reads and index queries that may wait at one node."""
 WAIT_MS_MAX: Final = 60_000
-"""Upper bound of a read's ``wait_ms``."""
 _LINEARIZABLE: Final = int(Level.LINEARIZABLE)
 """A plain int for the fast paths, because looking up an enum member costs as much as a function call."""
 
 
 class WaitingReads(NamedTuple):
-    """The reads of one request that wait for a heartbeat round."""
-
     connection: int
     items: list[tuple[ReadItem, int]]
     """Pairs of a read and its deadline."""
@@ -101,7 +97,6 @@ class Reads:
     def on_read(
         self, state: BankState, connection: int, message: Read, leads: bool, leader: NodeId, watermark: Slot
     ) -> None:
-        """Answer, queue, or refuse each read in ``message``."""
         results: list[ReadResult] = []
         lease_results: list[ReadResult] = []
         awaiting_round: list[tuple[ReadItem, int]] = []
@@ -152,7 +147,6 @@ class Reads:
             self._refuse(connection, requests, reason, leader, refused_accounts)
 
     def on_query(self, sender: NodeId, message: IndexQuery, watermark: Slot) -> None:
-        """Queue a follower's index query for the next heartbeat round."""
         is_duplicate = self._query_nonce_by_follower.get(sender) == message.nonce
         if is_duplicate or self._waiting_count >= READS_WAITING_MAX:
             return  # the follower resends its query until it gets a reply
@@ -161,7 +155,6 @@ class Reads:
         self.index.add(watermark, WaitingQuery(sender, message.nonce, watermark))
 
     def on_index(self, message: IndexReply, state: BankState, leader: NodeId) -> None:
-        """Handle the leader's reply to an index query: send the next query, and answer the ready reads."""
         if self.queries.on_reply(message):
             self.queries.send_query(leader)
             self.answer(state)
@@ -181,7 +174,6 @@ class Reads:
         return 0
 
     def _satisfies_level(self, state: BankState, item: ReadItem, leads: bool) -> bool:
-        """Whether the current state satisfies an eventual, ryw or bounded read."""
         level = item.level
         if level == Level.RYW:
             return _has_versions(state, item)
@@ -193,7 +185,6 @@ class Reads:
         return freshness.within(max_age_us, state.slot) and not self._in_doubt(state, item)
 
     def _covered_by_lease(self, state: BankState, item: ReadItem) -> bool:
-        """Whether this is a lease read that the leader's lease covers."""
         leader = self._paxos.leader
         if item.level != Level.LEASE or leader is None or self.ctx.now_us >= leader.heartbeats.lease_until_us:
             return False
@@ -215,7 +206,6 @@ class Reads:
 
     @property
     def pending(self) -> bool:
-        """Whether any read waits: for a heartbeat round, an index query, a decision or a version."""
         return bool(self._awaiting_round_count or self._held_reads or self.queries.count)
 
     def _deadline_us(self, item: ReadItem) -> int:
@@ -235,7 +225,6 @@ class Reads:
             self.answer(state)
 
     def answer(self, state: BankState) -> None:
-        """Answer the reads that are ready."""
         leader = self._paxos.leader
         confirmed = leader.heartbeats.confirmed if leader is not None else 0
         results_by_connection: dict[int, list[ReadResult]] = {}
@@ -285,14 +274,12 @@ class Reads:
         item: ReadItem,
         results_by_connection: dict[int, list[ReadResult]],
     ) -> None:
-        """Answer a read whose wait is over. Refuse it if it requires a version that is still missing."""
         if _has_versions(state, item):
             results_by_connection.setdefault(connection, []).append(evaluate(state, item))
         else:
             self._refuse(connection, [item.request], Refusal.VERSION_UNKNOWN, self.ctx.me)
 
     def _release_held(self, state: BankState, results_by_connection: dict[int, list[ReadResult]]) -> None:
-        """Answer the held reads whose accounts are no longer in doubt, or now have the required versions."""
         released_keys: list[tuple[int, int]] = []
         for key, held_read in self._held_reads.items():
             connection, _ = key
@@ -314,7 +301,6 @@ class Reads:
         return self._satisfies_level(state, held_read.item, leads=False)
 
     def on_timer(self, state: BankState, leader: NodeId) -> None:
-        """Repeat an unanswered index query, and refuse reads that have waited too long."""
         self.answer(state)
         for connection, item, _ in self.queries.expired():
             self._refuse(connection, [item.request], Refusal.UNAVAILABLE, leader)
@@ -368,19 +354,16 @@ class Reads:
         leader: NodeId,
         accounts: Iterable[AccountId] = (),
     ) -> None:
-        """Refuse reads. A ``wrong_owner`` refusal names the new owners of ``accounts``."""
         owners = self._shards.hints(accounts) if reason == Refusal.WRONG_OWNER else ()
         self.ctx.out.replies.append(ReplyTo(connection, ReadRefused(requests, reason, leader, owners)))
 
 
 def _has_versions(state: BankState, item: ReadItem) -> bool:
-    """Whether no account is older than the version that a ryw read requires."""
     pairs = zip(item.accounts, item.versions, strict=False) if item.level == Level.RYW else ()
     return all(state.accounts[account].version >= version for account, version in pairs)
 
 
 def evaluate(state: BankState, item: ReadItem) -> ReadResult:
-    """Read the accounts from ``state``. The result has a flat tuple (version, committed balance, …)."""
     accounts = state.accounts
     values: list[int] = []
     for account_id in item.accounts:

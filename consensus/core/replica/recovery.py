@@ -101,7 +101,6 @@ def restore_watermark(log: Log, watermark: int) -> None:
 
 
 def genesis(topology: Topology, cluster: Cluster) -> BankState:
-    """The cluster's state before its first slot."""
     return BankState.genesis(
         topology.accounts, cluster.first_account, cluster.last_account, topology.initial_balance
     )

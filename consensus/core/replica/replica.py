@@ -215,7 +215,6 @@ class Replica:
 
     @property
     def position(self) -> int:
-        """Number of journal records appended since the process started."""
         return self.ctx.position
 
     @property
@@ -316,7 +315,6 @@ class Replica:
     # --- requests of clients -------------------------------------------------------------
 
     def _on_requests(self, input: Requests) -> None:
-        """Queue requests. They are proposed together at the end of this event-loop iteration."""
         if self.frozen:
             return
         self._client_connections.add(input.connection)
@@ -366,10 +364,6 @@ class Replica:
             self.ctx.out.replies.append(ReplyTo(connection, refusal))
 
     def _leads_message(self) -> Leads:
-        """The message that tells a client who leads.
-
-        If this node knows no leader and cannot reach a majority, the message lists the members it can reach.
-        """
         leader = self.acceptor.leader
         minority = () if leader else self.paxos.timer.quorum.minority
         return Leads(self.ctx.cluster.id, self.acceptor.promised, leader, minority)
@@ -441,7 +435,6 @@ class Replica:
             self.reads.start_round(self.machine.state)
 
     def _propose(self, leader: Leader) -> None:
-        """Propose the next batch of entries, and start two-phase commit for its cross-cluster prepares."""
         entries, groups = self.queue.next_batch(self.ctx.now_us)
         batch = Batch(leader.ballot, self.ctx.wall_us, entries)
         slot = self.paxos.propose(encode_batch(batch), batch, groups)
@@ -458,7 +451,6 @@ class Replica:
     # --- applying ------------------------------------------------------------------------------
 
     def _apply(self) -> None:
-        """Apply chosen slots in order, at most :data:`APPLY_SLOTS_MAX`."""
         machine, log, leader, trace = self.machine, self.paxos.log, self.paxos.leader, self.ctx.trace
         slots = range(machine.state.slot + 1, min(log.watermark, machine.state.slot + APPLY_SLOTS_MAX) + 1)
         size_bytes = 0
@@ -499,7 +491,7 @@ class Replica:
                     self.admission.answer(self.machine.state, result, items=None)
             return
         freed_accounts: list[AccountId] = []
-        if not self.waiting.idle():  # some account is locked, claimed by a prepare, or waited for
+        if not self.waiting.idle():
             self._release_claims(batch, freed_accounts)
         for result in results:
             if type(result) is Applied:
@@ -507,12 +499,12 @@ class Replica:
                 items = _items_by_number(batch, result.session) if has_refusals else None
                 payers = _payers_by_number(batch, result.session) if has_refusals else {}
                 self.admission.answer(self.machine.state, result, items, payers)
-            elif isinstance(result, CrossPrepared):  # a prepare at the coordinator
+            elif isinstance(result, CrossPrepared):
                 for tx in result.prepared:
                     self.coordinator.on_prepared(tx)
-                for session, item in result.locked:  # blocked by another transaction's lock
+                for session, item in result.locked:
                     self.admission.requeue(self.machine.state, session, item)
-            elif isinstance(result, PartPrepared):  # a prepare at a participant
+            elif isinstance(result, PartPrepared):
                 self.participant.on_prepared(result)
             elif isinstance(result, Decided):
                 self.coordinator.on_decided(result.decided)
@@ -563,11 +555,9 @@ class Replica:
     # --- waiting for locks -----------------------------------------------------------------------
 
     def _resume_waiters(self, accounts: list[AccountId]) -> None:
-        """Resume each transaction that waits for one of ``accounts`` and can now get all its locks."""
         while self.waiting.waiters and (waiter := self.waiting.next_runnable(accounts)) is not None:
             accounts = [*accounts, *waiter.accounts]
             if isinstance(waiter.payload, PartWait):
-                # The waiter is this cluster's part of a transaction that another cluster coordinates.
                 self.participant.admit(waiter.payload.coordinator, waiter.payload.row)
             else:
                 self.admission.resume(waiter)
@@ -608,7 +598,6 @@ class Replica:
             self._serve(requests)
 
     def on_step_down(self) -> None:
-        """Refuse the requests that were not proposed yet. The next leader answers the others."""
         self.established = False
         leader_hint = self.acceptor.leader
         self.admission.clear(leader_hint)
@@ -682,7 +671,6 @@ class Replica:
 
 
 def _items_by_number(batch: Batch, session: SessionId) -> dict[int, Item]:
-    """The transactions of ``session`` in a batch, by number."""
     return {
         item.number: item
         for entry in batch.entries
@@ -692,7 +680,6 @@ def _items_by_number(batch: Batch, session: SessionId) -> dict[int, Item]:
 
 
 def _payers_by_number(batch: Batch, session: SessionId) -> dict[int, AccountId]:
-    """The paying accounts that the :class:`Resolve` entries of ``session`` name, by number."""
     return {
         number: payer
         for entry in batch.entries

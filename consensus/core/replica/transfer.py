@@ -17,11 +17,8 @@ from consensus.protocol.types import NodeId, Slot
 
 BLOCK_ROWS = 500
 LENGTH_BYTES = 4
-"""Size of the length prefix of a block."""
 CHUNK_STREAM_BYTES = 48 << 10
-"""Maximum bytes of the stream in one chunk."""
 OUTGOING_TRANSFERS_MAX = 2
-"""Maximum transfers that a node sends at a time."""
 SEND_IDLE_US = 5_000_000
 """An outgoing transfer may be dropped if no chunk was requested for this long."""
 TRIES_MAX = 10
@@ -37,12 +34,10 @@ class OutgoingTransfer:
         self.capture = capture
         self.chunk: StateChunk | None = None
         self.used_us = now_us
-        """When the receiver last requested a chunk."""
         self._stream = bytearray()
         self._all_rows_encoded = False
 
     def next_chunk(self, index: int) -> StateChunk:
-        """Cut the next chunk from the stream, number it ``index``, and keep it in :attr:`chunk`."""
         stream = self._stream
         while len(stream) < CHUNK_STREAM_BYTES and not self._all_rows_encoded:
             rows = self.capture.take(BLOCK_ROWS)
@@ -63,7 +58,6 @@ class StateReader:
     def __init__(self) -> None:
         self.rows: list[Row] = []
         self.chunks = 0
-        """Number of chunks added so far."""
         self._stream = bytearray()
 
     def add(self, data: bytes) -> None:
@@ -90,8 +84,6 @@ class StateReader:
 
 
 class Transfer:
-    """The state transfers of one node, both incoming and outgoing."""
-
     def __init__(self, ctx: Context) -> None:
         self.ctx = ctx
         self.retry_us = 0
@@ -109,7 +101,6 @@ class Transfer:
 
     @property
     def active(self) -> bool:
-        """Whether this node is receiving a transfer."""
         return bool(self.retry_us)
 
     def begin(self, source: NodeId) -> None:
@@ -169,7 +160,6 @@ class Transfer:
         return state
 
     def stop(self) -> None:
-        """End the transfer and drop the chunks received so far."""
         self.retry_us = 0
         self._reader = StateReader()
 

@@ -34,7 +34,6 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
 
 ROWS_MAX: Final = 512
-"""Maximum rows in one message."""
 UNKNOWN_LEG: Final = (-1, -1)
 """Placeholder for the version and balance of a leg whose cluster did not report them."""
 
@@ -123,7 +122,6 @@ class Coordinator:
         self._ctx.counters["twopc_coordinator"] += 1
 
     def on_prepared(self, tx: TxId) -> None:
-        """Called when this cluster's prepare entry is applied. From then on, ``tx`` holds its locks."""
         prepared = self._state().cross.prepared.get(tx)
         if prepared is None:
             return
@@ -181,7 +179,7 @@ class Coordinator:
         if open_tx.prepared is None or not votes:
             return
         for vote in votes.values():
-            if vote.status:  # a no vote
+            if vote.status:
                 self._propose(
                     tx, DecideRow(tx.session, tx.number, vote.status, _leg_values(open_tx, commit=False))
                 )
@@ -205,7 +203,6 @@ class Coordinator:
     # --- phase two -------------------------------------------------------------------
 
     def on_decided(self, decided: list[tuple[TxId, Unfinished]]) -> None:
-        """Send the participants the decisions that this cluster has just applied."""
         self._ctx.trace.decided(self._state().slot, decided)
         commit_count = 0
         for tx, unfinished in decided:
@@ -260,7 +257,6 @@ class Coordinator:
         own_cluster = self._ctx.cluster.id
         state = self._state()
         if decisions:
-            # All attempts below this slot are decided and fully acknowledged.
             finished_below = state.cross.own_finished_below(state.slot + 1)
             self._groups.send(
                 message.participant, TxDecision(own_cluster, finished_below, decisions, state.audit)
@@ -271,7 +267,6 @@ class Coordinator:
     # --- takeover, timer, sending, step-down -------------------------------------------
 
     def adopt(self) -> None:
-        """Resume all open transactions of the applied state, as a new leader."""
         for prepared in list(self._state().cross.prepared.values()):
             if prepared.coordinates:
                 self._adopt_tx(prepared)
@@ -286,7 +281,6 @@ class Coordinator:
         self._open[prepared.tx].prepared = prepared
 
     def on_timer(self) -> None:
-        """Send unanswered messages again, and abort transactions whose deadline has passed."""
         now = self._ctx.now_us
         if now < self._due_us:
             return
@@ -321,14 +315,13 @@ class Coordinator:
 
     @property
     def busy(self) -> bool:
-        """Whether any vote or acknowledgement is outstanding, so that :meth:`on_timer` must be called."""
+        """Whether any vote or acknowledgement is outstanding."""
         return bool(self._open or self._unacked)
 
     def flush(self) -> None:
         """Send the prepares and decisions that were queued in this step, many in each message."""
         if not self._prepares and not self._decisions:
             return
-        # All attempts below this slot are decided and fully acknowledged.
         finished_below = self._state().cross.own_finished_below(self._state().slot + 1)
         own_cluster = self._ctx.cluster.id
         audit_number = self._state().audit

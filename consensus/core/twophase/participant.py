@@ -7,8 +7,6 @@ Lock conflicts follow the wait-die rule: an older transaction waits, and a young
 decided transaction needs no further lock, so anyone may wait for it. Its client may already have the outcome
 while the decision is still on its way here. So the younger transaction waits while this leader asks the older
 one's coordinator, and gets the no vote only if the answer is "pending".
-
-All attempts below a coordinator's ``finished_below`` slot are decided and fully acknowledged.
 """
 
 from __future__ import annotations
@@ -39,7 +37,6 @@ from consensus.protocol.messages.txn import (
 from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 
 ROWS_MAX: Final = 512
-"""Maximum rows in one message."""
 
 
 class PartWait:
@@ -53,8 +50,6 @@ class PartWait:
 
 
 class Participant:
-    """This leader's part in the transactions that other clusters coordinate."""
-
     def __init__(
         self,
         ctx: Context,
@@ -115,15 +110,13 @@ class Participant:
                 self._on_new_attempt(message.coordinator, tx, row)
 
     def _on_new_attempt(self, coordinator: ClusterId, tx: TxId, row: PrepareRow) -> None:
-        """Handle the first prepare of an attempt: admit it, let it wait for its locks, or vote no."""
         self._ctx.counters["twopc_participant"] += 1
-        accounts = row.legs[::2]  # legs is a flat tuple (account, delta, …)
+        accounts = row.legs[::2]
         if self._lock_queues.free(accounts):
             self.admit(coordinator, row)
             return
         age = Age(row.age_us, tx)
         rivals = dict.fromkeys([*self._holder_ages(accounts), *self._lock_queues.waiting_ages(accounts)])
-        # An Age is an arrival time, so smaller is older.
         older_requests = [self._request_of(rival.tx) for rival in rivals if rival < age]
         if None in older_requests:  # this cluster coordinates an older one, and has not decided it
             self._vote_no(coordinator, row, Status.LOCK_CONFLICT)
@@ -148,16 +141,12 @@ class Participant:
         self._queue.add_part(coordinator, row, self._ctx.now_us)
 
     def on_prepared(self, result: PartPrepared) -> None:
-        """Send the votes of a prepare entry that has just been applied.
-
-        The transactions in ``result.locked`` were blocked by a lock, and are tried again.
-        """
         yes_count = 0
         query_at_us = self._ctx.now_us + self._decision_timeout_us
         for vote in result.votes:
             tx = TxId(vote.session, vote.number)
             self._proposed.pop(tx, None)
-            if not vote.status:  # a yes vote
+            if not vote.status:
                 yes_count += 1
                 self._query_at_us[tx] = query_at_us
         self._ctx.counters["locks_acquired"] += yes_count
@@ -270,7 +259,6 @@ class Participant:
         )
 
     def _holder_ages(self, accounts: tuple[int, ...]) -> list[Age]:
-        """Ages of the transactions that hold a lock on any of ``accounts``, or have claimed such a lock."""
         cross = self._state().cross
         ages: list[Age] = []
         for account in accounts:
@@ -282,7 +270,6 @@ class Participant:
         return ages
 
     def timed_out(self, wait: PartWait) -> None:
-        """Vote no, because the transaction has waited too long for its locks."""
         self._ctx.counters["locks_timed_out"] += 1
         self._vote_no(wait.coordinator, wait.row, Status.LOCK_TIMEOUT)
 
@@ -299,7 +286,6 @@ class Participant:
                 self._query_at_us[tx] = self._ctx.now_us + self._ctx.resend_us
 
     def on_timer(self) -> None:
-        """Ask for decisions that are overdue."""
         now = self._ctx.now_us
         if now < self._due_us:
             return
@@ -319,11 +305,10 @@ class Participant:
 
     @property
     def busy(self) -> bool:
-        """Whether any transaction is in doubt, so that :meth:`on_timer` must be called."""
+        """Whether any transaction is in doubt."""
         return bool(self._query_at_us)
 
     def flush(self) -> None:
-        """Send the votes, acknowledgements and decision queries of this step."""
         if not (self._votes or self._acks or self._queries):
             return
         own_cluster = self._ctx.cluster.id

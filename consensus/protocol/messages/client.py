@@ -55,7 +55,7 @@ class Level(IntEnum):
 
     LINEARIZABLE = 0
     LEASE = 1
-    RYW = 2  # read your writes
+    RYW = 2
     BOUNDED = 3
     EVENTUAL = 4
 
@@ -100,10 +100,7 @@ class Open(Message, tag=80):
 
 
 class Opened(Message, tag=81):
-    """The session exists in ``cluster``.
-
-    The client has confirmed to this cluster that it has the outcome of every number below ``settled_below``.
-    """
+    """The session exists in ``cluster``."""
 
     session: SessionId
     cluster: ClusterId

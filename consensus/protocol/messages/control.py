@@ -46,7 +46,6 @@ class Hello(Message, tag=120):
 
     * ``lease``: whether the sending node has leases enabled, or None if it does not say.
     * ``place``: the sender's life and address, if the sender has replaced an earlier node.
-    * ``feature_level``: the sending node's :data:`FEATURE_LEVEL`.
     """
 
     version: int

@@ -31,8 +31,6 @@ class Item(Message):
 
 
 class Condition:
-    """Kinds of conditions on the accounts of a transaction."""
-
     BALANCE_AT_LEAST = 1
     VERSION_EQUALS = 2
 
@@ -44,11 +42,7 @@ class OpenSession(Message, tag=1):
 
 
 class Transact(Message, tag=2):
-    """Run transactions of one session, in order. All their accounts are in this cluster.
-
-    The client has received the outcomes of all transactions with numbers below ``settled_below``, so the
-    cluster may delete those outcomes.
-    """
+    """Run transactions of one session, in order. All their accounts are in this cluster."""
 
     session: SessionId
     settled_below: int
@@ -181,10 +175,7 @@ class Finish(Message, tag=11):
 
 
 class Audit(Message, tag=12):
-    """Record this cluster's state at this point of the log, for an audit of the bank's total.
-
-    The records of all clusters with the same ``number`` form a consistent snapshot, called a *cut*.
-    """
+    """Record this cluster's state at this point of the log, for an audit of the bank's total."""
 
     number: int
 

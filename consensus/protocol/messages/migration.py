@@ -1,16 +1,10 @@
 """Messages that migrate accounts from a source cluster to a destination cluster (tags 60–79).
 
-Accounts migrate in *batches*. The destination reserves a batch and installs a copy of its data. The source
-then either *flips* the batch, which hands over ownership, or rolls it back. The destination activates a
-flipped batch, and drops a batch that was rolled back.
-
 Several messages share these fields:
 
 * ``source`` and ``number`` identify a batch. Each source numbers its batches 1, 2, 3, … in its log.
 * ``below``: the source has finished every batch with a lower number, so the destination may forget them.
-* ``audit``: the number of the last *cut* that the sender has made. A cut is a consistent snapshot of all
-  clusters, which an audit uses. If the receiver has not made that cut yet, it does so before it handles the
-  message.
+* ``audit``: as in the messages of two-phase commit (``txn.py``).
 """
 
 from __future__ import annotations
@@ -37,7 +31,6 @@ class MovedSession(Message):
     A transaction's result (its *outcome*) migrates with the paying account, so that a retry by the client
     finds the outcome at the new owner.
 
-    * ``settled_below``: the client has received the outcomes of all its transactions with lower numbers.
     * ``outcomes``: encoded as in the ``sessions`` table of a checkpoint.
     """
 
@@ -174,4 +167,3 @@ TRACE_NAMES: dict[type[Message], str] = {
     MoveResolve: "move.resolve",
     MapNews: "map.news",
 }
-"""The name of each message type in the trace, used as the field ``m`` of ``msg.*`` events."""

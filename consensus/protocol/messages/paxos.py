@@ -1,7 +1,4 @@
-"""The Multi-Paxos messages that the nodes of one cluster exchange (tags 1–39; docs/protocol/paxos.md).
-
-A node's ``watermark`` is the slot up to which its log is complete and known to be chosen.
-"""
+"""The Multi-Paxos messages that the nodes of one cluster exchange (tags 1–39; docs/protocol/paxos.md)."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""The records of a node's *journal*, the write-ahead log that the node replays after a crash.
-
-The *position* of a record is the number of records appended since the process started.
-
-A node's *watermark* is the slot up to which its Paxos log is complete and known to be chosen.
-"""
+"""The records of a node's *journal*, the write-ahead log that the node replays after a crash."""
 
 from __future__ import annotations
 
@@ -18,7 +13,6 @@ class SegmentHead(Message, tag=1):
 
     It repeats the state from older segments that is still needed after they are deleted.
 
-    * ``incarnation``: a number that grows with each reset of the whole bank.
     * ``learner``: as in :class:`LearnerMark`.
     * ``lives``: the generation number of each member that was replaced, as in :class:`MemberLife`.
     """
@@ -31,8 +25,6 @@ class SegmentHead(Message, tag=1):
 
 
 class Promised(Message, tag=2):
-    """The acceptor has promised ``ballot``."""
-
     ballot: Ballot
 
 
@@ -70,8 +62,6 @@ class Watermark(Message, tag=5):
 
 
 class LearnerMark(Message, tag=6):
-    """Whether the node is a *learner*: a node that lost its disk and does not vote until it has caught up."""
-
     learner: bool
 
 

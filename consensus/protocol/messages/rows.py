@@ -11,7 +11,6 @@ import msgspec
 
 TABLES: Final[dict[str, tuple[str, ...]]] = {
     "meta": ("key TEXT PRIMARY KEY", "value"),
-    # ``version`` counts an account's committed changes, and ``epoch`` counts its migrations.
     "accounts": (
         "id INTEGER PRIMARY KEY",
         "balance INTEGER NOT NULL",

@@ -4,9 +4,8 @@ Several messages share these fields:
 
 * ``finished_below``: an attempt slot. The participants have acknowledged the coordinator's decisions on all
   earlier attempts.
-* ``audit``: the number of the last *cut* that the sender has made. A cut is a consistent snapshot of all
-  clusters, which an audit uses. If the receiver has not made that cut yet, it does so before it handles the
-  message.
+* ``audit``: the number of the sender's last audit cut. A receiver that has not made that cut yet does so
+  before it handles the message.
 """
 
 from __future__ import annotations
@@ -149,4 +148,3 @@ TRACE_NAMES: dict[type[Message], str] = {
     TxResolve: "resolve",
     TxPending: "resolve",
 }
-"""The name of each message type in the trace, used as the field ``m`` of ``msg.*`` events."""
