@@ -50,16 +50,6 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         account: its number.
         now: the account's current state, from :func:`bankweb.ledger.replicas.replicas_of`. Each replica also
             has ``missed``, the changes that it has not applied.
-        seen: a digest of ``now``. The page sends it back as ``?seen=`` when it polls for changes.
-        history: :class:`bankweb.ledger.account_history.History`.
-        rows: the newest transactions of ``history``.
-        chart: :class:`bankweb.ledger.balance_chart.Chart` or None.
-        unlisted: how many changes of the account are missing from ``history``.
-        is_whole: whether ``history`` has all stored transactions of the account.
-        more: whether there are more transactions than ``rows``.
-        kept_max: the maximum number of transactions that the site stores.
-        run: the id of the site's current recording.
-        moves: the account's moves between clusters (:func:`bankweb.redistribution.account_moves.moves_of`).
 
     The page also requests these parts:
 
@@ -143,14 +133,6 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
 
     They come from the current recording, which has every transaction of a scenario, and a sample of those of
     test sets, benchmarks and ambient traffic. Each dict has these keys:
-
-    * ``at``: the time of the transaction.
-    * ``outcome``: its outcome.
-    * ``ambient``: whether it is background traffic.
-    * ``bulk``: its number of transfers if it is a bulk, else 0.
-    * ``url``: the page that shows its steps.
-    * ``delta``: the change to the account; None if the account is neither the sender nor the receiver.
-    * ``other``: the other account of the transfer; 0 if ``delta`` is None.
     """
     recording_id = live_feed().run
     changes: list[dict[str, Any]] = []

@@ -63,15 +63,12 @@ scanning them wastes time."""
 
 
 class UnknownPathConsumer(AsyncWebsocketConsumer):
-    """Closes websockets opened on an unknown path."""
-
     async def connect(self) -> None:
         await self.accept()
         await self.close(CLOSE_UNKNOWN_PATH)
 
 
 async def close() -> None:
-    """Close the services and the bank client, then the store."""
     await live_feed().close()
     await clocks().close()
     await ambient().close()
@@ -121,7 +118,6 @@ async def _tune_garbage_collector() -> None:
 # The store's writer thread needs the GIL while the event loop is busy. By default it would wait 5 ms for
 # the GIL, which is too long.
 sys.setswitchinterval(0.001)
-# Each of these three functions creates a singleton that listens to the nodes' reports.
 live_feed()
 steps.steps()
 owners.watch()

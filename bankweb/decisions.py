@@ -66,9 +66,6 @@ async def carry_out_decision(work: Coroutine[Any, Any, T]) -> T:
 
     If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in
     the background.
-
-    Raises:
-        Problem: it is not known yet whether the decision is stored (503).
     """
     task = start(work)
     finished_tasks, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)

@@ -136,7 +136,6 @@ def _run_own_command(arguments: list[str]) -> None:
 
 
 def commands() -> dict[str, str]:
-    """Map the name of each Paxos Bank command to the app that defines it. Django's commands are left out."""
     from django.core.management import find_commands
 
     from bankweb.orchestration import management
@@ -145,7 +144,6 @@ def commands() -> dict[str, str]:
 
 
 def run_bank_command(arguments: list[str]) -> None:
-    """Run a Paxos Bank command. Its help shows the name that the user typed, which may be an alias."""
     from django.core.management import load_command_class
 
     name = ALIASES.get(arguments[1], arguments[1])
@@ -153,7 +151,6 @@ def run_bank_command(arguments: list[str]) -> None:
 
 
 def overview() -> str:
-    """The text of ``paxos-bank --help``, with one line for each command."""
     from django.core.management import load_command_class
 
     # A command's summary is the first sentence of its help.

@@ -58,7 +58,6 @@ class BoundedRequest(http_protocol.WebRequest):
     _anonymous_bytes_max = 0
     """The largest body that is accepted without a check that the sender has signed in."""
     _has_auth_started = False
-    """Whether the lookup of the request's user has started."""
     _content_length: int | None = 0
     _bytes_received = 0
     _is_refused = False

@@ -34,7 +34,6 @@ It runs inside a transaction. If that transaction is rolled back, it may be call
 QUEUE_MAX: Final = 20_000
 """The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
 GROUP_MAX: Final = 2_000
-"""The maximum number of writes in one transaction."""
 _thread_state = threading.local()
 """Its attribute ``file_id`` is the device and inode of the file that the thread's connection has opened."""
 
@@ -52,8 +51,6 @@ class StoreOverloadedError(StoreError):
 
 
 class _Write:
-    """A queued write, with the future on which its caller waits."""
-
     __slots__ = ("future", "handler", "item", "loop")
 
     def __init__(self, handler: Handler, item: Any, loop: asyncio.AbstractEventLoop) -> None:
@@ -99,11 +96,7 @@ class Writer:
         return write.future
 
     async def write_together(self, *parts: tuple[Handler, Any]) -> None:
-        """Write several ``(handler, item)`` pairs in one transaction, so that all or none are stored.
-
-        Raises:
-            StoreError: the write was not confirmed.
-        """
+        """Write several ``(handler, item)`` pairs in one transaction, so that all or none are stored."""
         await self.write(_write_parts, parts)
 
     def close(self) -> None:
@@ -208,7 +201,6 @@ def _apply(group: list[_Write]) -> list[Any]:
 
 
 def _write_parts(calls: list[tuple[tuple[Handler, Any], ...]]) -> list[None]:
-    """The handler for :meth:`Writer.write_together`. Each item holds the ``parts`` of one call."""
     for parts in calls:
         for handler, item in parts:
             handler([item])
@@ -227,7 +219,6 @@ def _resolve_futures(write_results: list[tuple[_Write, Any]]) -> None:
 
 @cache
 def writer() -> Writer:
-    """The writer of this process, started on first use."""
     return Writer()
 
 
@@ -242,7 +233,6 @@ async def read(query: Callable[..., Result], *args: Any) -> Result:
 
 
 def _run_query(query: Callable[..., Result], *args: Any) -> Result:
-    """The part of :func:`read` that runs on the reader's thread."""
     try:
         reconnect_if_stale()
         return query(*args)
@@ -257,10 +247,10 @@ def _close_connection() -> None:
 
 def close() -> None:
     """Complete the waiting writes and close both connections. The next use opens new ones."""
-    if writer.cache_info().currsize:  # the writer has been started
+    if writer.cache_info().currsize:
         writer().close()
         writer.cache_clear()
-    if _reader.cache_info().currsize:  # the reader has been started
+    if _reader.cache_info().currsize:
         executor = _reader()
         executor.submit(_close_connection).result(timeout=10)
         executor.shutdown()

@@ -40,16 +40,12 @@ from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, unsupported_message
 
 _SETTINGS_IN_NAME_MAX: Final = 4
-"""The maximum number of numeric parameters in the generated name of a run."""
 
 
 def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
     """Validate the parameters in ``body``, and return those that are set.
 
     Missing and null parameters are left out. The run uses the preset's value or the default for them.
-
-    Raises:
-        Problem: a parameter is wrong, or two exclude each other (400).
     """
     request_fields = members(bodies.checked(body, BenchmarkRequest))
     parameters = {name: request_fields[name] for name in BY_NAME if request_fields.get(name) is not None}
@@ -80,11 +76,6 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
 
 
 def _check_engine(parameters: dict[str, Any]) -> None:
-    """Check that the chosen engine (the system to measure) supports the parameters.
-
-    Raises:
-        Problem: the engine does not support a parameter (400).
-    """
     if parameters.get("engine", PAXOS) == PAXOS:
         return
     if parameters.get("generators", 1) > 1:
@@ -92,11 +83,6 @@ def _check_engine(parameters: dict[str, Any]) -> None:
 
 
 def validate_request(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
-    """Validate the request, and return its parameters and its ``bank`` value.
-
-    Raises:
-        Problem: the body is invalid, or the engine is not installed (400).
-    """
     if body.get("bank") == "live":
         body = {**body, "bank": SHOWN}
     body, fields_from_file = with_workload(body)
@@ -116,9 +102,6 @@ def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:
     """Replace the body's field ``workload``, the text of a YCSB property file, with the file's parameters.
 
     Returns the merged body and the names of the parameters that came from the file.
-
-    Raises:
-        Problem: the text is not a property file, or has operations that the bank does not offer (400).
     """
     file_text = body.get("workload")
     if file_text is None:
@@ -151,11 +134,6 @@ def merge_parameters(properties: PropertyFile, explicit_fields: Mapping[str, Any
 
 
 async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
-    """Queue the run that ``body`` describes.
-
-    Raises:
-        Problem: the body is invalid (400), or the queue is full (503).
-    """
     parameters, bank = await asyncio.to_thread(validate_request, body)
     if "replay" in parameters:
         parameters["replay"] = await asyncio.to_thread(
@@ -166,11 +144,6 @@ async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
 
 
 def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
-    """The run's name from the request, or else a name made from its parameters.
-
-    Raises:
-        Problem: the name has a zero byte (400).
-    """
     name = body.get("name") or ""
     if "\x00" in name:
         raise invalid("name", f"must be text without zero bytes, not {brief(name)}")
@@ -196,11 +169,7 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 
 
 def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
-    """The bank to run on: ``private``, or ``shown`` for the live bank.
-
-    Raises:
-        Problem: a parameter does not apply to the live bank (400).
-    """
+    """The bank to run on: ``private``, or ``shown`` for the live bank."""
     bank = body.get("bank") or PRIVATE
     if bank == SHOWN:
         if parameters.get("engine", PAXOS) != PAXOS:
@@ -289,11 +258,6 @@ class BenchmarkDetail(BankView):
 
 
 async def _find_run_with_result(benchmark_id: int) -> Benchmark:
-    """The row of a run that has a result.
-
-    Raises:
-        Problem: there is no such run (404), or it has no result (409).
-    """
     row = await records.find(benchmark_id)
     if row.result is None:
         raise Problem("conflict", f"benchmark {benchmark_id} is {row.status} and has no result")

@@ -17,7 +17,6 @@ NOISE_FACTOR: Final = 1.05
 
 
 def title(row: dict[str, Any]) -> str:
-    """The id and name of a run, plus the name of the measured system if that is not Paxos Bank."""
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     should_add_system = system != TITLES[PAXOS] and system not in row["name"]
     return f"{row['id']}: {row['name']} on {system}" if should_add_system else f"{row['id']}: {row['name']}"

@@ -27,12 +27,9 @@ from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, as_text
 
 TEXT_CHARS_MAX = 64 << 20
-"""Maximum number of characters of an uploaded file after decompression."""
 
 
 class EngineField(forms.ChoiceField):
-    """The choice of the system to measure (the engine). Engines that run a user's command are refused."""
-
     def validate(self, value: Any) -> None:
         if str(value).startswith(COMMAND):
             raise forms.ValidationError(f"{COMMAND_LINE_ONLY}.")
@@ -80,7 +77,6 @@ class BenchmarkForm(forms.Form):
                 self.fields[parameter.name] = _make_field(parameter)
 
     def _offer_engines(self) -> None:
-        """Offer the installed engines; the help text says what to install for the others."""
         install_hints = missing_engines()
         self.fields["engine"] = EngineField(
             choices=[
@@ -97,7 +93,6 @@ class BenchmarkForm(forms.Form):
         )
 
     def set_placeholders(self, plan: Plan) -> None:
-        """Set each field's placeholder to the value that applies if the field stays empty."""
         for name in (
             "preset",
             *site_parameter_names(LOAD),
@@ -115,7 +110,6 @@ class BenchmarkForm(forms.Form):
                 field.widget.attrs["placeholder"] = plan.values[name]
 
     def focus_first_error(self) -> None:
-        """Focus the first field with an error."""
         first_invalid = next((name for name in self.fields if name in self.errors), None)
         if first_invalid is not None:
             self.fields[first_invalid].widget.attrs["autofocus"] = True
@@ -131,13 +125,11 @@ class BenchmarkForm(forms.Form):
 
     @property
     def filled_in_values(self) -> dict[str, Any]:
-        """The values of the fields that are filled in and valid."""
         # Drop empty fields and unticked boxes, so that the preset applies to them. Keep 0, which is a value.
         filled_values = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
         return {name: value for name, value in filled_values.items() if value is not False}
 
     def clean_replay(self) -> str | None:
-        """The text of the uploaded file, decompressed and decoded; None if there is no file."""
         upload = self.cleaned_data["replay"]
         if upload is None:
             return None
@@ -176,27 +168,22 @@ class BenchmarkForm(forms.Form):
         return [paxos_bank_body, body]
 
     def group(self, names: tuple[str, ...]) -> list[Any]:
-        """The bound fields with these names, for one section of the page."""
         return [self[name] for name in names]
 
     @property
     def load(self) -> list[Any]:
-        """The fields that control how many operations are sent, and how fast."""
         return self.group(site_parameter_names(LOAD))
 
     @property
     def drawn(self) -> list[Any]:
-        """The fields that control the random choice of operations and accounts."""
         return self.group(site_parameter_names(DRAWN))
 
     @property
     def size(self) -> list[Any]:
-        """The fields that set the size of the temporary bank that is started for the run."""
         return self.group(site_parameter_names(BANK))
 
 
 def _make_field(parameter: Parameter) -> forms.Field:
-    """The form field of a parameter; if it is left empty, the preset's value applies."""
     field_options = {"required": False, "label": parameter.label, "help_text": parameter.hint}
     if parameter.choices:
         empty_label = parameter.zero_means

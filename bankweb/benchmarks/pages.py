@@ -1,8 +1,4 @@
-"""The pages on which users start, watch and compare benchmarks.
-
-A benchmark runs either on the live bank, which the site shows, or on a temporary (private) bank. In this
-module, a ``row`` is one run, and a ``plan`` is the preview of what the form would run.
-"""
+"""The pages on which users start, watch and compare benchmarks."""
 
 from __future__ import annotations
 
@@ -34,11 +30,9 @@ from consensus.benchmark.options import build_options
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
-"""Maximum number of runs in one comparison."""
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
-"""The preset that the form offers first."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 KINDS: Final = (
@@ -47,21 +41,11 @@ KINDS: Final = (
     ("cross", "across clusters"),
     ("read", "reads"),
 )
-"""The key and the label of each kind of operation in a result."""
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def benchmarks(request: HttpRequest) -> HttpResponse:
     """``/benchmarks/``: a form with every parameter, and a list of runs. Template ``benchmarks.html``.
-
-    Context:
-        form: :class:`BenchmarkForm`; each empty field shows the value that will be used.
-        plan: what the form would run, :class:`bankweb.benchmarks.plan.Plan`.
-        file: an uploaded file, see :mod:`bankweb.benchmarks.uploads`, or None.
-        shown_for: the preset whose values are shown.
-        waits: true if nothing was started, because the user has to see the plan first.
-        rows: the runs, newest first, in the format of :func:`bankweb.benchmarks.api.summary`.
-        unfinished: whether any run is queued or running; the page then refreshes the rows.
 
     A POST starts a run and redirects to its page. A form with errors comes back with status 422. The page
     shows the plan instead of starting a run in three cases:
@@ -69,9 +53,6 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     * The user asked for a preview.
     * The user chose a preset whose values the page had not shown yet.
     * The user uploaded a file that the benchmark cannot run without adjustments.
-
-    With ``HX-Request``, a GET returns ``partials/benchmark_rows.html`` with ``rows`` and ``unfinished``. A
-    POST returns ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
     """
     form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
     plan = preview_run({"preset": DEFAULT_PRESET})
@@ -141,7 +122,6 @@ def _add_error(form: BenchmarkForm, problem: Problem) -> None:
 
 
 async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
-    """Queue one run for each system to measure, and redirect to the page of the last run."""
     bodies = form.bodies(file.body(form.filled_in_values) if file else None)
     for body in bodies:
         await asyncio.to_thread(api.validate_request, body)  # validate all before queuing any
@@ -164,24 +144,7 @@ async def _counterpart_id(row: dict[str, Any]) -> int | None:
 
 @require_safe
 async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
-    """``/benchmarks/<id>/``: one run, live and afterwards. Template ``benchmark.html``.
-
-    Context:
-        row: the run, in the format of :func:`bankweb.benchmarks.api.detail`.
-        over: whether the run has ended.
-        on_show: whether it runs on the live bank rather than a private one.
-        percent: its progress, or None.
-        load: a description of its load.
-        now: a sentence about its progress.
-        measurements: an evenly spaced sample of its measurements over time.
-        beside: id of the run with the same load on another system, or None.
-        sentences: explanations of the results, the most important first.
-        kinds: name and metrics of each kind of operation.
-        percentiles: p50 and p99, each with its name and unit.
-        snippets: code that repeats the run, for curl, for Python and as a ``bench`` command.
-
-    With ``HX-Request``, the response is ``partials/benchmark_state.html``.
-    """
+    """``/benchmarks/<id>/``: one run, live and afterwards. Template ``benchmark.html``."""
     try:
         row = api.detail(await records.find(benchmark))
     except Problem as problem:
@@ -214,7 +177,6 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 
 def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
-    """Pairs of a label and metrics: first for all operations together, then for each kind that occurred."""
     metrics_by_key = {"all": result, **result["by_kind"]}
     labelled_metrics = [
         (label, metrics_by_key[key])
@@ -259,19 +221,6 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_safe
 async def compare(request: HttpRequest) -> HttpResponse:
-    """``/benchmarks/compare/?run=1&run=2``: the metrics of several runs side by side, with shared charts.
-
-    Without ``run``, the newest two. Template ``compare.html``.
-
-    Context:
-        rows: the chosen runs that have a result, each with a ``title``.
-        titles: the titles of ``rows``, as JSON.
-        runs: the runs that the user can choose from, each with a ``title``.
-        chosen: the ids of ``rows``.
-        differing: the labels and values of the parameters that differ.
-        finding: the result of the comparison, in a sentence.
-        most: the maximum number of runs in a comparison.
-    """
     chosen_ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal()][:COMPARED_MAX]
     newest_runs = map(api.summary, await records.newest(RUNS_LISTED_MAX))
     selectable_runs = [run for run in newest_runs if run["throughput_tps"] is not None]

@@ -13,14 +13,12 @@ from consensus.benchmark.parameters import PARAMETERS, TRANSFERS, Parameter
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 
 NO_PRESET: Final = "none: as below"
-"""The label of the form's empty choice of preset. A preset is a named set of parameter values."""
 
 
 class Plan(NamedTuple):
     """The preview of a run."""
 
     words: str
-    """Sentences that describe the load."""
     values: dict[str, str]
     """The placeholder of each form field, by name: the value that applies if the field stays empty."""
 

@@ -15,7 +15,6 @@ from consensus.benchmark.options import BenchOptions
 
 
 def fraction_completed(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
-    """The completed fraction of a run, 0 to 1; None before anything is measured."""
     if not progress:
         return None
     planned_operations = progress.get("of")

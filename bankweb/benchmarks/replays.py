@@ -34,22 +34,12 @@ UNUSED_MAX_AGE_S: Final = 3_600.0
 
 
 def path(name: str) -> Path:
-    """The path of a stored file."""
     assert _STORED_NAME.fullmatch(name)
     return Path(settings.BANK_DATA) / FOLDER / name
 
 
 def store_for_run(text: str, parameters: dict[str, Any] | None = None) -> str:
-    """Store a file and return its name. This function does blocking I/O.
-
-    Args:
-        text: a table of transfers, a workbook in base64, or the name of a file that is already stored.
-        parameters: the parameters of the run: how to parse the file, and how fast to replay it.
-
-    Raises:
-        Problem: the text is not a table or a stored name, a row is invalid, or the replay would take too
-            long (400).
-    """
+    """Store a file and return its name. This function does blocking I/O."""
     parameters = parameters or {}
     name, trace = store_and_parse(text, parameters)
     # The time limit does not apply to files in Paxos Bank's native format (with numeric accounts), because
@@ -68,11 +58,6 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
     """Store a file, and return its name and a summary of its content.
 
     The arguments are those of :func:`store_for_run`, but the duration of the replay is not checked.
-
-    Raises:
-        Problem: the file cannot be replayed with these parameters (400). If the only problem is that some
-            columns were not recognised, the file is stored anyway. ``Problem.extra`` then holds the file's
-            name (``replay``), all its columns (``columns``) and the recognised columns (``found``).
     """
     if _STORED_NAME.fullmatch(text):
         if not path(text).is_file():
@@ -99,11 +84,7 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
 
 
 def _parse_trace(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
-    """Parse the whole file, and return a summary of its content. ``name`` is the name to store it under.
-
-    Raises:
-        Problem: the file cannot be replayed with these parameters (400).
-    """
+    """Parse the whole file, and return a summary of its content. ``name`` is the name to store it under."""
     # Imported here, because they need NumPy.
     from consensus.benchmark.replay.table import ColumnsError
     from consensus.benchmark.replay.trace import ParseOptions, prepare

@@ -63,8 +63,6 @@ BenchmarkPage = page_of(Benchmark)
 
 
 class _BenchmarkRequestBase(RequestBody):
-    """The fields of a request that are not parameters of the load."""
-
     name: Annotated[str, Meta(max_length=NAME_MAX)] | None = None
     bank: (
         Annotated[RequestedBank, about("`private` (temporary; the default), or `live`, also called `shown`.")]
@@ -92,9 +90,8 @@ class _BenchmarkRequestBase(RequestBody):
 
 
 def _field_type(parameter: Parameter) -> Any:
-    """The type annotation of a parameter's request field, with its bounds or choices."""
     if parameter.choices:
-        value_type: Any = Literal.__getitem__(parameter.choices)  # Literal[...], built at run time
+        value_type: Any = Literal.__getitem__(parameter.choices)
     elif parameter.is_number:
         value_type = Annotated[parameter.kind, Meta(ge=parameter.least, le=parameter.most)]
     else:
@@ -108,7 +105,6 @@ def _field_type(parameter: Parameter) -> Any:
 
 BenchmarkRequest: Any = msgspec.defstruct(
     "BenchmarkRequest",
-    # (name, type, default) for each parameter that the site offers
     [(parameter.name, _field_type(parameter), None) for parameter in PARAMETERS if parameter.at_site],
     bases=(_BenchmarkRequestBase,),
     module=__name__,

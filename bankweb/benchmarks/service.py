@@ -30,16 +30,12 @@ MEASUREMENTS_MAX: Final = 2_000
 INTERVAL_MIN_S: Final = 0.3
 """The shortest time between two progress reports from which a rate is computed."""
 SHOWN: Final = "shown"
-"""The value of ``bank`` for the live bank, which the site shows."""
 PRIVATE: Final = "private"
-"""The value of ``bank`` for a temporary bank that is started for the run."""
 
 
 class Benchmarks(Processes[Benchmark]):
-    """Queues, starts and watches the benchmarks of this site."""
-
-    noun = "benchmark"  # the name of a run in messages
-    word = "benchmark"  # the command name of a run in the action log
+    noun = "benchmark"
+    word = "benchmark"
 
     def __init__(self) -> None:
         super().__init__(records)
@@ -48,11 +44,6 @@ class Benchmarks(Processes[Benchmark]):
         """The total duration of the finished steps of a sweep, which runs one step for each rate."""
 
     async def begin(self, parameters: dict[str, Any], name: str, bank: str, actor: str) -> Benchmark:
-        """Queue a run.
-
-        Raises:
-            Problem: the queue is full (503).
-        """
         row = Benchmark(actor=actor, name=name, bank=bank, parameters=parameters, machine=machine.facts())
         row.commit = await asyncio.to_thread(machine.commit)
         return await self.queue(row)
@@ -71,14 +62,13 @@ class Benchmarks(Processes[Benchmark]):
     def on_start(self, row: Benchmark) -> None:
         self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts the finished operations
         self._step_offset_s = 0.0
-        # Publish the start like a node's event. "k" is the kind of event, and "n" is the node (0 for none).
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "begin", "name": row.name})
 
     def on_end(self, row: Benchmark) -> None:
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "end", "name": row.name})
 
     def extra_fields(self, row: Benchmark) -> dict[str, Any]:
-        return {"course": row.course}  # the measurements over time
+        return {"course": row.course}
 
     async def failure_of(self, row: Benchmark, result: dict[str, Any], status: int) -> str:
         return "" if status == 0 else "money was not conserved, or replicas differ"
@@ -102,12 +92,10 @@ class Benchmarks(Processes[Benchmark]):
 
 
 def options_of(row: Benchmark) -> list[str]:
-    """The arguments of ``manage.py`` that carry out a run."""
     return ["bench", *bench_arguments(row.parameters, row.bank), "--json", "--progress"]
 
 
 def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:
-    """The parameters as options of ``manage.py bench``."""
     options: list[str] = []
     for parameter in PARAMETERS:
         value = parameters.get(parameter.name)
@@ -132,5 +120,4 @@ def shell_command(parameters: dict[str, Any], bank: str) -> str:
 
 @cache
 def benchmarks() -> Benchmarks:
-    """The benchmark queue of this process, created on first use."""
     return Benchmarks()

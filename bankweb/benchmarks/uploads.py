@@ -24,7 +24,6 @@ from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
 from consensus.benchmark.ycsb_file import PropertyFile, is_workload, parse_workload
 
 NAME_MAX: Final = 100
-"""Longer file names are cut to this number of characters."""
 COLUMNS: Final = {"from": "Who pays", "to": "Who is paid", "amount": "How much", "time": "When"}
 """The four fields of a transfer, each with the label of the drop-down that selects its CSV column."""
 SET_BY_FILE: Final = ("preset", "rate", "duration", "mix", "read_only", "cross_shard")
@@ -35,7 +34,6 @@ _REPLAY_PARAMETERS: Final = parameter_names(FILE)
 
 
 def facts(properties: PropertyFile) -> list[tuple[str, str]]:
-    """Summarise the load that a property file describes, as pairs of a label and a value."""
     options = properties.options
     read_percent = options["read_only"]
     read_modify_percent = (100 - read_percent) * options["read_modify_write"] / 100
@@ -68,7 +66,6 @@ class WorkloadFile:
     name: str
     text: str
     properties: PropertyFile
-    """The parsed ``text``."""
     is_new: bool
     """Whether it was uploaded with this request rather than an earlier one."""
 
@@ -82,7 +79,6 @@ class WorkloadFile:
         return self.is_new and bool(self.properties.impossible)
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """The body of the REST request that starts the run; ``given`` holds the form's other values."""
         ignored_names = ("preset", "replay", *_REPLAY_PARAMETERS)
         overrides = {name: value for name, value in given.items() if name not in ignored_names}
         return {"name": self.name, **merge_parameters(self.properties, overrides)}
@@ -136,7 +132,6 @@ class TransferFile:
         return self.is_new and self.speed != 1
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """The body of the REST request that starts the run; ``given`` holds the form's other values."""
         default_speed = {} if self.speed == 1 else {"speed": float(self.speed)}
         overrides = {name: value for name, value in given.items() if name != "preset"}
         return {
@@ -189,15 +184,6 @@ def file_of_form(
     """The file that was uploaded with this request or with an earlier one; None if there is no file.
 
     This function does blocking I/O.
-
-    Args:
-        text: the content of the file uploaded with this request, or None.
-        form_data: the submitted fields of the form, before validation.
-        name: the name of the file uploaded with this request, or "".
-        given: the form's validated values.
-
-    Raises:
-        Problem: the file is neither a table of transfers nor a property file (400).
     """
     # The form resubmits an earlier upload. The field "workload" holds the text of a property file, and the
     # field "kept" holds the stored name of a table.

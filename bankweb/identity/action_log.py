@@ -29,7 +29,6 @@ _lost_count = 0
 
 
 def actor_of(request: HttpRequest) -> str:
-    """The name of the user who sent a request, or ""."""
     return str(getattr(request, "actor", ""))
 
 
@@ -83,7 +82,6 @@ def entry(actor: str, command: str, arguments: dict[str, Any], result: str) -> t
 
 
 def lost_entry_count() -> int:
-    """The number of actions of this process that are missing from the log."""
     return _lost_count
 
 
@@ -117,7 +115,6 @@ def _write_results(rows: list[Action]) -> list[None]:
 
 
 def _insert_rows(rows: list[Action]) -> list[None]:
-    """Insert entries. The database writer expects one result for each row, hence the list of Nones."""
     Action.objects.bulk_create(rows)
     last_id = Action.objects.order_by("-id").values_list("id", flat=True).first() or 0
     # Delete old entries each time the ids pass a multiple of _PRUNE_EVERY_ROWS.

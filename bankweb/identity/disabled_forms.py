@@ -48,7 +48,6 @@ def disable(request: HttpRequest, response: HttpResponse, person: Person) -> Non
 
 @lru_cache(maxsize=1_000)
 def _required_roles(path: str) -> RequiredRoles:
-    """The lowest roles that may read ``path`` and post to it. An unknown path requires an admin."""
     try:
         return required_roles_of(resolve(path).func)
     except Resolver404:

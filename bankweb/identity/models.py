@@ -7,8 +7,6 @@ from knox.models import AbstractAuthToken
 
 
 class Action(models.Model):
-    """A log entry: the user named ``actor`` changed something, or tried to, at the time ``at``."""
-
     at = models.DateTimeField(db_index=True)
     actor = models.CharField(max_length=150)
     command = models.CharField(max_length=64)
@@ -23,8 +21,6 @@ class Action(models.Model):
 
 
 class PersonalToken(AbstractAuthToken):
-    """A user's personal API token (:mod:`bankweb.identity.personal_tokens`)."""
-
     name = models.CharField(max_length=80)
 
     def __str__(self) -> str:

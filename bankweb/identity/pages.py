@@ -13,16 +13,7 @@ from bankweb.identity.passwords import TooManyAttemptsError
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def sign_in(request: HttpRequest) -> HttpResponse:
-    """``/sign-in/``: show the sign-in form, or sign the user in.
-
-    The user enters either ``username`` and ``password``, or ``token``, the bank's shared admin secret. The
-    hidden field ``next`` holds the path to open afterwards.
-
-    Template ``sign_in.html``, context:
-        error: why the sign-in was refused (status 403 or 429), or "".
-        username: the name that was refused, or "".
-        next: the value of the hidden field.
-    """
+    """``/sign-in/``: show the sign-in form, or sign the user in."""
     form_data = request.POST
     next_path = _local_path(request, form_data.get("next") or request.GET.get("next") or "/")
     error, wait_s = "", 0
@@ -47,12 +38,10 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def sign_out(request: HttpRequest) -> HttpResponse:
-    """``/sign-out/``: close the session and redirect to the sign-in page. The POST has no form fields."""
     await sessions.sign_out(request)
     return redirect("sign-in")
 
 
 def _local_path(request: HttpRequest, path: str) -> str:
-    """``path`` if it stays on this site, else ``/``."""
     hosts = {request.get_host()}
     return path if url_has_allowed_host_and_scheme(path, hosts, require_https=request.is_secure()) else "/"

@@ -20,9 +20,7 @@ from bankweb.identity.models import PersonalToken
 from bankweb.identity.roles import Person, role_of
 
 DAYS_MAX: Final = 365
-"""Maximum lifetime of a token."""
 TOKENS_MAX: Final = 50
-"""Maximum number of tokens per user."""
 
 
 def is_personal(token: str) -> bool:
@@ -61,18 +59,15 @@ def digest_of(token: str) -> str:
 
 
 def valid_tokens_of(user: Any) -> list[PersonalToken]:
-    """The valid tokens of ``user``, newest first; reads the database."""
     return list(PersonalToken.objects.filter(user=user, expiry__gt=timezone.now()).order_by("-created"))
 
 
 def make(user: Any, name: str, days: int) -> str:
-    """Create and return a token for ``user`` that is valid for ``days`` days; writes to the database."""
     _, token = PersonalToken.objects.create(user, expiry=datetime.timedelta(days=days), name=name)
     return str(token)
 
 
 def revoke(user: Any, digest: str) -> str:
-    """Delete a token of ``user`` and return its name, or "" if there is none; writes to the database."""
     row = PersonalToken.objects.filter(user=user, digest=digest).first()
     if row is None:
         return ""

@@ -21,8 +21,6 @@ from asgiref.sync import sync_to_async
 
 
 class Role(IntEnum):
-    """Each role includes the permissions of the lower ones."""
-
     NOBODY = 0
     VIEWER = 1
     OPERATOR = 2
@@ -30,7 +28,6 @@ class Role(IntEnum):
 
     @property
     def phrase(self) -> str:
-        """The role's name with its article, such as "an operator"."""
         return f"an {self.name.lower()}" if self > Role.VIEWER else f"a {self.name.lower()}"
 
 
@@ -43,17 +40,13 @@ class RequiredRoles(NamedTuple):
     """For all other methods."""
 
     def for_method(self, method: str) -> Role:
-        """The lowest role that may use the HTTP ``method``."""
         return self.reading if method in ("GET", "HEAD") else self.changing
 
 
 UNMARKED: Final = RequiredRoles(Role.ADMIN, Role.ADMIN)
-"""The roles that a view requires if no ``open_to_…`` function has marked it."""
 
 
 class Person(NamedTuple):
-    """A user who has signed in."""
-
     user: Any
     role: Role
 
@@ -82,13 +75,11 @@ def open_to_operators(view: Any) -> Any:
 
 
 def required_roles_of(view: Any) -> RequiredRoles:
-    """The roles that a view or an ASGI application requires, as set by an ``open_to_…`` function."""
     needs: RequiredRoles = getattr(view, "needs", UNMARKED)
     return needs
 
 
 def refusal(person: Person, needed: Role) -> str:
-    """The error message for a ``person`` who lacks the role ``needed``."""
     return f"{person.user.username} is {person.role.phrase}; this needs {needed.phrase}"
 
 

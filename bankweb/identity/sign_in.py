@@ -75,11 +75,7 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
 
 
 async def sign_in_by_password(request: HttpRequest, name: str, password: str) -> str:
-    """Open a session for a user created in ``/admin/``; returns the reason for a refusal, or "".
-
-    Raises:
-        TooManyAttemptsError: see :mod:`bankweb.identity.passwords`.
-    """
+    """Open a session for a user created in ``/admin/``; returns the reason for a refusal, or ""."""
     user = await passwords.user_with(request, name, password)
     if user is None:
         return "There is no such name with this password."

@@ -44,8 +44,6 @@ def _add_role_check(route: URLPattern) -> URLPattern:
 
 
 class _RoleCheck:
-    """Wraps an ASGI application in a role check."""
-
     def __init__(self, application: Any, required_role: Role) -> None:
         self._application = application
         self._required_role = required_role

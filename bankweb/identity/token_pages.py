@@ -27,15 +27,7 @@ class TokenForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def tokens(request: HttpRequest) -> HttpResponse:
-    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``.
-
-    Context:
-        form: fields ``name`` and ``days``.
-        made: the token that this request created, or "". It is never shown again.
-        rows: the valid tokens (``name``, ``created``, ``expiry``, ``digest``).
-        is_shared: whether the user signed in with the bank's shared admin token. Such a user needs no
-            personal token.
-    """
+    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``."""
     is_bank_token_user = actor_of(request) == settings.BANK_ACTOR
     form, new_token = TokenForm(), ""
     valid_tokens = (
@@ -65,10 +57,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
-    """``/tokens/<digest>/revoke/``: revoke one of the user's tokens and redirect to the list of tokens.
-
-    The POST has no form fields.
-    """
+    """``/tokens/<digest>/revoke/``: revoke one of the user's tokens and redirect to the list of tokens."""
     _require_password_session(request, is_bank_token_user=actor_of(request) == settings.BANK_ACTOR)
     name = await sync_to_async(personal_tokens.revoke)(request.user, digest)
     if not name:

@@ -1,11 +1,4 @@
-"""REST views for the lab's runs.
-
-The lab is the part of the site that runs simulations, verifications, scenarios and reports. The API calls one
-such run, together with its result, a *verdict*.
-
-A scenario runs either on a *private* bank, which is started just for that run, or on the *live* bank, which
-the site shows. A view calls ``read_query(request)`` to reject any query parameters.
-"""
+"""REST views for the lab's runs."""
 
 from __future__ import annotations
 
@@ -40,13 +33,12 @@ def summary(row: Verdict) -> dict[str, Any]:
     return {
         **row.to_json(),
         "kind": row.kind,
-        "verdict": row.verdict or None,  # the outcome: "ok" or "violation"
+        "verdict": row.verdict or None,
         "recording": row.recording or None,
     }
 
 
 def detail(row: Verdict) -> dict[str, Any]:
-    """The JSON form of a run, including its result."""
     return {**summary(row), "result": lab().current(row).result}
 
 
@@ -106,7 +98,6 @@ class ScenarioList(BankView):
                 "about": scenario.about,
                 "next": scenario.next,
                 "steps": [without_placeholders(step.caption) for step in scenario.steps],
-                # The reason why the scenario cannot run on this bank's topology, if there is one.
                 "misfit": misfit(scenario, topology()) or None,
                 "last": summary(latest_run_by_scenario[name]) if name in latest_run_by_scenario else None,
             }

@@ -1,8 +1,4 @@
-"""Lists the runs that a queued lab run has to wait for, with estimates of their remaining time.
-
-The lab executes one run at a time, and stores each run as a ``Verdict`` row. A run that uses the live bank
-(the bank that the site shows) must also wait for any other experiment on that bank, such as a benchmark.
-"""
+"""Lists the runs that a queued lab run has to wait for, with estimates of their remaining time."""
 
 from __future__ import annotations
 
@@ -28,14 +24,6 @@ SEED_S: Final = 2.0
 
 
 class RunAhead(NamedTuple):
-    """A run that the queued run has to wait for.
-
-    Attributes:
-        path: the URL of the run's page.
-        left: the remaining time as text, or "" if it is unknown.
-        stop: the URL that cancels the run on POST, or "" if the run can be stopped only from its page.
-    """
-
     title: str
     path: str
     left: str

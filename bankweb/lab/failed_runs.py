@@ -17,7 +17,6 @@ from django.urls import reverse
 from consensus.simulation.stepping.failed_run import FailedRun
 
 KEPT_MAX: Final = 1_000
-"""Maximum number of stored runs."""
 _NAME_PATTERN: Final = re.compile(r"[0-9a-f]{12}")
 """A run's name is the first 12 hex digits of the SHA-256 hash of its JSON."""
 

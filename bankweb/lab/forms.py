@@ -62,7 +62,6 @@ class SimulationForm(forms.Form):
             raise forms.ValidationError(f"is not valid JSON: {error}") from error
 
     def body(self) -> dict[str, Any]:
-        """The form's values as the body of a REST request."""
         fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
         return {"kind": SIMULATION, **fields}
 
@@ -83,6 +82,5 @@ class VerifyForm(forms.Form):
         super().__init__(*args, auto_id="id_verify_%s", **kwargs)
 
     def body(self) -> dict[str, Any]:
-        """The form's values as the body of a REST request."""
         fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
         return {"kind": VERIFY, **fields}

@@ -26,15 +26,12 @@ NAME_MAX: Final = 60
 
 
 class Lesson(NamedTuple):
-    """A lesson. If its file has errors, ``scenario`` is None and ``errors`` lists them, one per line."""
-
     name: str
     scenario: Scenario | None
     errors: str
 
 
 def lessons() -> list[Lesson]:
-    """Read all lessons, ordered by name."""
     try:
         files = sorted(path for path in _folder().iterdir() if path.suffix == SUFFIX)
     except FileNotFoundError:
@@ -43,11 +40,7 @@ def lessons() -> list[Lesson]:
 
 
 def find(name: object) -> Scenario | None:
-    """Find a built-in scenario or a lesson by name; None when there is none.
-
-    Raises:
-        Problem: the lesson's file has errors (409).
-    """
+    """Find a built-in scenario or a lesson by name; None when there is none."""
     if type(name) is not str:
         return None
     if name in scenarios():
@@ -66,12 +59,7 @@ def path_of(name: str) -> Path:
 
 
 def save(file_name: str, data: bytes) -> str:
-    """Store a lesson and return its name. It replaces a lesson with the same name.
-
-    Raises:
-        Problem: with status 400 if the file has errors, or if its name is empty or that of a built-in
-            scenario. With status 503 if the file cannot be written or there are too many lessons.
-    """
+    """Store a lesson and return its name. It replaces a lesson with the same name."""
     slug = re.sub(r"[^a-z0-9]+", "-", Path(file_name).stem.lower()).strip("-")
     name = slug[:NAME_MAX].strip("-")
     if not name:
@@ -104,7 +92,6 @@ def save(file_name: str, data: bytes) -> str:
 
 
 def remove(name: str) -> bool:
-    """Delete a lesson; returns False if it does not exist."""
     if not _is_valid_name(name):
         return False
     try:

@@ -8,7 +8,6 @@ from django.db import models
 
 from bankweb.runs.records import Run
 
-# The values of ``Verdict.kind``.
 SIMULATION: Final = "simulation"
 VERIFY: Final = "verify"
 SCENARIO: Final = "scenario"
@@ -16,8 +15,6 @@ REPORT: Final = "report"
 
 
 class Verdict(Run):
-    """One run of ``manage.py simulate``, ``verify``, ``scenario`` or ``report``, with its JSON result."""
-
     kind = models.CharField(max_length=10)
     """The name of the command, except that ``simulate`` is stored as ``simulation``."""
     recording = models.CharField(max_length=80, default="")

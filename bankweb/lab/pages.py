@@ -50,11 +50,7 @@ COUNTER_NAMES: Final = ("committed", "aborted", "cross", "migrated", "elections"
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def lab(request: HttpRequest) -> HttpResponse:
-    """``/lab/``: scenarios, puzzles and lessons (``lab.html``). POST starts a simulation.
-
-    The context has ``stories`` and ``lessons`` (the built-in and the uploaded scenarios), ``rules`` (the
-    safety rules that a visitor can switch off) and the runs of scenarios (:func:`_runs`).
-    """
+    """``/lab/``: scenarios, puzzles and lessons (``lab.html``). POST starts a simulation."""
     if request.method == "POST":
         return await _verify_page(request, SimulationForm, "simulation")
     context = await _runs("lab")
@@ -66,14 +62,7 @@ async def lab(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def verify(request: HttpRequest) -> HttpResponse:
-    """``/lab/verify/``: runs under faults (``verify.html``). POST verifies a temporary bank.
-
-    A form with errors is shown again with status 422. The context has all other runs (:func:`_runs`), and:
-
-    * ``simulation`` and ``verify``: the two forms.
-    * ``scheduled``: the kinds of fault that a schedule (a list of faults with their times) may contain.
-    * ``troubles``: the name and the description of each of the simulator's fault profiles.
-    """
+    """``/lab/verify/``: runs under faults (``verify.html``). POST verifies a temporary bank."""
     return await _verify_page(request, VerifyForm, "verify")
 
 
@@ -115,26 +104,6 @@ async def _start_run(request: HttpRequest, body: dict[str, Any]) -> int:
 
 @require_safe
 async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/``: a run and its result (``verdict.html``).
-
-    An htmx request gets only ``partials/verdict_state.html``. The context includes:
-
-    * ``row``: the run (:func:`bankweb.lab.api.detail`).
-    * ``over``: whether the run has finished.
-    * ``ahead``: the runs that this run waits for.
-    * ``percent``: the run's progress, or None.
-    * ``faults``: the rendered timeline of faults (:mod:`bankweb.lab.timeline`).
-    * ``hits``: how many faults a verification has injected.
-    * ``verified``: a verification's faults by kind (:func:`_fault_summary`).
-    * ``single``: whether the run is a simulation of one seed.
-    * ``counts``: the event counts of a simulation.
-    * ``failures``: the failing seeds that are shown; ``failures_left`` counts the rest.
-    * ``shell``: the command line that repeats the run.
-    * ``path`` and ``body``: the REST endpoint and the POST body that repeat the run.
-    * ``cases``: the test cases of a course report (:func:`reports.cases`).
-    * ``recorded``: whether the run's recording still exists.
-    * ``panel``: the panel with a scenario's steps (:func:`bankweb.lab.scenario_panel.scenario_panel`).
-    """
     try:
         row = await records.find(verdict)
     except Problem as problem:
@@ -169,7 +138,6 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
 
 
 def _body_to_repeat_run(kind: str, parameters: dict[str, Any]) -> dict[str, Any]:
-    """The body of a POST that repeats the run."""
     if kind == SCENARIO:
         by_step = {"by_step": True} if parameters.get("by_step") else {}
         return {"name": parameters["scenario"], "bank": parameters.get("bank", PRIVATE), **by_step}
@@ -252,7 +220,6 @@ def _schedule_file(failure: dict[str, Any]) -> str:
 
 @require_POST
 async def cancel(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/cancel/``: cancel a run and redirect to its page. The POST has no form fields."""
     try:
         row = await records.find(verdict)
         await service().cancel(row, actor_of(request))
@@ -264,7 +231,6 @@ async def cancel(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_POST
 async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/again/``: repeat a run and redirect to the new one. The POST has no form fields."""
     try:
         row = await records.find(verdict)
         body = _body_to_repeat_run(row.kind, row.parameters)
@@ -298,13 +264,10 @@ def _body_to_repeat_seed(row: Verdict, seed: int) -> dict[str, Any]:
 
 
 class Card(NamedTuple):
-    """A scenario's entry in a list. ``about`` describes it in one sentence."""
-
     name: str
     title: str
     about: str
 
 
 def cards() -> tuple[Card, ...]:
-    """One card for each built-in scenario, in the recommended order of the scenarios."""
     return tuple(Card(name, scenario.title, scenario.about) for name, scenario in scenarios().items())

@@ -20,8 +20,6 @@ CHARS_MAX: Final = 40
 
 
 class Guesses:
-    """The visitors' guesses, by run id, visitor and step index."""
-
     def __init__(self) -> None:
         self._guesses_by_run: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
 
@@ -36,7 +34,6 @@ class Guesses:
             self._guesses_by_run.popitem(last=False)
 
     def of_visitor(self, run: int, visitor: str) -> dict[int, str]:
-        """The guesses of one visitor in one run, by step index."""
         run_guesses = self._guesses_by_run.get(run, {})
         return {step: guess for (guesser, step), guess in run_guesses.items() if guesser == visitor}
 
@@ -49,5 +46,4 @@ def visitor(request: HttpRequest) -> str:
 
 @cache
 def guesses() -> Guesses:
-    """The process-wide store of guesses."""
     return Guesses()

@@ -1,8 +1,4 @@
-"""REST views that download a finished report as HTML or JSON.
-
-A report holds the results of a university course's fixed test cases (see :mod:`bankweb.lab.reports`). It is
-the result of a lab run, which the API calls a *verdict*. The argument ``verdict`` is the id of that run.
-"""
+"""REST views that download a finished report as HTML or JSON."""
 
 from __future__ import annotations
 
@@ -23,12 +19,7 @@ from consensus.course.report import htmlfile
 
 
 async def _load_report(request: HttpRequest, verdict: int) -> dict[str, Any]:
-    """The report of a run, as ``manage.py report --json`` printed it.
-
-    Raises:
-        Problem: there is no such verdict (404), or it has no report (409).
-    """
-    read_query(request)  # rejects any query parameters
+    read_query(request)
     row = await records.find(verdict)
     if row.kind != REPORT or row.result is None:
         raise Problem("conflict", f"verdict {verdict} is {row.status} and has no report")

@@ -1,8 +1,4 @@
-"""The page that fills in the university course's report form by running the form's test cases.
-
-The cases run *test sets*: lists of transactions in the course's CSV format. A visitor may upload a file of
-test sets to replace the built-in ones.
-"""
+"""The page that fills in the university course's report form by running the form's test cases."""
 
 from __future__ import annotations
 
@@ -24,8 +20,6 @@ from consensus.course.report.cases import CASES
 
 
 class ReportForm(forms.Form):
-    """The options of a report: a file of test sets and the number of accounts. Both are optional."""
-
     file = forms.FileField(
         required=False,
         widget=LimitedFileInput(

@@ -27,7 +27,6 @@ ACCOUNTS_DEFAULT: Final = 9_000
 ACCOUNTS_MIN: Final = 25
 """The minimum number of accounts. The report's largest bank has five clusters, which all need accounts."""
 FILES_KEPT: Final = 50
-"""The number of uploaded files to keep; the oldest are deleted."""
 NAME_CHARS_MAX: Final = 100
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
@@ -38,9 +37,6 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
     A request supplies the file in one of two ways. ``content`` is the text of a new file, and ``upload`` is
     the id of a file that was stored for an earlier run. ``name`` is the file name to display, which defaults
     to "content".
-
-    Raises:
-        Problem: a field is wrong, or the file is malformed; the message gives the line and column (400).
     """
     parameters = {"accounts": given["accounts"]} if "accounts" in given else {}
     content, name, upload_id = given.get("content"), given.get("name"), given.get("upload")
@@ -85,14 +81,12 @@ def _upload_path(upload_id: str) -> Path:
 
 
 def options(parameters: dict[str, Any]) -> list[str]:
-    """The options of ``manage.py report``."""
     file_option = ["--file", str(_upload_path(parameters["upload"]))] if "upload" in parameters else []
     accounts_option = ["--accounts", str(parameters["accounts"])] if "accounts" in parameters else []
     return file_option + accounts_option
 
 
 def shell_line(parameters: dict[str, Any]) -> str:
-    """The shell command with which a user can run this report without the site."""
     arguments = [project.command("report")]
     if "upload" in parameters:
         arguments.append("--file FILE")

@@ -1,8 +1,4 @@
-"""Validates requests for lab runs, from REST or from forms, and queues the runs.
-
-A run is a simulation, a verification (``manage.py verify``), a report or a scenario. Each run is stored as a
-:class:`Verdict` row.
-"""
+"""Validates requests for lab runs, from REST or from forms, and queues the runs."""
 
 from __future__ import annotations
 
@@ -31,18 +27,12 @@ FIELDS_BY_KIND: Final = {
     VERIFY: ("duration", "clients", "seed", "faults"),
     REPORT: ("content", "name", "upload", "accounts"),
 }
-"""The fields of a :class:`VerdictRequest` that are allowed for each kind of run."""
 SEEDS_MAX: Final = 2_000
-"""The maximum number of seeds in one simulation run."""
 _RUN_NAME_CHARS_MAX: Final = 100
 
 
 async def start(request: VerdictRequest, actor: str) -> Verdict:
-    """Check the values of a request and queue its run. The types of the fields have already been checked.
-
-    Raises:
-        Problem: fields conflict or one is invalid (400), or the queue is full (503).
-    """
+    """Check the values of a request and queue its run. The types of the fields have already been checked."""
     fields = {name: value for name, value in members(request).items() if value is not None}
     kind = fields.pop("kind")
     for name in fields:
@@ -91,7 +81,6 @@ def _checked_schedule(schedule: Any) -> list[dict[str, Any]]:
 
 
 def _verify_parameters(fields: dict[str, Any]) -> dict[str, Any]:
-    """The parameters of a verification, with defaults for missing ones."""
     parameters = {
         name: fields.get(name, NUMBER_LIMITS[name].default) for name in ("duration", "clients", "seed")
     }
@@ -103,17 +92,11 @@ def _verify_parameters(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
-    """Queue a scenario, which is a scripted demonstration on a real bank.
-
-    Raises:
-        Problem: there is no such scenario (400), the scenario cannot run on the live bank (409), or the
-            queue is full (503).
-    """
     name, bank = request.name, SHOWN if request.bank == "live" else request.bank
     scenario = await asyncio.to_thread(lessons.find, name)
     if scenario is None:
         raise invalid("name", f"must be one of {', '.join(scenarios())}, or a lesson, not {brief(name)}")
-    if bank == SHOWN:  # the live bank, which the site shows
+    if bank == SHOWN:
         misfit_reason = misfit(scenario, topology())
         if misfit_reason:
             raise Problem("conflict", f"cannot run on the live bank: {misfit_reason}")
@@ -123,17 +106,11 @@ async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
 
 
 async def queue(kind: str, parameters: dict[str, Any], actor: str) -> Verdict:
-    """Queue a run with checked parameters.
-
-    Raises:
-        Problem: the queue is full (503).
-    """
     row = Verdict(actor=actor, kind=kind, name=name_of(kind, parameters), parameters=parameters)
     return await lab().queue(row)
 
 
 def name_of(kind: str, parameters: dict[str, Any]) -> str:
-    """The name under which a run is listed."""
     if kind == REPORT:
         suffix = f" for {parameters['name']}" if "name" in parameters else ""
         return f"the course's report form{suffix}"[:_RUN_NAME_CHARS_MAX]

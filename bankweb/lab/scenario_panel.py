@@ -37,26 +37,11 @@ LEAD_IN_US: Final = 300_000
 def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     """The context of ``partials/scenario_panel.html``.
 
-    It includes:
-
-    * ``rounds``: what each click ran; see :func:`_rounds`.
     * ``source``: the URL of the recording that the stage plays, or "" if there is none. With ``grows``, it is
       that of :func:`bankweb.lab.story_pages.trace`.
-    * ``of``: the total number of steps, or None until it is known.
-    * ``waits``: the step that waits for a click, or None while a step runs.
-    * ``guess``: the visitor's answer to the question of that step.
-    * ``now``: a sentence about the running step.
-    * ``on_show``: whether the scenario runs on the live bank rather than a private one.
     * ``score``: (correct answers, all answers) of the visitor, or None if the visitor gave none.
-    * ``ahead``: the runs ahead of this one in the queue.
     * ``seen``: a checksum of the context, without ``guess``. The browser sends it back when it
       polls, so that the server can tell whether the panel has changed.
-
-    Once the run has finished, ``over`` is true and the context also includes:
-
-    * ``play``: the URL of the recording.
-    * ``next``: the scenario to try next.
-    * ``proof``: the results of the final checks.
     """
     row = lab().current(row)
     result_or_progress = row.result or row.progress
@@ -190,5 +175,4 @@ def _current_activity(row: Verdict) -> str:
 
 
 def _is_waiting_step_clicked(row: Verdict) -> bool:
-    """Whether the waiting step was clicked and is about to run."""
     return bool(row.progress.get("waits", {}).get("clicked"))

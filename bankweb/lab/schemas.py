@@ -1,10 +1,4 @@
-"""Request and response bodies of the lab's REST API.
-
-A *verdict* is one run (a simulation, verification, scenario or report) together with its result.
-
-The annotations ``about``, ``example`` and ``allowed_values`` give a field its description, its example and
-its allowed values in the OpenAPI document.
-"""
+"""Request and response bodies of the lab's REST API."""
 
 from __future__ import annotations
 
@@ -22,12 +16,9 @@ from consensus.simulation.scenarios import SCENARIOS
 from consensus.verification.nemesis.faults import ALL_KINDS
 
 SCHEDULE_MAX: Final = 1_000
-"""The maximum number of faults in the schedule of a simulation."""
 
 
 class Limits(NamedTuple):
-    """The default, the minimum (``least``) and the maximum (``most``) of a number."""
-
     default: int | None
     least: int
     most: int
@@ -80,7 +71,6 @@ VerdictPage = page_of(Verdict)
 
 
 def _bounds(name: str) -> Meta:
-    """The annotation that gives the field ``name`` its limits from :data:`NUMBER_LIMITS`."""
     default, minimum, maximum = NUMBER_LIMITS[name]
     return Meta(ge=minimum, le=maximum, extra_json_schema=None if default is None else {"default": default})
 

@@ -46,10 +46,8 @@ FAILED_SEEDS_SHOWN_MAX: Final = 100
 
 
 class Lab(Processes[Verdict]):
-    """The lab's queue of runs."""
-
-    noun = "run of the lab"  # what messages call a run
-    word = "lab"  # the name in the action log
+    noun = "run of the lab"
+    word = "lab"
 
     def __init__(self) -> None:
         super().__init__(records)
@@ -188,12 +186,10 @@ class Lab(Processes[Verdict]):
 
 
 def _mark_in_trace(text: str, at_us: int) -> None:
-    """Add a note to the live bank's trace. ``k`` is the kind of event, and ``n`` its node (0 for none)."""
     connections().on_event({"k": "mark", "n": 0, "ts": at_us, "text": text})
 
 
 def is_step_by_step(row: Verdict) -> bool:
-    """Whether a run is a scenario that waits for a click before each step."""
     return row.kind == SCENARIO and bool(row.parameters.get("by_step"))
 
 
@@ -240,7 +236,6 @@ def _verify_options(parameters: dict[str, Any]) -> list[str]:
 
 
 def shell_line(row: Verdict) -> str:
-    """The shell command with which a user can repeat the run."""
     if row.kind == VERIFY:
         return " ".join([project.command("verify"), *_verify_options(row.parameters)])
     if row.kind == SCENARIO:

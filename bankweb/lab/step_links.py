@@ -8,11 +8,7 @@ from django.urls import reverse
 
 
 def link(board: dict[str, str], moves: list[str], **more: str) -> str:
-    """The URL that shows the state after ``moves``.
-
-    A move is one action of the visitor, such as delivering a message. ``board`` holds the query parameters
-    that define the initial setup. ``more`` holds any further query parameters.
-    """
+    """The URL that shows the state after ``moves``."""
     moves_parameter = {"moves": ",".join(moves)} if moves else {}
     query = board | moves_parameter | more
     return f"{reverse('step')}?{urlencode(query, safe=',')}" if query else reverse("step")

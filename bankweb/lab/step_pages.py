@@ -42,7 +42,6 @@ from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
 SEARCH_VALUES: Final = ("1", "2")
-"""The allowed values of the ``search`` parameter (see :func:`_parse_board`)."""
 RUN_GONE_MESSAGE: Final = "This run is not stored any more. Simulate its seed again."
 
 
@@ -186,7 +185,6 @@ def _save_recording(trace: bytes, title: str) -> Path:
 
 
 def _rule_after(name: str) -> str:
-    """The name of the rule that comes after ``name``, wrapping around at the end of the list."""
     names = list(RULES)
     return names[(names.index(name) + 1) % len(names)]
 
@@ -196,7 +194,6 @@ def _parse_moves(fields: QueryDict) -> list[str]:
 
 
 def _payment_fields(request: HttpRequest) -> dict[str, str]:
-    """The fields of the payment form, each truncated to nine characters."""
     return {field: request.GET.get(field, "").strip()[:9] for field in ("node", "payer", "payee", "amount")}
 
 

@@ -36,11 +36,7 @@ class Player:
         self._process: subprocess.Popen[bytes] | None = None
 
     def play(self, request: Request) -> View:
-        """Play the moves of ``request`` and return the resulting state. This call blocks.
-
-        Raises:
-            Problem: the process exited or timed out.
-        """
+        """Play the moves of ``request`` and return the resulting state. This call blocks."""
         request_line = msgspec.json.encode(request) + b"\n"
         with self._lock:
             # Try twice, because an idle process may exit just as we write to it.

@@ -1,10 +1,4 @@
-"""The pages for scenarios and lessons: start one, run its steps, and answer its questions.
-
-A scenario is a scripted demonstration on a real bank. A lesson is a scenario that a user has uploaded. The
-bank is either ``private`` (started for this run) or ``shown`` (the live bank that the site displays).
-
-Each run is stored as a :class:`Verdict` row. The views' ``verdict`` argument is the id of that row.
-"""
+"""The pages for scenarios and lessons: start one, run its steps, and answer its questions."""
 
 from __future__ import annotations
 
@@ -37,18 +31,7 @@ from consensus.scenarios.steps import without_placeholders
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def scenario(request: HttpRequest, name: str) -> HttpResponse:
-    """``/lab/scenarios/<name>/``: a scenario and its start buttons (``scenario.html``).
-
-    POST starts the scenario in step-by-step mode and redirects to the run. The field ``bank`` selects the
-    bank to run on.
-
-    The context includes:
-
-    * ``steps``: the captions of the steps.
-    * ``questions``: the number of steps that ask the visitor a question.
-    * ``misfit``: the reason why the scenario cannot run on the live bank, if there is one.
-    * ``own``: whether this is a lesson rather than a built-in scenario.
-    """
+    """``/lab/scenarios/<name>/``: a scenario and its start buttons (``scenario.html``)."""
     if request.method == "POST":
         try:
             body = {"name": name, "bank": request.POST.get("bank", PRIVATE), "by_step": True}
@@ -95,12 +78,7 @@ async def trace(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_safe
 async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``.
-
-    The query parameter ``seen`` is the checksum of the panel that the browser is showing. The response is 204
-    if the panel has not changed. Otherwise the context has ``panel``, from
-    :func:`bankweb.lab.scenario_panel.scenario_panel`.
-    """
+    """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``."""
     row = await _scenario_run_or_404(verdict)
     context = scenario_panel(row, visitor(request))
     if request.GET.get("seen") == str(context["seen"]):
@@ -189,7 +167,6 @@ async def example(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def delete_lesson(request: HttpRequest, name: str) -> HttpResponse:
-    """``/lab/lessons/<name>/delete/``: delete a lesson. The POST needs no form fields."""
     if await asyncio.to_thread(lessons.remove, name):
         await action_log.record(actor_of(request), "lesson-delete", {"name": name}, "ok")
         messages.success(request, f"The lesson {name} is deleted.")

@@ -17,7 +17,6 @@ RIGHT_MARGIN: Final = 12
 BAR_WIDTH_MIN: Final = 12.0
 """The minimum width of a bar, which leaves room for its icon."""
 LETTER_WIDTH: Final = 7.5
-"""Width of a letter of a bar's label."""
 TEXT_BASELINE: Final = 16
 """The distance from the top of a row to the baseline of its text."""
 TICKS_MAX: Final = 10
@@ -27,14 +26,7 @@ _LABEL_PADDING: Final = 2
 
 
 class Family(NamedTuple):
-    """A group of faults that affect the same kind of target, with its legend entry.
-
-    Attributes:
-        about: the text in the legend.
-        hue: the number of a colour.
-        shape: the SVG path of an icon, centred on the origin.
-        hits: the kinds of target that these faults affect.
-    """
+    """A group of faults that affect the same kind of target, with its legend entry."""
 
     about: str
     hue: int
@@ -58,8 +50,6 @@ def _family(kind: str) -> Family:
 
 
 class Bar(NamedTuple):
-    """A fault: its kind, its target, and its start and end in seconds."""
-
     kind: str
     target: str
     begin: float
@@ -105,14 +95,12 @@ def layout_of_verify_run(faults: Iterable[dict[str, Any]], now_s: float) -> dict
 
 
 def _target_label(fault: dict[str, Any]) -> str:
-    """The label of a fault's target: a node, the site, or the network."""
     if BY_NAME[fault["kind"]].target_kind == NETWORK:
         return "net"
     return f"n{fault['node']}" if fault["node"] else "site"
 
 
 def _layout(bars: list[Bar]) -> dict[str, Any]:
-    """Compute the rows, bars, axis and legend that ``partials/fault_timeline.html`` draws."""
     bars = sorted(bars, key=lambda bar: bar.begin)
     end_s = max((bar.end for bar in bars), default=0.0) or 1.0
     units_per_s = (WIDTH - LEFT_MARGIN - RIGHT_MARGIN) / end_s

@@ -11,7 +11,6 @@ VIOLATION: Final = "violation"
 
 
 def verdict_of(kind: str, result: dict[str, Any]) -> str:
-    """Return ``ok`` if the run passed, and ``violation`` otherwise."""
     if kind == VERIFY:
         # "available" is false if the bank was unavailable for longer than the allowed time.
         has_passed = result["verdict"] == "ok" and result["available"]

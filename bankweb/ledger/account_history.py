@@ -19,7 +19,6 @@ from consensus.protocol.types import AccountId
 from consensus.trace.words import in_words
 
 ROWS_MAX: Final = 200
-"""The number of most recent transactions from which a history is built."""
 
 
 class Change(NamedTuple):
@@ -51,12 +50,10 @@ class History(NamedTuple):
     latest_gap: Gap | None = None
 
     def missing_change_count(self, version: int | None) -> int:
-        """How many changes are missing from ``changes``, given the account's current ``version``."""
         return max(0, (version or 0) - len({change.version for change in self.changes}))
 
 
 async def history_of(account: AccountId, version: int | None = None) -> History:
-    """The history of an account, from its newest :data:`ROWS_MAX` stored transactions and its version."""
     page = await history.page({"account": account}, "", ROWS_MAX)
     rows = [with_effect_on(account, row) for row in page.rows]
     _note_resets(rows)
@@ -86,7 +83,6 @@ def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
 
 
 def _note_resets(rows: list[dict[str, Any]]) -> None:
-    """Set ``reset_follows`` in each row. Every reset of the bank increases its incarnation number."""
     newer_incarnation = incarnation()
     for row in rows:
         row_incarnation = row["incarnation"] or newer_incarnation  # missing in rows of older releases

@@ -109,7 +109,6 @@ def _possible_owners(first: AccountId, last: AccountId) -> list[Cluster]:
 
 
 def _range_within(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
-    """The part of the range from ``first`` to ``last`` in which ``owner`` may have accounts."""
     if has_any_account_moved():
         return {"from": first, "to": last}
     return {"from": max(first, owner.first_account), "to": min(last, owner.last_account)}
@@ -189,7 +188,6 @@ class AccountDetail(BankView):
 
 
 def _parse_position_header(header: str) -> dict[int, int]:
-    """Parse a Session-Position header into a map from account to version."""
     if not header:
         return {}
     parts = header.split(",")

@@ -37,7 +37,6 @@ _log = logging.getLogger(__name__)
 
 RATE_TPS: Final = 10.0
 ACCOUNTS_PER_CLUSTER: Final = 20
-"""The number of accounts that ambient traffic uses in each cluster; fewer in a small cluster."""
 UNUSED_AT_END: Final = 30
 """The number of accounts at the end of a cluster's range that are never used.
 
@@ -48,11 +47,9 @@ CROSS_SHARE: Final = 0.25
 AMOUNT_MAX: Final = 3
 IN_FLIGHT_MAX: Final = 20
 BACKOFF_S: Final = 5.0
-"""How long a cluster that did not answer is skipped."""
 OTHER_TRAFFIC_MAX_TPS: Final = 100.0
 """Ambient traffic pauses while other traffic exceeds this rate."""
 RATE_WINDOW_S: Final = 3.0
-"""The time over which other traffic is counted."""
 _PACER: Final = "pacer"
 SWITCH_NAME: Final = "ambient"
 SWITCH_POLL_S: Final = 1.0
@@ -69,15 +66,12 @@ MODES: Final = (OFF, ON, SILENT, YIELDING, WAITING)
 
 
 class Range(NamedTuple):
-    """The accounts of one cluster that ambient traffic uses."""
-
     cluster: ClusterId
     first: AccountId
     last: AccountId
 
 
 def ranges() -> list[Range]:
-    """The accounts that ambient traffic uses, as one range per cluster."""
     return [_ambient_range(cluster) for cluster in topology().clusters]
 
 
@@ -95,7 +89,6 @@ class Rate:
 
     def __init__(self) -> None:
         self._counts: deque[tuple[float, int]] = deque(maxlen=4_096)
-        """Pairs of a time and the number of events added at that time, oldest first."""
 
     def add(self, count: int) -> None:
         if count:
@@ -109,17 +102,12 @@ class Rate:
 
 
 class Ambient:
-    """Sends the ambient traffic of this process.
-
-    It is also a :class:`bankweb.orchestration.node_connections.Listener`, so that it can count other traffic
-    in the nodes' reports.
-    """
+    """Sends the ambient traffic of this process."""
 
     def __init__(self, seed: int = 0) -> None:
         self.switched_on = False
         self.mode = OFF
         self.why = ""
-        """The reason for a pause, or "" if the traffic is not paused."""
         self.sent = self.committed = 0
         self._rng = random.Random(seed)
         self._balances: dict[AccountId, int] = {}
@@ -182,11 +170,9 @@ class Ambient:
             self._jobs.start(self._run(), key=_PACER)
 
     async def close(self) -> None:
-        """Stop, without waiting for transfers in flight."""
         await self._jobs.close()
 
     def row(self) -> dict[str, Any]:
-        """The current status, for REST and pages."""
         return {
             "on": self.switched_on,
             "mode": self.mode,
@@ -221,7 +207,6 @@ class Ambient:
         return ON, ""
 
     def others_tps(self) -> float:
-        """Transactions and reads per second of other traffic."""
         return (self._all_traffic.total() - self._own_traffic.total()) / RATE_WINDOW_S
 
     def _available_ranges(self) -> list[Range]:
@@ -229,7 +214,6 @@ class Ambient:
         return [accounts for accounts in ranges() if self._skipped_until.get(accounts.cluster, 0.0) <= now]
 
     def _pick_accounts(self) -> tuple[AccountId, AccountId]:
-        """Pick two random accounts and return them as (sender, receiver). The richer one is the sender."""
         available_ranges, rng = self._available_ranges(), self._rng
         if len(available_ranges) > 1 and rng.random() < CROSS_SHARE:
             two_ranges = rng.sample(available_ranges, 2)

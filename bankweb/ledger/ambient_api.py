@@ -17,7 +17,7 @@ class AmbientTraffic(BankView):
     @documented("Ambient traffic", schemas.Ambient)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The site itself sends ten transfers per second, so that pages always show activity."""
-        read_query(request)  # rejects any query parameter
+        read_query(request)
         return answer(ambient().row())
 
     @documented(

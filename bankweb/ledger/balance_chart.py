@@ -23,14 +23,7 @@ class Line(NamedTuple):
 
 
 class Chart(NamedTuple):
-    """A balance over time.
-
-    Attributes:
-        lines: the line segments, from left to right.
-        highest, lowest: the extremes of the known balances.
-        first: the time of the first change.
-        last: the time at the chart's right edge.
-    """
+    """A balance over time."""
 
     lines: list[Line]
     highest: int

@@ -33,11 +33,7 @@ _UNKNOWN_OUTCOME_JSON: Final = b'"outcome":"unknown"'
 
 
 async def send_batch(actor: str, items: list[Legs], key: str, owner: str = "") -> Answer:
-    """Run independent transactions; the answer is ``{"results": […]}``, in order.
-
-    Raises:
-        Problem: the site is overloaded, or the key belongs to another request.
-    """
+    """Run independent transactions; the answer is ``{"results": […]}``, in order."""
     full_key = Key.of(owner or actor, key, "batch", items)
     return await keys.run_once(full_key, _send(actor, items, full_key))
 

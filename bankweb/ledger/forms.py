@@ -59,7 +59,6 @@ class TransferForm(forms.Form):
         return values
 
     def transfer(self) -> Legs:
-        """The transfer as (sender, -amount, receiver, amount). The form must be valid."""
         values = self.cleaned_data
         return (values["sender"], -values["amount"], values["receiver"], values["amount"])
 
@@ -87,6 +86,5 @@ class FilterForm(forms.Form):
     account = forms.IntegerField(min_value=1, max_value=10**9, required=False)
 
     def values(self) -> dict[str, Any]:
-        """The filters that are set to a valid value, by field name."""
         self.is_valid()  # fills ``cleaned_data``
         return {name: value for name, value in self.cleaned_data.items() if value}

@@ -29,7 +29,6 @@ from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
 _log = logging.getLogger(__name__)
 
 Legs = tuple[int, ...]
-"""Flat: account, delta, account, delta, …"""
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
 """Maximum number of transactions from batches that are in flight at one time.
@@ -39,9 +38,7 @@ transaction's deadline starts when it is sent, so a slow machine would miss the 
 sent together.
 """
 YIELD_EVERY: Final = 250
-"""A batch yields to the event loop each time it has handled this many transactions."""
 OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
-"""The reasons that the bank gives when it has deleted an outcome. The outcome then stays ``unknown``."""
 _NO_ID: Final = TxId(b"", 0)
 
 
@@ -101,8 +98,6 @@ class Gateway:
 
     async def client(self) -> BankClient:
         if self._client is None:
-            # There is no await between the check and the assignment, so two callers cannot create two
-            # clients.
             self._client = client_factory()
             await self._client.start()
         return self._client
@@ -145,21 +140,13 @@ class Gateway:
             return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
-        """Run one transaction under the reserved ``tx_id``, or under a new id.
-
-        Raises:
-            Problem: too many transactions are pending (503).
-        """
+        """Run one transaction under the reserved ``tx_id``, or under a new id."""
         client = await self.client()
         with _ClientErrorsAsProblems():
             return await client.submit(legs, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
-        """Run one transaction of the site's background ("ambient") traffic, under an id that says so.
-
-        Raises:
-            Problem: too many transactions are pending (503).
-        """
+        """Run one transaction of the site's background ("ambient") traffic, under an id that says so."""
         client = await self.client()
         with _ClientErrorsAsProblems():
             return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
@@ -218,9 +205,6 @@ class Gateway:
 
         If ``legs`` is empty, the payer is unknown. The request is then sent to the first of ``clusters``,
         which come from the transaction's first answer.
-
-        Raises:
-            Problem: the site is stopping (503).
         """
         client = await self.client()
         with _ClientErrorsAsProblems():
@@ -238,7 +222,7 @@ class Gateway:
             # Only a commit lists its clusters. For other outcomes, use the current owners of the accounts.
             if legs:
                 coordinator_first = (*result.clusters[:1], *client.clusters_of(legs))
-                involved_clusters = tuple(dict.fromkeys(coordinator_first))  # removes duplicates
+                involved_clusters = tuple(dict.fromkeys(coordinator_first))
             else:
                 involved_clusters = clusters
         return msgspec.structs.replace(result, legs=legs or result.legs, clusters=involved_clusters)
@@ -246,15 +230,12 @@ class Gateway:
     async def read(
         self, account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]
     ) -> ReadValues:
-        """Read one account at the consistency ``level``. See :meth:`BankClient.read` for the arguments."""
         client = await self.client()
         with _ClientErrorsAsProblems():
             return await client.read((account,), level, bound_ms=bound_ms, versions=versions)
 
 
 class _ClientErrorsAsProblems:
-    """A context manager that raises a :class:`Problem` (a REST error) for each error of the bank client."""
-
     def __enter__(self) -> None:
         return None
 
@@ -267,7 +248,6 @@ class _ClientErrorsAsProblems:
 
 def has_any_account_moved() -> bool:
     """Whether any account has ever moved to another cluster, according to the nodes' latest reports."""
-    # A node's epoch counts the ownership changes that it has applied.
     return any(view.status.get("epoch") for view in connections().nodes.values())
 
 
@@ -278,11 +258,6 @@ def incarnation() -> int:
 
 
 def require_account(account: int, field: str) -> None:
-    """Check that an account exists. ``field`` is the request field that the error names.
-
-    Raises:
-        Problem: the account does not exist (400).
-    """
     last_account = topology().accounts
     if not 1 <= account <= last_account:
         raise invalid(field, f"must be an account 1..{last_account}, not {brief(account)}")
@@ -299,7 +274,6 @@ def gateway() -> Gateway:
 
 
 async def close() -> None:
-    """Close the gateway; the next use opens another."""
     global _gateway
     open_gateway, _gateway = _gateway, None
     if open_gateway is not None:

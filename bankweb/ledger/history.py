@@ -4,32 +4,8 @@ The results include transactions that still wait in memory for the database (:mo
 
 :func:`describe` converts a stored transaction to a dict for the pages, with these keys:
 
-``id``, ``reason``, ``clusters``, ``epoch``, ``latency_ms``
-    as in the REST body, :class:`bankweb.ledger.schemas.Transaction`.
-``outcome``
-    ``committed``, ``aborted``, ``unknown`` or ``refused``.
-``kind``
-    ``intra`` within one cluster, ``cross`` across clusters.
-``positions``
-    its places in the clusters' logs, as a list of ``{"cluster", "ballot", "slot", "index"}``.
-``accounts``
-    the state of each account after the transaction, such as ``{"21": {"version": 3, "balance": 8}}``.
-``legs``
-    list of ``[account, delta]``; empty if not stored.
-``sender``, ``receiver``, ``amount``
-    the values of a two-leg transfer; None for other transactions.
-``source``
-    ``form``, ``rest`` or ``batch``.
-``actor``
-    the user who sent it.
 ``created``
     when the site recorded the answer, as a timezone-aware datetime.
-``incarnation``
-    the one in which it ran, or None if unknown.
-``url``
-    the URL of its page.
-``text``
-    a sentence with its outcome, slot and ballot.
 ``sides``
     the result in each cluster, as a list of ``{"cluster", "position", "accounts"}``. ``position`` is an item
     of ``positions`` or None. ``accounts`` has pairs of an account and its balance after the transaction.
@@ -56,7 +32,6 @@ from bankweb.store import read
 from consensus.trace.words import in_words
 
 PAGE_SIZE: Final = 50
-"""The number of rows on a page."""
 
 
 class Page(NamedTuple):
@@ -78,7 +53,6 @@ class Page(NamedTuple):
 
 
 def kept_max() -> int:
-    """Maximum number of transactions that are stored."""
     return int(settings.KEPT_TRANSACTIONS_MAX)
 
 
@@ -92,7 +66,6 @@ async def find(tx: str) -> dict[str, Any] | None:
 
 
 async def find_record(tx: str) -> Ended | None:
-    """Like :func:`find`, but returns the record (:class:`Ended`) instead of a dict for the pages."""
     pending = unstored().find(tx)
     if pending is not None:
         record, _ = pending
@@ -177,7 +150,6 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
 
 
 def describe(row: Kept) -> dict[str, Any]:
-    """Convert a stored transaction to a dict with the keys that the module's docstring lists."""
     return _build_description(
         msgspec.json.decode(bytes(row.body)),
         msgspec.json.decode(row.legs),
@@ -189,7 +161,6 @@ def describe(row: Kept) -> dict[str, Any]:
 
 
 def describe_record(record: Ended, created: datetime.datetime) -> dict[str, Any]:
-    """Like :func:`describe`, but takes an in-memory record instead of a database row."""
     legs = [list(leg) for leg in zip(record.legs[::2], record.legs[1::2], strict=True)]
     body = msgspec.json.decode(record.body)
     return _build_description(body, legs, record.source, record.actor, created, record.incarnation or None)
@@ -214,7 +185,7 @@ def _build_description(
 ) -> dict[str, Any]:
     sender = receiver = amount = None
     deltas = [delta for _, delta in legs]
-    if len(legs) == 2 and deltas[0] < 0:  # a transfer, with the debit first
+    if len(legs) == 2 and deltas[0] < 0:
         (sender, _), (receiver, amount) = legs
     transaction = {
         **body,

@@ -171,7 +171,6 @@ async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim:
 
 
 def _is_being_released(key: Key) -> bool:
-    """Whether the deletion of the key's claim still waits to be stored."""
     return isinstance(unstored().under_key(key.owner, key.text), Claiming)
 
 

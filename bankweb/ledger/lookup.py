@@ -19,10 +19,7 @@ from consensus.protocol.types import TxId, parse_tx_id
 
 
 async def look_up(text: str) -> dict[str, Any] | None:
-    """The transaction whose id is ``text``; None if the id is malformed or the site has no record of it.
-
-    The dict has the keys that :mod:`bankweb.ledger.history` lists.
-    """
+    """The transaction whose id is ``text``; None if the id is malformed or the site has no record of it."""
     try:
         tx_id = parse_tx_id(text)
     except ValueError:
@@ -40,11 +37,7 @@ async def look_up(text: str) -> dict[str, Any] | None:
 
 
 async def look_up_by_key(owner: str, key: str) -> dict[str, Any] | None:
-    """Like :func:`look_up`, for the id that the client library has sent as its Idempotency-Key.
-
-    Raises:
-        Problem: the request has arrived, but the site has no record of its answer (503).
-    """
+    """Like :func:`look_up`, for the id that the client library has sent as its Idempotency-Key."""
     try:
         key = str(parse_tx_id(key))
     except ValueError:
@@ -66,7 +59,7 @@ async def _resolve_outcome(tx_id: TxId, transaction: dict[str, Any]) -> dict[str
     result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
     record = to_record(result, legs, transaction["source"], transaction["actor"])
     if result.final:
-        await unstored().store(record)  # stores it, with retries if the database fails
+        await unstored().store(record)
     elif result.reason in OUTCOME_DELETED_REASONS:
         # The bank may have deleted the outcome because another request has already fetched and stored it.
         stored_transaction = await history.find(str(tx_id))

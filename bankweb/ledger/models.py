@@ -43,12 +43,9 @@ class KeptLeg(models.Model):
 
 
 class Batch(models.Model):
-    """The response to a REST request that sent a batch of transactions."""
-
     body = models.BinaryField()
     """The JSON body, compressed with zlib."""
     is_keyed = models.BooleanField()
-    """Whether the request had an Idempotency-Key."""
     created = models.DateTimeField(db_index=True)
     incarnation = models.IntegerField(null=True)
 
@@ -77,7 +74,6 @@ class Claim(models.Model):
     """An Idempotency-Key that a user has used, with a hash of the request and the response to it."""
 
     actor = models.CharField(max_length=150)
-    """The key's owner, from :func:`bankweb.ledger.keys.owner_of`."""
     key = models.CharField(max_length=200)
     body_hash = models.CharField(max_length=64)
     tx_ids = models.TextField()

@@ -32,27 +32,7 @@ BULKS_LISTED: Final = 5
 
 
 async def cluster(request: HttpRequest) -> HttpResponse:
-    """``/``: the stage, with charts and tables below it. Template ``cluster.html``.
-
-    Context:
-        clusters: a dict per cluster, with ``id``, ``first_account``, ``last_account``, ``leader``, ``ballot``
-            and ``nodes``. ``leader`` is 0 if it is unknown. ``ballot`` is [round, node] or None. For the
-            entries of ``nodes``, see :func:`bankweb.orchestration.nodes.node_row`.
-        form: a :class:`bankweb.ledger.forms.TransferForm`, which posts to the URL named ``transactions``.
-        outcome: the transaction that was just sent (``?tx=<id>``), or None. For its fields, see
-            :func:`bankweb.ledger.history.describe`.
-        ambient: the state of the site's background transfers; see :meth:`bankweb.ledger.ambient.Ambient.row`.
-        link_faults: the kinds of link faults, :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
-        hosts: a row per host, if the bank runs on several hosts.
-        exposed: the nodes that other machines can reach without TLS.
-        waiting: the nodes that wait for ``paxos-bank init``.
-        older: the nodes that run an earlier release than the site.
-        conflict: a warning if the site and a node have different numbers of clusters; otherwise "".
-
-    With ``HX-Request``, the response is ``partials/nodes.html`` with only ``clusters``. With
-    ``?recording=<id>``, the page shows a recording instead of the live bank (see
-    :func:`bankweb.observatory.recording_pages.cluster`).
-    """
+    """``/``: the stage, with charts and tables below it. Template ``cluster.html``."""
     if "recording" in request.GET:
         return await recording_pages.cluster(request, request.GET["recording"])
     if re.fullmatch(r"[0-9]{1,18}", request.GET.get("scenario", "")):
@@ -79,22 +59,9 @@ async def cluster(request: HttpRequest) -> HttpResponse:
 async def transactions(request: HttpRequest) -> HttpResponse:
     """``/transactions/``: form and list. Template ``transactions.html``.
 
-    Context:
-        form: :class:`bankweb.ledger.forms.TransferForm`, with the values from the query string.
-        outcome: the transaction that was just sent (``?tx=<id>``), or None.
-        next: the name of the page to return to after a POST; here always ``"transactions"``.
-        transactions: dicts from :func:`bankweb.ledger.history.describe`, newest first.
-        filters: :class:`bankweb.ledger.forms.FilterForm` (``outcome``, ``account``), bound to the query.
-        next_url: the URL of the page with older transactions; "" on the last page.
-        kept_max: the maximum number of transactions that are stored.
-
     A POST sends the transfer in the fields ``sender``, ``receiver`` and ``amount``. It then redirects, with
     ``?tx=<id>``, to the page that the field ``next`` names: ``cluster`` or ``transactions``. A form with
     errors is shown again with status 422.
-
-    For htmx (``HX-Request``), a GET returns ``partials/transactions_list.html`` with ``transactions``,
-    ``filters``, ``next_url`` and ``kept_max``. A POST returns ``partials/transfer.html`` with ``form``,
-    ``outcome`` and ``next``, or ``partials/stage_transfer.html`` if ``next`` is ``cluster``.
     """
     if request.method == "POST":
         return await _send_transfer(request)
@@ -173,14 +140,6 @@ def _message_level(outcome: str) -> int:
 async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     """``/transactions/<id>/``: one transaction. Template ``transaction.html``.
 
-    Context:
-        transaction: see :func:`bankweb.ledger.history.describe`. If the outcome is ``unknown``, the view
-            asks the bank for it, so reloading the page can show the final outcome.
-        snippets: code that repeats the transaction, as ``{"curl": str, "python": str, "shell": str}``.
-            None if its legs are not stored.
-
-    With ``HX-Request``, the response is ``partials/transaction.html`` with the same context.
-
     Some transactions, such as those of scenarios, are not in the site's database but only in its current
     recording of trace events. For those, the view redirects to the transaction's steps in that recording.
     """
@@ -229,11 +188,7 @@ def _is_recorded(recording_id: str, tx: str) -> bool:
 
 @require_POST
 async def ambient_switch(request: HttpRequest) -> HttpResponse:
-    """``/ambient/``: turns the site's background traffic on or off, then redirects to ``/``.
-
-    The field ``on`` is 1 or 0. With ``HX-Request``, the response is ``partials/ambient.html``. Its context
-    has ``ambient`` (see :meth:`bankweb.ledger.ambient.Ambient.row`) and ``messages``.
-    """
+    """``/ambient/``: turns the site's background traffic on or off, then redirects to ``/``."""
     turn_on = request.POST.get("on") == "1"
     try:
         await ambient().switch(on=turn_on, actor=actor_of(request))

@@ -22,7 +22,6 @@ from consensus.protocol.types import TxId
 IDS_PER_QUERY_MAX: Final = 500
 """Maximum number of ids in one query, since databases limit the number of parameters."""
 PRUNE_EVERY: Final = 500
-"""The number of rows that are written between two deletions of old rows."""
 
 Spans = list[list[Any]]
 """Transaction ids in the order of the request, written as ranges ("spans") of consecutive numbers.
@@ -67,12 +66,8 @@ class StoredClaim(msgspec.Struct, frozen=True):
 class Ended(msgspec.Struct, frozen=True, tag=True):
     """The record of one transaction whose request has ended, even if its outcome is still ``unknown``.
 
-    ``tx`` is the transaction's id, and ``body`` is the REST response. ``source`` is ``form``, ``rest`` or
-    ``batch``.
-
     If ``is_final`` is true, the outcome is committed or aborted, and ``body`` becomes the response to every
     repeat under the same Idempotency-Key. ``position`` is the Session-Position header of that response.
-    ``incarnation`` is 0 if no node had reported it.
     """
 
     tx: str
@@ -297,7 +292,6 @@ def store_transactions(ended: list[Ended]) -> list[None]:
         )
         for record in ended
     ]
-    # Legs are flat (account, delta, account, delta, …), so every second value is an account.
     leg_rows = [(account, record.tx) for record in ended for account in record.legs[::2]]
     # _ANSWER_CLAIM matches a claim by its key as well as its row id. If the database was restored from a
     # backup, the row id may belong to another key.
@@ -350,7 +344,7 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
             Claim.objects.filter(pk=batch.claim.id, key=batch.claim.key).update(batch=batch_id)
         if batch.singles:
             store_transactions(batch.singles)
-    _prune_if_due(PRUNE_EVERY)  # counts as enough rows to prune right now
+    _prune_if_due(PRUNE_EVERY)
     return [None] * len(ended)
 
 
@@ -424,7 +418,6 @@ def record_from_row(row: Kept) -> Ended:
 
 
 def steps(tx: str) -> bytes | None:
-    """The trace events of a stored transaction, as in :class:`Steps`; None if none are stored."""
     body = Kept.objects.filter(tx=tx).values_list("steps", flat=True).first()
     return None if body is None else bytes(body)
 
@@ -446,12 +439,10 @@ def page(before: int, limit: int, outcome: str = "", account: int = 0) -> Sequen
 
 
 def oldest_answered_at() -> datetime.datetime | None:
-    """When the oldest stored transaction was answered."""
     return Kept.objects.order_by("pk").values_list("created", flat=True).first()
 
 
 def final_bodies(txs: Sequence[str]) -> dict[str, bytes]:
-    """The REST bodies, by id, of those transactions in ``txs`` whose stored outcome is not ``unknown``."""
     bodies: dict[str, bytes] = {}
     for start in range(0, len(txs), IDS_PER_QUERY_MAX):
         rows = Kept.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX]).exclude(outcome=UNKNOWN)

@@ -1,20 +1,9 @@
 """The balance of an account on each node, and why nodes differ.
 
-:func:`replicas_of` returns a dict with these keys:
-
-``account``, ``cluster``
-    the account, and the cluster that owns it now according to the nodes' latest reports.
-``home``
-    the cluster that owned it initially.
 ``replicas``
     a dict for each node of ``cluster``, with ``node``, ``state``, ``role``, ``reachable``, ``balance``,
     ``version``, ``applied``, ``epoch`` and ``why``. ``applied`` is the last log slot that the node has
     applied. ``why`` explains why the node differs from the others or does not answer; otherwise it is "".
-``balance``, ``version``, ``epoch``
-    the account's balance, the number of its committed changes, and the number of its moves between clusters.
-    They come from the leader, or else from the most up-to-date node. None if no node reports the account.
-``moving_to``
-    the cluster that the account is moving to, or None.
 ``trouble``
     why the cluster cannot serve the account; "" if it can.
 """
@@ -43,11 +32,7 @@ _NO_ANSWER_TEXTS: Final = {
 
 
 def home_of(account: AccountId) -> Cluster:
-    """The cluster that owned an account initially, before any migration.
-
-    Raises:
-        Problem: there is no such account (404).
-    """
+    """The cluster that owned an account initially, before any migration."""
     home = topology().initial_owner(account)
     if home is None:
         detail = f"there is no account {account}; they are 1..{topology().accounts}"
@@ -60,9 +45,6 @@ def owner_of(account: AccountId) -> Cluster:
 
     The site's bank client is not used for this, because it learns of a move only when a node refuses a
     request.
-
-    Raises:
-        Problem: there is no such account (404).
     """
     home = home_of(account)
     owner_and_epoch = live_feed().state["owners"].get(str(account))
@@ -73,11 +55,6 @@ def owner_of(account: AccountId) -> Cluster:
 
 
 async def replicas_of(account: AccountId) -> dict[str, Any]:
-    """The account's balance on each node of its cluster. The module's docstring lists the keys.
-
-    Raises:
-        Problem: there is no such account (404).
-    """
     owner = owner_of(account)
     await processes.refresh()
     # The nodes' reports may not show the account's latest move yet. So if no running node of the reported
@@ -122,7 +99,6 @@ async def _fetch_replica(node: NodeId, account: AccountId) -> dict[str, Any]:
 
 
 def _newest_replica(replicas: list[dict[str, Any]]) -> dict[str, Any]:
-    """The leader's replica; without a leader, the one with the highest version."""
     replicas_with_balance = [replica for replica in replicas if replica["balance"] is not None]
     return max(replicas_with_balance, key=_freshness, default=dict(_UNREACHABLE))
 
@@ -133,7 +109,6 @@ def _freshness(replica: dict[str, Any]) -> tuple[bool, int, int]:
 
 
 def _explain_difference(replica: dict[str, Any], newest: dict[str, Any]) -> str:
-    """Why a replica differs from the newest, or does not answer."""
     if not replica["reachable"]:
         reason = node_row(replica["node"])["reason"] or "no answer came in time"
         return _NO_ANSWER_TEXTS.get(replica["state"]) or f"It does not answer: {reason}."
@@ -163,7 +138,6 @@ def _changes_text(count: int) -> str:
 
 
 async def _fetch_move_destination(owner: ClusterId, account: AccountId) -> ClusterId | None:
-    """The cluster that an account is moving to, or None."""
     # Accounts move between clusters in batches.
     try:
         batches = await connections().ask(best_node(owner), "batches", deadline_s=NODE_TIMEOUT_S)
@@ -177,7 +151,6 @@ async def _fetch_move_destination(owner: ClusterId, account: AccountId) -> Clust
 
 
 def _explain_unavailability(cluster: Cluster) -> str:
-    """Why the cluster cannot serve transfers; "" if it can."""
     cluster_status = cluster_row(cluster)
     up_count = sum(node["state"] == "up" for node in cluster_status["nodes"])
     needed_count = majority(len(cluster.members))

@@ -22,9 +22,6 @@ def check_transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> 
     """Check a transfer and return its legs.
 
     ``where`` is the transfer's path in the request body, such as ``items[3]``. Error messages include it.
-
-    Raises:
-        Problem: an account or the amount is wrong (400).
     """
     try:
         return transfer_legs(sender, receiver, amount, topology().accounts)
@@ -36,9 +33,6 @@ def check_transaction(body: Any, where: str = "") -> Legs:
     """Check one transaction and return its legs.
 
     ``body`` is either ``{"sender", "receiver", "amount"}`` or ``{"legs": [[account, delta], …]}``.
-
-    Raises:
-        Problem: a field is wrong, missing or unknown (400).
     """
     request = schemas.TRANSACTION.checked(body, where)
     if isinstance(request, schemas.Transfer):
@@ -63,11 +57,7 @@ def _check_and_flatten_legs(pairs: list[list[int]], field_path: str) -> Legs:
 
 
 def check_batch(body: Any) -> list[Legs]:
-    """Check a batch and return the legs of each transaction. ``body`` is ``[…]`` or ``{"items": […]}``.
-
-    Raises:
-        Problem: the list or one of its items is wrong (400).
-    """
+    """Check a batch and return the legs of each transaction. ``body`` is ``[…]`` or ``{"items": […]}``."""
     items = checked(body, schemas.Batch).items if type(body) is dict else body
     if type(items) is not list or not 1 <= len(items) <= schemas.BATCH_MAX:
         actual_text = f"{len(items)} items" if type(items) is list else brief(items)
@@ -81,11 +71,7 @@ def check_batch(body: Any) -> list[Legs]:
 
 
 def idempotency_key(header: str | None) -> str:
-    """Check the Idempotency-Key header and return its value; "" if the header is missing.
-
-    Raises:
-        Problem: it is empty, too long or not printable ASCII (400).
-    """
+    """Check the Idempotency-Key header and return its value; "" if the header is missing."""
     if header is None:
         return ""
     if not 1 <= len(header) <= KEY_BYTES_MAX or not header.isascii() or not header.isprintable():

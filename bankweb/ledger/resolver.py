@@ -29,9 +29,7 @@ from consensus.protocol.types import parse_tx_id
 _log = logging.getLogger(__name__)
 
 RESOLVING_MAX: Final = 1_000
-"""Maximum number of transactions that are resolved concurrently."""
 INHERITED_MAX: Final = 20_000
-"""Maximum number of unresolved transactions that are taken over from earlier site processes."""
 FIRST_WAIT_S: Final = 1.0
 """The wait before the first request. It doubles after each request, up to ``WAIT_MAX_S``."""
 WAIT_MAX_S: Final = 30.0
@@ -45,11 +43,8 @@ class _UnresolvedEntry(msgspec.Struct, eq=False):
     """A transaction with an unknown outcome."""
 
     record: Ended
-    """The record of the request that ended without a final outcome."""
     due_at_s: float
-    """The monotonic time of the next attempt."""
     backoff_s: float
-    """The current backoff, which doubles with each attempt."""
 
 
 class Resolver:
@@ -62,7 +57,6 @@ class Resolver:
         return len(self._unresolved)
 
     def add(self, unknown: Iterable[Ended]) -> None:
-        """Start to resolve the transactions in ``unknown``, after a wait of :data:`FIRST_WAIT_S`."""
         due_at_s = time.monotonic() + FIRST_WAIT_S
         for record in unknown:
             self._unresolved.setdefault(record.tx, _UnresolvedEntry(record, due_at_s, FIRST_WAIT_S))
@@ -94,7 +88,7 @@ class Resolver:
         result = await gateway().resolve(parse_tx_id(record.tx), record.legs, deadline_s=DEADLINE_S)
         if result.final:
             final_record = to_record(result, record.legs, record.source, record.actor, record.claim)
-            await unstored().store(final_record)  # stores it, with retries if the database fails
+            await unstored().store(final_record)
         # If the bank has deleted the outcome, further requests are useless.
         if result.final or result.reason in OUTCOME_DELETED_REASONS:
             del self._unresolved[record.tx]

@@ -1,7 +1,4 @@
-"""REST bodies of transactions, accounts, audits and ambient traffic (the site's background transfers).
-
-``about`` and ``example`` give a field its description and its example in the OpenAPI document.
-"""
+"""REST bodies of transactions, accounts, audits and ambient traffic (the site's background transfers)."""
 
 from __future__ import annotations
 
@@ -107,7 +104,7 @@ class Position(Body):
 
 
 class AccountVersion(Body):
-    version: int  # the number of committed changes of the account
+    version: int
     balance: int
 
 
@@ -133,7 +130,6 @@ class Transaction(Body):
     latency_ms: float
 
 
-# A transaction as it is stored in the site's history.
 class KeptTransaction(Transaction):
     legs: Annotated[list[Leg], about("Pairs [account, delta]; empty if they are not stored.")]
     sender: int | None
@@ -154,13 +150,11 @@ class KeptTransaction(Transaction):
     text: Annotated[str, about("What happened to it, in one sentence.")]
 
 
-# A cluster that took part in a transaction.
 class StepCluster(Body):
     id: int
     nodes: list[int]
 
 
-# The trace events ("steps") of one transaction.
 class Steps(Body):
     id: str
     settled: Annotated[bool, about("False while more events may arrive; repeat the request.")]
@@ -172,7 +166,6 @@ class BatchResult(Body):
     results: Annotated[list[Transaction], about("In the order of the request.")]
 
 
-# The place in a cluster's log at which an account was read.
 class AccountPosition(Body):
     cluster: int
     slot: Annotated[int, about("The applied slot that was read.")]
@@ -190,7 +183,6 @@ class Account(Body):
     latency_ms: float
 
 
-# An account in a list of accounts.
 class AccountRow(Body):
     id: int
     cluster: int
@@ -199,7 +191,6 @@ class AccountRow(Body):
     epoch: int  # how often the account has moved to another cluster
 
 
-# One node's copy of an account.
 class AccountReplica(Body):
     node: int
     state: Annotated[str, about("up, failed, paused, killed or down.")]
@@ -234,7 +225,6 @@ class AccountSummary(Body):
     total: int
 
 
-# A cut is a consistent snapshot of all clusters. This is one cluster's part of it.
 class ClusterCut(Body):
     cluster: int
     slot: Annotated[int, about("Slot of the cut in the cluster's log.")]
@@ -250,7 +240,6 @@ class CutAccount(Body):
     version: int
 
 
-# An audit adds up all money at a cut, for comparison with the sum of the initial balances.
 class Audit(Body):
     number: Annotated[int, about("Number of the cut in this incarnation.")]
     incarnation: int  # the period between two resets of the bank

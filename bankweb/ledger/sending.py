@@ -32,7 +32,6 @@ from consensus.client.results import NO_MAJORITY, REFUSED, UNKNOWN, TxResult
 from consensus.trace.words import in_words
 
 RESOLVE_ROUNDS_MAX: Final = 5
-"""How often the bank is asked for an unknown outcome whose record cannot be stored, before the answer."""
 RATE_PER_S: Final = 50.0
 """The average number of REST calls per second that can be traced."""
 BURST: Final = 100.0
@@ -40,16 +39,12 @@ BURST: Final = 100.0
 
 
 class Answer(NamedTuple):
-    """A REST response. ``status`` is 202 if a single transaction's outcome is still unknown, else 200."""
-
     status: int
     body: bytes
     headers: dict[str, str]
 
 
 class FormAnswer(NamedTuple):
-    """The result of a form: a dict from :func:`bankweb.ledger.history.describe`, or an error message."""
-
     transaction: dict[str, Any]
     error: str = ""
 
@@ -81,11 +76,6 @@ _allowance = Allowance()
 
 
 async def send_single(actor: str, legs: Legs, key: str, source: str = "rest", owner: str = "") -> Answer:
-    """Run one transaction for the user ``actor``. ``key`` is an Idempotency-Key of ``owner``, or "".
-
-    Raises:
-        Problem: the bank refused it or is overloaded, or the key belongs to another request.
-    """
     full_key = Key.of(owner or actor, key, "single", legs)
     return await keys.run_once(full_key, _send(actor, legs, full_key, source))
 
@@ -117,7 +107,6 @@ async def _conclude(
     claim: StoredClaim | None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
-    """Store the outcome of a transaction, and return the response."""
     record = to_record(result, legs, source, actor, claim)
     is_durable = await unstored().store(record, on_stored)
     for _ in range(RESOLVE_ROUNDS_MAX):

@@ -58,7 +58,6 @@ class Spill:
         await asyncio.get_running_loop().run_in_executor(self._executor, self._write_changes)
 
     def close(self) -> None:
-        """Finish pending writes."""
         executor, self._executor = self._executor, None
         if executor is not None:
             executor.shutdown()

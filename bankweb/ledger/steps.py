@@ -45,8 +45,6 @@ class CollectedSteps(NamedTuple):
 
 
 class _EventBuffer:
-    """The events of one transaction that have arrived so far."""
-
     __slots__ = ("events", "is_stored", "quiet_since_s", "store_task")
 
     def __init__(self) -> None:
@@ -57,8 +55,6 @@ class _EventBuffer:
 
 
 class StepCollector:
-    """Collects the events. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
-
     def __init__(self) -> None:
         self._buffers: dict[str, _EventBuffer] = {}
         self._jobs = Jobs("storing steps")
@@ -144,7 +140,6 @@ _collector: StepCollector | None = None
 
 
 def steps() -> StepCollector:
-    """The step collector of this process; it listens to the node connections."""
     global _collector  # noqa: PLW0603  (one per process)
     if _collector is None:
         _collector = StepCollector()
@@ -153,7 +148,6 @@ def steps() -> StepCollector:
 
 
 async def close() -> None:
-    """Close the collector, at shutdown or in tests; the next use creates a new one."""
     global _collector
     open_collector, _collector = _collector, None
     if open_collector is not None:

@@ -10,7 +10,6 @@ from bankweb.ledger.models import Switch
 
 
 async def read(name: str) -> bool | None:
-    """The stored state of a switch; None if it was never set."""
     row = await store.read(lambda: Switch.objects.filter(pk=name).first())
     return None if row is None else bool(row.on)
 
@@ -19,9 +18,6 @@ async def write(name: str, *, on: bool, actor: str) -> None:
     """Store the state of a switch, and record in the action log that the user ``actor`` has set it.
 
     Both writes are in one database transaction, so the log always agrees with the stored state.
-
-    Raises:
-        bankweb.store.StoreError: the write failed (see :meth:`bankweb.store.Writer.write`).
     """
     log_entry = action_log.entry(actor, name, {"on": on}, "ok")
     switch_write = (_save_rows, Switch(name=name, on=on))  # a handler and the item that it writes
@@ -29,7 +25,6 @@ async def write(name: str, *, on: bool, actor: str) -> None:
 
 
 def _save_rows(rows: list[Any]) -> list[None]:
-    """Save model instances. The store's writer calls this, and expects one result per row."""
     for row in rows:
         row.save()
     return [None] * len(rows)

@@ -44,7 +44,7 @@ class Transactions(BankView):
         body=schemas.TRANSACTION,
         params=(KEY,),
         errors=(409, 422, 503),
-        more={202: schemas.Transaction},  # further statuses, with their response bodies
+        more={202: schemas.Transaction},
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Moves money and answers when it is done.
@@ -57,7 +57,7 @@ class Transactions(BankView):
         To make a read at the level `ryw` (read your writes) see this transaction, send the response's
         `Session-Position` header with that read.
         """
-        read_query(request)  # refuses unknown query parameters
+        read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         legs = requests.check_transaction(read_json(request))
         reply = await sending.send_single(actor_of(request), legs, key, owner=keys.owner_of(request))
@@ -141,7 +141,7 @@ class TransactionSteps(BankView):
         Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
         in batches are not. Events arrive up to a second late, so repeat the request until `settled` is true.
         """
-        read_query(request)  # refuses unknown query parameters
+        read_query(request)
         transaction = await look_up(tx_id)
         if transaction is None:
             raise Problem("not_found", "no transaction with this id was sent through this site")

@@ -21,7 +21,6 @@ _VALUE_LENGTH_MAX = 200
 
 
 def is_transfer(request: HttpRequest) -> bool:
-    """Whether a request is a filled-in transfer form."""
     if request.method != "POST" or request.path != reverse("transactions"):
         return False
     return all(request.POST.get(name) for name in ("sender", "receiver", "amount"))
@@ -41,5 +40,5 @@ def form_with_values(submitted_values: QueryDict) -> TransferForm:
     if not any(name in submitted_values for name in FIELDS):
         return TransferForm()
     bound_form = TransferForm({name: submitted_values[name] for name in FIELDS if name in submitted_values})
-    bound_form.is_valid()  # fills cleaned_data with the valid values
+    bound_form.is_valid()
     return TransferForm(initial={name: value for name, value in bound_form.cleaned_data.items() if value})

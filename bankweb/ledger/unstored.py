@@ -49,16 +49,12 @@ RETRY_MAX_S: Final = 8.0
 BYTES_MAX: Final = 256 << 20
 """While the pending answers take more memory than this, the site refuses new transactions."""
 FILE: Final = "unstored.sqlite3"
-"""The name of the spill file."""
 
 
 TimedEnded = tuple[Ended, datetime.datetime]
-"""A transaction and when it was answered."""
 
 
 class _Spilled(msgspec.Struct):
-    """An entry of the spill file."""
-
     item: Item
     created: datetime.datetime
 
@@ -149,7 +145,6 @@ class Unstored:
         return True
 
     def _is_current(self, pending: PendingWrite) -> bool:
-        """Whether ``pending`` is still the latest write with its name."""
         return self._held.get(pending.name) is pending
 
     def _add_pending(self, pending: PendingWrite) -> None:
@@ -179,7 +174,6 @@ class Unstored:
             del self._pending_by_key[key]
 
     def _on_stored(self, pending: PendingWrite) -> None:
-        """Forget ``pending`` now that the database has it, and call its callbacks."""
         self._retry_delay_s = RETRY_S
         del self._held[pending.name]
         self._unindex(pending)
@@ -201,7 +195,6 @@ class Unstored:
             self._retry_delay_s = min(2 * self._retry_delay_s, RETRY_MAX_S)
 
     def retry(self) -> None:
-        """Try failed writes again."""
         if self._retry_timer is not None:
             self._retry_timer.cancel()
             self._retry_timer = None
@@ -232,11 +225,6 @@ class Unstored:
         return len(self._held)
 
     def require_room(self) -> None:
-        """Make sure that one more answer can be held.
-
-        Raises:
-            Problem: there is no room (503); nothing was done.
-        """
         if self._pending_bytes > BYTES_MAX:
             detail = "the site's database has stored nothing for too long; nothing was done, send it again"
             raise Problem("overloaded", detail)
@@ -246,7 +234,6 @@ class Unstored:
         return self._answer_by_tx.get(tx)
 
     def newest(self) -> list[TimedEnded]:
-        """All transactions that :meth:`find` can return, newest first."""
         return list(reversed(self._answer_by_tx.values()))
 
     def find_in_batch(self, tx_id: TxId) -> tuple[Any, datetime.datetime, int | None] | None:
@@ -264,13 +251,11 @@ class Unstored:
         return None
 
     def under_key(self, actor: str, key: str) -> Item | None:
-        """The pending write for an Idempotency-Key of the user ``actor``; None if there is none."""
         pending = self._pending_by_key.get((actor, key))
         return None if pending is None else pending.item
 
 
 def _write_handler(item: Item) -> Handler:
-    """The function that writes ``item`` to the database."""
     match item:
         case Ended():
             return records.store_transactions

@@ -1,8 +1,4 @@
-"""Writes the live feed (the stream of trace events from all nodes) to disk while the site runs.
-
-An event's ``q`` is its sequence number in the feed. A keyframe is a snapshot of the displayed state, from
-which playback can start.
-"""
+"""Writes the live feed (the stream of trace events from all nodes) to disk while the site runs."""
 
 from __future__ import annotations
 
@@ -94,7 +90,6 @@ class AlwaysOn:
             _log.error("recording stopped, the site keeps running: %s", error)
 
     def close(self) -> None:
-        """Write the queued batches and stop the thread."""
         if self._thread.is_alive():
             self._queue.put(None)
             self._thread.join()

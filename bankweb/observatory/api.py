@@ -1,8 +1,4 @@
-"""The REST views for recordings of the nodes' trace events.
-
-Times are UTC microseconds. An event has a time, ``ts``, and a sequence number, ``q``. A view that takes no
-query parameters still calls ``read_query``, which refuses unknown parameters.
-"""
+"""The REST views for recordings of the nodes' trace events."""
 
 from __future__ import annotations
 
@@ -36,7 +32,6 @@ from consensus.trace.transactions import OUTCOMES
 
 EVENTS_MAX: Final = 20_000
 
-# Query parameters. ``least`` and ``most`` are the inclusive bounds of an integer.
 _FROM: Final = Param("from", "int", "Not before this time.", default=0)
 _TO: Final = Param("to", "int", "Not after this time.")
 _KINDS: Final = Param(
@@ -72,11 +67,6 @@ _EXPORT_MEDIA_TYPES: Final = sorted(
 
 
 async def path_of(recording_id: str) -> Path:
-    """The path of the recording ``recording_id``.
-
-    Raises:
-        Problem: there is no such recording (404).
-    """
     path = await asyncio.to_thread(recordings.find, recording_id)
     if path is None:
         raise Problem("not_found", "there is no recording of that id; GET /api/recordings/ lists them")
@@ -84,7 +74,6 @@ async def path_of(recording_id: str) -> Path:
 
 
 async def described(path: Path) -> dict[str, Any]:
-    """The REST body that describes the recording at ``path``."""
     return await _read_in_thread(recordings.read_summary, path)
 
 
@@ -252,7 +241,6 @@ class RecordingTransactions(BankView):
         """
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT)
         rows, left_out_count = await _read_in_thread(recordings.transaction_rows, await path_of(recording))
-        # ``row.json_fields`` holds the JSON fields of a row. "ambient" marks the site's background transfers.
         matching_rows = (
             row
             for row in reversed(rows)

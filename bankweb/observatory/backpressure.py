@@ -19,15 +19,11 @@ from typing import Final
 from bankweb.orchestration.node_connections import connections
 
 EVERY_S: Final = 1.0
-"""The pause between two probes."""
 LATE_S: Final = 1.0
-"""An answer is late if it has not arrived this long after the probe."""
 LATE_IN_A_ROW: Final = 2
-"""The number of late answers in a row after which throttling starts."""
 HOLD_MIN_S: Final = 5.0
 """The shortest throttling period."""
 HOLD_MAX_S: Final = 60.0
-"""The upper limit for the throttling period, which doubles each time the overload returns."""
 NOTICES: Final = {
     True: "The site is short of CPU time: slots and most transactions are only counted, not shown",
     False: "Individual slots and transactions are shown again",
@@ -53,7 +49,6 @@ class Backpressure:
         """The minimum duration of the current throttling period."""
 
     def record_probe(self, *, late: bool) -> None:
-        """Record whether the answer to a probe was late, and start or stop throttling if it is time to."""
         since_change_s = self._now() - self._changed_at
         self._late_count = self._late_count + 1 if late else 0
         if self._late_count >= LATE_IN_A_ROW and not self.on:
@@ -68,7 +63,6 @@ class Backpressure:
     def _set_throttling(self, *, on: bool) -> None:
         self.on, self._changed_at = on, self._now()
         self._on_change()
-        # An event of the kind "mark" carries a notice for the pages.
         connections().on_event({"k": "mark", "text": NOTICES[on]})
 
     async def watch(self) -> None:

@@ -29,15 +29,12 @@ RESET: Final = "The bank was reset: every account has its initial balance. The d
 
 
 class Past(NamedTuple):
-    """How far the bank had advanced in the history that pages have shown."""
-
     incarnation: int
     slots: Mapping[ClusterId, Slot]
     """The last chosen slot of each cluster."""
 
 
 def past_of(state: dict[str, Any]) -> Past:
-    """Extract the :class:`Past` from the state that pages display. A "watermark" is a last chosen slot."""
     return Past(state["inc"], {row["id"]: row["watermark"] for row in state["clusters"].values()})
 
 
@@ -102,7 +99,6 @@ async def _fresh_statuses(cluster: Cluster) -> list[dict[str, Any]]:
 
 
 def _last_proposed_slot(cluster: Cluster, statuses: list[dict[str, Any]]) -> Slot | None:
-    """The last slot proposed by a leader that has a majority; None if there is no such leader."""
     for status in statuses:
         supporters = [other for other in statuses if other["ballot"] == status["ballot"]]
         if _is_leader(status) and len(supporters) >= majority(len(cluster.members)):

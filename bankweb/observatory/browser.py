@@ -14,9 +14,7 @@ from typing import Final, Protocol
 import msgspec
 
 QUEUE_FRAMES_MAX: Final = 40
-"""Maximum number of frames that wait to be sent."""
 FRAMES_AHEAD_MAX: Final = 40
-"""Maximum number of frames that were sent but not yet acknowledged."""
 
 
 class Live(Protocol):
@@ -73,7 +71,6 @@ class Browser:
         self._wakeup.set()
 
     def ack(self, number: int) -> None:
-        """Record that the browser has processed the frames up to ``number``."""
         self._acked = max(self._acked or 0, min(number, self._last_sent_frame))
         self._wakeup.set()
 

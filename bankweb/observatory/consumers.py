@@ -28,8 +28,6 @@ HISTORY_RETRY_S: Final = 1.0
 
 
 class LiveConsumer(BusySocket):
-    """Sends frames of the live feed to one browser and receives its acknowledgements."""
-
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._browser: Browser | None = None

@@ -129,7 +129,6 @@ def place_of(page: str) -> dict[str, Any]:
 
 
 def shell(request: HttpRequest) -> dict[str, Any]:
-    """The context processor that supplies the keys listed in this module's docstring."""
     bank_topology = topology()
     url_match = request.resolver_match
     page = url_match.url_name if url_match and url_match.url_name else "error"

@@ -1,7 +1,5 @@
 """Live checks of two-phase commit, based on the log entries that the clusters' leaders have applied.
 
-Coordinators and participants are clusters. There are two checks:
-
 ``2PC atomic``
     Each participant has the outcome (committed or aborted) that the coordinator decided. The nodes are not
     queried at the same moment, so a difference counts only if two checks in a row find it.
@@ -28,23 +26,18 @@ REMEMBERED_MAX: Final = 10_000
 """Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
 _IDS_PER_QUERY_MAX: Final = 500
 _EXAMPLES_MAX: Final = 3
-"""The number of transactions that a failed check names."""
 
 
 def verdict(name: str, detail: str, *, ok: bool = True) -> dict[str, Any]:
-    """The result of the check ``name``, as a trace event that has no timestamp yet."""
     return {"k": "check", "name": name, "ok": ok, "detail": detail}
 
 
 def leaders() -> dict[ClusterId, NodeId]:
-    """The leader of each cluster that has one."""
     rows = [cluster_row(cluster) for cluster in topology().clusters]
     return {row["id"]: row["leader"] for row in rows if row["leader"]}
 
 
 class Atomic:
-    """The check ``2PC atomic``: compares each participant's outcome with the coordinator's decision."""
-
     def __init__(self) -> None:
         self._counted_ids: dict[str, None] = {}
         """The ids of the transactions that were counted, oldest first. The dict serves as an ordered set."""
@@ -52,7 +45,6 @@ class Atomic:
         self._previous_mismatches: set[tuple[str, ClusterId]] = set()
 
     async def run_check(self) -> dict[str, Any] | None:
-        """Run the check and return its event; None until a transaction has been compared."""
         leader_by_cluster = leaders()
         # For each coordinator and transaction: the participants, each with its outcome.
         participant_outcomes: dict[ClusterId, dict[str, list[tuple[ClusterId, dict[str, Any]]]]] = {}
@@ -125,7 +117,6 @@ class Locks:
         self._held_since: dict[tuple[ClusterId, str], float] = {}
 
     async def run_check(self) -> dict[str, Any] | None:
-        """Run the check and return its event; None while no cluster answers."""
         leader_by_cluster = leaders()
         now = self._clock()
         # A holder is a pair (cluster, transaction): the transaction holds locks in that cluster.

@@ -39,14 +39,12 @@ class Label(msgspec.Struct, frozen=True):
 
 
 def file_of(path: Path) -> Path:
-    """The file that holds the label of the recording at ``path``."""
     if path.is_dir():
         return path / f"recording{SUFFIX}"
     return path.with_name(path.name.removesuffix(SEGMENT_SUFFIX) + SUFFIX)
 
 
 def read(path: Path) -> Label:
-    """The label of a recording; an empty one if it is missing or damaged."""
     try:
         return msgspec.json.decode(file_of(path).read_bytes(), type=Label)
     except (OSError, msgspec.DecodeError):
@@ -88,7 +86,6 @@ def contents(path: Path) -> Contents:
 
 
 def forget(path: Path) -> None:
-    """Delete the label of a recording. Call this when the recording itself is deleted."""
     with _write_lock:
         file_of(path).unlink(missing_ok=True)
 
@@ -115,10 +112,6 @@ def name_of(label: Label, header: dict[str, Any]) -> str:
 
     This is the name in the label, if there is one. Otherwise it is derived from the summary. Without a
     summary, it only says whether the recording comes from a simulation or from a real bank.
-
-    Args:
-        label: the recording's label.
-        header: the recording's header, with its source (``src``) and the ``seed`` of a simulation.
     """
     if label.name:
         return label.name

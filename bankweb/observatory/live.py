@@ -1,8 +1,5 @@
 """The live feed: merges the trace events of all nodes into one stream and one state, for browsers to show.
 
-The feed *folds* each event, that is, applies it to the state that pages display. It also records the events,
-and sends them to the browsers. A browser starts from a keyframe.
-
 The feed is divided into *runs*, each with a separate recording. A new run begins when the site starts, when
 the bank is rolled back, and when recording resumes after a full disk.
 
@@ -88,10 +85,7 @@ _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 
 
 class LiveFeed:
-    """Numbers, folds and records all events of this process, and sends them to browsers.
-
-    It is a :class:`bankweb.orchestration.node_connections.Listener`.
-    """
+    """Numbers, folds and records all events of this process, and sends them to browsers."""
 
     def __init__(self) -> None:
         self.run, self.header = _new_run()
@@ -115,7 +109,6 @@ class LiveFeed:
         self._last_frame_at = 0.0
 
     async def record(self) -> None:
-        """Start to write all events to disk."""
         await asyncio.to_thread(recordings.trim_runs)
         self._fold()
         self._start_recording()
@@ -126,7 +119,6 @@ class LiveFeed:
         self.recording.begin(self.state)
 
     async def close(self) -> None:
-        """Write the queued events to disk, and end the recording."""
         recording, self.recording = self.recording, None
         if recording is not None:
             await asyncio.to_thread(recording.close)
@@ -177,7 +169,6 @@ class LiveFeed:
     def on_report(
         self, node: NodeId, status: dict[str, Any], reported: list[dict[str, Any]], dropped: int
     ) -> None:
-        """Receive a node's report: its status, its new events, and the number of events that it left out."""
         self._dropped_count += dropped
         for event in reported:
             if event.get("k") == "agg" and (clock_reading := clocks().reading(node)) is not None:
@@ -267,7 +258,6 @@ class LiveFeed:
         ]
 
     def key(self) -> bytes:
-        """The current state as an encoded keyframe."""
         return _encode({"type": "key", "q": self.state["q"], "run": self.run, "state": self.state})
 
     # --- browsers ----------------------------------------------------------
@@ -351,7 +341,6 @@ def _has_priority(event: dict[str, Any]) -> bool:
 
 
 def _new_run() -> tuple[str, dict[str, Any]]:
-    """The id of a new run, and the header of its recording."""
     run = f"live-{secrets.token_hex(8)}"
     plain_topology = events.plain_topology(topology().clusters)
     return run, events.header(run=run, source="live", t0=now_us(), topology=plain_topology)
@@ -374,6 +363,5 @@ def live_feed() -> LiveFeed:
 
 
 def forget() -> None:
-    """Drop the live feed; the next use creates another. For tests."""
     global _live  # noqa: PLW0603
     _live = None

@@ -27,16 +27,6 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
 
     With ``?recording=<id>``, the page shows a recording instead of the live bank. The page's JavaScript draws
     the content, and reads the other query parameters: ``t``, ``q``, ``slot``, ``ballot`` and ``show``.
-
-    Context:
-        cluster: the id of the cluster.
-        clusters: the ids of all clusters.
-        hue: the cluster's position in ``clusters``, counted from 1. It selects the cluster's colour.
-        known: the cluster's current state, from :func:`bankweb.orchestration.nodes.cluster_row`. Absent for a
-            recording.
-
-    For a recording, the context also has the keys of
-    :func:`bankweb.observatory.recording_pages.recording_context`.
     """
     context: dict[str, Any] = {"cluster": cluster}
     if "recording" in request.GET:

@@ -67,14 +67,6 @@ def _list_row(row: dict[str, Any]) -> dict[str, Any]:
 async def recording_list(request: HttpRequest) -> HttpResponse:
     """``/recordings/``. Template ``recordings.html``.
 
-    Context:
-        recordings: the rows of the REST list. Each also has its start time (``begun``), its duration
-            (``length``) and a status text (``words``).
-        live_run: the id of the site's current recording.
-        bytes_max: the size limit of an upload.
-        uploads: a list of :class:`bankweb.observatory.uploads.Upload`.
-        checking: whether an upload is still being checked.
-
     With ``HX-Request``, the response is ``partials/recording_rows.html``. If the request also has
     ``?part=uploads``, the response is ``partials/recording_uploads.html``. Once all uploads are checked, that
     response has the header ``HX-Trigger: recordings-changed``.
@@ -145,7 +137,6 @@ async def rename(request: HttpRequest, recording: str) -> HttpResponse:
 
 @require_POST
 async def save(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/save/``: saves a copy of the recording as it is now. The form has no fields."""
     try:
         path = await asyncio.to_thread(recordings.save, recording)
     except (TraceError, recordings.FullError) as error:
@@ -186,7 +177,6 @@ _summarizer: Final = _Summarizer()
 
 @require_POST
 async def delete(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/delete/``: deletes a saved recording. The form has no fields."""
     if await asyncio.to_thread(recordings.remove, recording):
         await action_log.record(actor_of(request), "recording-delete", {"id": recording}, "ok")
         messages.success(request, f"{recording} is deleted.")
@@ -196,18 +186,12 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/?t=&q=&speed=``: plays a recording. Template ``recording.html``.
-
-    The context is the same as for :func:`cluster`.
-    """
+    """``/recordings/<id>/?t=&q=&speed=``: plays a recording. Template ``recording.html``."""
     return render(request, "recording.html", await context_with_clusters(recording))
 
 
 async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/?recording=<id>&t=&q=``: the home page, showing a recording. Template ``cluster.html``.
-
-    The context is the result of :func:`context_with_clusters`.
-    """
+    """``/?recording=<id>&t=&q=``: the home page, showing a recording. Template ``cluster.html``."""
     return render(request, "cluster.html", await context_with_clusters(recording))
 
 
@@ -222,23 +206,11 @@ async def recording_context(recording: str) -> dict[str, Any]:
 
     Its keys override those of :func:`bankweb.observatory.context.shell`.
 
-    ``recording``
-        the description of the recording, as the REST API returns it.
-    ``topology``
-        the clusters and nodes, from the recording's header.
-    ``begun``, ``ended``
-        the start and end of the recording, as datetimes.
-    ``mode``
-        ``sim`` for a simulation, otherwise ``replay``. In both modes, the page ignores the live feed.
-    ``badge``
-        the label for the mode: SIM or REPLAY.
     ``judged``
         whether the recording shows another program, which the ``judge`` command tested. That program's nodes
         report neither ballots nor slots.
     ``named``
         whether the topology gives the nodes names. If so, the page shows the messages between the nodes.
-    ``exports``
-        the export formats, by name.
 
     Raises:
         Http404: there is no readable recording with that id.
@@ -257,7 +229,6 @@ async def recording_context(recording: str) -> dict[str, Any]:
 
 
 def context_from_description(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    """Build the template context from a recording's REST description (``about``) and its topology."""
     is_simulation = about["src"] == "sim"
     is_judged = about["src"] == JUDGED
     return {

@@ -6,8 +6,6 @@ Recordings are stored in ``recordings/`` in the bank's data folder. There are tw
   of segment files, in which new segments replace the oldest (:mod:`consensus.trace.recorder`).
 * A saved or uploaded recording is one file, ``<id>.ndjson.gz``.
 
-In an event, ``k`` is the kind, ``q`` is the sequence number, and ``tx`` is the transaction id.
-
 The functions here block on file I/O, so views call them in a thread.
 """
 
@@ -43,7 +41,6 @@ SAVED_MAX: Final = 100
 SAVED_BYTES_MAX: Final = 1 << 30
 """Limits on the number and the total size of the saved and uploaded recordings."""
 SPAN_CACHE_MAX: Final = 256
-"""Maximum number of entries in the cache of :func:`_cached_span`."""
 STEPS_MAX: Final = 500
 """Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
 UNRELATED_EVENTS_MAX: Final = 50_000
@@ -53,16 +50,12 @@ ROWS_CACHE_MAX: Final = 4
 TX_EVENT_MARKER: Final = b'"k":"tx.'
 """Substring of every stored line that holds a transaction event, in uploaded recordings too."""
 PIECE_BYTES: Final = 1 << 18
-"""Downloads and exports are produced in pieces of about this size."""
 COMPRESSION_LEVEL: Final = 4
-"""The compression level of downloads that are compressed while they are sent."""
 UPLOAD_MEDIA_TYPES: Final = ("application/gzip", "application/x-ndjson")
-"""Media types of an uploaded recording."""
 _ID_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}", re.ASCII)
 _encode: Final = msgspec.json.Encoder().encode
 
 _Stamp = tuple[str, str, int, int]
-"""The result of :meth:`Recording.stamp`: a value that changes whenever the recording is written to."""
 _Span = tuple[int, int, int, int]
 """The start time, end time, first sequence number and last sequence number of a recording."""
 
@@ -84,7 +77,6 @@ def trim_runs() -> None:
 
 
 def find(name: str) -> Path | None:
-    """The path of the recording ``name``, or None."""
     if not _ID_PATTERN.fullmatch(name):
         return None
     saved_file = folder() / f"{name}{SEGMENT_SUFFIX}"
@@ -95,7 +87,6 @@ def find(name: str) -> Path | None:
 
 
 def paths() -> list[Path]:
-    """The paths of all recordings, newest first."""
     root = folder()
     if not root.is_dir():
         return []
@@ -113,7 +104,6 @@ def _last_write_time(path: Path) -> float:
 
 
 def list_summaries() -> list[dict[str, Any]]:
-    """The summaries of all readable recordings, newest first."""
     summaries = []
     for path in paths():
         try:
@@ -140,11 +130,7 @@ def _cached_span(path: Path, recording: Recording) -> _Span:
 
 
 def read_summary(path: Path) -> dict[str, Any]:
-    """The summary of a recording, as shown in lists.
-
-    Raises:
-        TraceError: it cannot be read.
-    """
+    """The summary of a recording, as shown in lists."""
     recording = Recording(path)
     start, end, first_sequence, last_sequence = _cached_span(path, recording)
     files = list(path.glob(f"*{SEGMENT_SUFFIX}")) if path.is_dir() else [path]
@@ -177,9 +163,6 @@ def transaction_rows(path: Path) -> tuple[list[transactions.Row], int]:
     """The transactions of a recording, oldest first, and how many older ones were left out.
 
     The result is cached, so a later call reads only the events that were added in the meantime.
-
-    Raises:
-        TraceError: it cannot be read.
     """
     recording = Recording(path)
     rows = _read_rows(path, recording)
@@ -206,20 +189,12 @@ def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
 
 
 def has_transaction(path: Path, tx: str) -> bool:
-    """Whether a recording has an event of the transaction ``tx``.
-
-    Raises:
-        TraceError: it cannot be read.
-    """
+    """Whether a recording has an event of the transaction ``tx``."""
     return _read_rows(path, Recording(path)).get(tx) is not None
 
 
 def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
-    """The steps of a transaction for its waterfall chart; None if the recording has no event of it.
-
-    Raises:
-        TraceError: it cannot be read.
-    """
+    """The steps of a transaction for its waterfall chart; None if the recording has no event of it."""
     recording = Recording(path)
     transaction = _read_rows(path, recording).get(tx)
     if transaction is None:

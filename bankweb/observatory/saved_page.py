@@ -27,10 +27,8 @@ from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 
 PAGE: Final = "page"
-"""The name of this export format."""
 _DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, without a site"
 EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT_FORMATS.items()}}
-"""The description of every export format, by name."""
 saving: Final = Signal()
 """Asks the apps above this one for what else the page fetches. Each receiver returns a name and its JSON."""
 EVENTS_MAX: Final = 200_000
@@ -51,16 +49,7 @@ _FONT_FACE: Final = re.compile(r"@font-face \{.*?\}", re.DOTALL)
 def saved_page(
     request: HttpRequest | None, context: dict[str, Any], path: Path, first: int, last: int
 ) -> str:
-    """The page of the recording at ``path`` with its events from ``first`` to ``last`` (UTC microseconds).
-
-    Args:
-        request: the current request, or None if the caller is not a view.
-        context: the template context of the site's page for this recording.
-
-    Raises:
-        Problem: there are too many events for a page.
-        TraceError: the recording cannot be read.
-    """
+    """The page of the recording at ``path`` with its events from ``first`` to ``last`` (UTC microseconds)."""
     html = render_to_string(
         "recording.html", {**context, "saved": True, "actor": "", "page": "recording"}, request
     )
@@ -85,7 +74,6 @@ def saved_page(
 
 
 def _static_text(name: str) -> str:
-    """The text of a static file of the project."""
     return Path(finders.find(name)).read_text(encoding="utf-8")
 
 

@@ -1,8 +1,4 @@
-"""Request and response bodies of the REST API for recordings. Times are UTC microseconds.
-
-For the OpenAPI document, ``about`` gives a field its description, and ``allowed_values`` lists its allowed
-values.
-"""
+"""Request and response bodies of the REST API for recordings. Times are UTC microseconds."""
 
 from __future__ import annotations
 
@@ -32,12 +28,11 @@ class RenameRecording(RequestBody):
 class Recording(Body):
     id: str
     name: Annotated[str, about("Chosen by a user, or else derived from the contents.")]
-    # A point in time (UTC microseconds): the position at which the player opens the recording.
     opens: Annotated[
         int, about("When playback starts: after all nodes have reported, shortly before any activity.")
     ]
     run: Annotated[str, about("The id of the recorded run, from the header of the recording.")]
-    src: Annotated[str, allowed_values(SOURCES)]  # the source: what produced the recording
+    src: Annotated[str, allowed_values(SOURCES)]
     saved: Annotated[bool, about("True if it is kept until a user deletes it.")]
     seed: int
     start: int

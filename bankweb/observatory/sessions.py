@@ -31,20 +31,17 @@ class OpenSockets:
 
     def __init__(self) -> None:
         self._callbacks_by_session: dict[str, set[CloseSocket]] = {}
-        """For each session key, the callbacks to call when the session ends."""
         self._polling_task: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closing_tasks: set[asyncio.Future[None]] = set()
 
     def add(self, session_key: str, close: CloseSocket) -> None:
-        """Register ``close``, which is called once, when the session ends."""
         self._callbacks_by_session.setdefault(session_key, set()).add(close)
         if self._polling_task is None or self._polling_task.done():
             self._loop = asyncio.get_running_loop()
             self._polling_task = self._loop.create_task(self._poll_sessions(), name="sessions")
 
     def remove(self, session_key: str, close: CloseSocket) -> None:
-        """Unregister ``close`` after its socket has closed."""
         callbacks = self._callbacks_by_session.get(session_key, set())
         callbacks.discard(close)
         if not callbacks:
@@ -67,7 +64,6 @@ class OpenSockets:
             await self.close_ended_sessions()
 
     async def close_ended_sessions(self) -> None:
-        """Close the sockets of sessions that have ended."""
         try:
             ended_keys = await store.read(_ended_sessions, list(self._callbacks_by_session))
         except DatabaseError as error:
@@ -78,13 +74,11 @@ class OpenSockets:
 
 
 def _ended_sessions(session_keys: list[str]) -> list[str]:
-    """The keys of the sessions that were deleted, have expired, or no longer identify a user."""
     return [key for key in session_keys if person_of_key(key) is None]
 
 
 @cache
 def open_sockets() -> OpenSockets:
-    """The open sockets of this process."""
     sockets = OpenSockets()
     user_logged_out.connect(sockets.signed_out, weak=False, dispatch_uid=__name__)
     return sockets

@@ -1,7 +1,6 @@
 """Checks uploaded recordings in the background, whether or not the upload page stays open.
 
 The request body is first copied to a temporary file, so that the check can outlive the request.
-:meth:`Uploads.rows` lists each upload with its progress, and with its result for a while after it finishes.
 """
 
 from __future__ import annotations

@@ -41,12 +41,8 @@ _RESULT_TEXTS: Final = {
     "resume": "is running again",
 }
 _EVENT_KIND_BY_ACTION: Final = {"pause": "node.pause", "resume": "node.up"}
-"""The trace events that the site emits itself, because a paused process cannot report them.
-
-In an event, ``k`` is the kind and ``n`` is the node.
-"""
+"""The trace events that the site emits itself, because a paused process cannot report them."""
 SCENARIO_TITLE_MAX: Final = 100
-"""Maximum length of a scenario's title."""
 
 
 def scenario_of(request: HttpRequest) -> str:
@@ -55,11 +51,7 @@ def scenario_of(request: HttpRequest) -> str:
 
 
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
-    """Fail, recover, kill, restart, pause or resume a node. Return a sentence that says what happened.
-
-    Raises:
-        Problem: no such node or action (404), or it could not be done (409, 503).
-    """
+    """Fail, recover, kill, restart, pause or resume a node. Return a sentence that says what happened."""
     if node not in connections().nodes:
         raise Problem("not_found", f"there is no node {node}")
     if action not in ACTIONS:
@@ -81,11 +73,7 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
 
 
 async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> str:
-    """Inject the link faults in ``wanted``, replacing any earlier faults on the same links.
-
-    Raises:
-        Problem: a node did not confirm its fault (503).
-    """
+    """Inject the link faults in ``wanted``, replacing any earlier faults on the same links."""
     logged_links = [
         {"source": link.source, "target": link.target, **link.fault.arguments()} for link in wanted
     ]
@@ -111,11 +99,7 @@ def _link_event(link: FaultyLink) -> dict[str, Any]:
 
 
 async def heal(actor: str, scenario: str = "") -> str:
-    """End every fault: heal links, and recover, resume or restart the nodes that need it.
-
-    Raises:
-        Problem: something could not be healed (503); everything else was healed.
-    """
+    """End every fault: heal links, and recover, resume or restart the nodes that need it."""
     await processes.refresh()
     await _run_logged(actor, "heal", {}, _heal, scenario)
     return "Every fault is healed."
@@ -138,7 +122,6 @@ async def _heal() -> None:
 
 
 async def _revive(node: NodeId, action: str) -> None:
-    """Resume or restart the process of ``node``, and end its link faults."""
     await processes.act(action, node)
     if action in _EVENT_KIND_BY_ACTION:
         connections().on_event({"k": _EVENT_KIND_BY_ACTION[action], "n": node})
@@ -157,7 +140,6 @@ async def _heal_node(node: NodeId, *, is_failed: bool) -> None:
 
 
 def _report_links_healed(node: NodeId) -> None:
-    """Record that the links on which ``node`` sends are healed."""
     healed = [link for link in faults.links() if link.source == node]
     faults.forget_links(node)
     for link in healed:
@@ -169,10 +151,6 @@ async def reset(actor: str, scenario: str = "") -> str:
 
     Each reset increases the bank's incarnation number. This function returns when every running node has
     confirmed. A killed node resets when it is started again.
-
-    Raises:
-        Problem: an experiment, such as a benchmark, is using the bank (409), or a running node did not
-            confirm in time (503). Such a node resets later.
     """
     experiments().require_reset_allowed()
     await processes.refresh()
@@ -209,11 +187,7 @@ async def _reset(running_nodes: list[NodeId], incarnation: int) -> None:
 
 
 async def reset_counters(actor: str) -> str:
-    """Zero the counters of every node that is connected and not paused.
-
-    Raises:
-        Problem: a node did not confirm (503).
-    """
+    """Zero the counters of every node that is connected and not paused."""
     await processes.refresh()
     nodes = [node for node in connections().connected() if state_of(node) != "paused"]
     await _run_logged(actor, "reset-counters", {"nodes": nodes}, partial(_reset_counters, nodes))
@@ -231,7 +205,6 @@ async def _run_logged(
     operation: Callable[[], Awaitable[Any]],
     scenario: str = "",
 ) -> None:
-    """Call :func:`_log_and_run`, and let it finish even if the browser disconnects."""
     logged_arguments = {**arguments, "scenario": scenario} if scenario else arguments
     await finish(_log_and_run(actor, command, logged_arguments, operation))
 

@@ -32,7 +32,7 @@ class Views(BankView):
     @documented("NEW-VIEWs of every cluster (PrintView)", schemas.ViewsPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The leader changes (NEW-VIEWs) since the last reset, at most 1,000, and each node's state."""
-        read_query(request)  # refuses unknown query parameters
+        read_query(request)
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
         return answer(page_body(request, list(rows)))

@@ -22,7 +22,6 @@ from consensus.protocol.types import NodeId
 _log = logging.getLogger(__name__)
 
 MEASUREMENT_INTERVAL_S: Final = 5.0
-"""The pause between two rounds of measurements."""
 READINGS_MAX: Final = 12
 """The number of readings kept per node, one minute's worth. Older ones are stale, because clocks drift."""
 ASK_DEADLINE_S: Final = 1.0
@@ -45,8 +44,6 @@ class Reading(NamedTuple):
 
 
 class Clocks:
-    """Readings of all nodes' clocks."""
-
     def __init__(self, wall_us: Callable[[], int] = lambda: time.time_ns() // 1_000) -> None:
         self._wall_us = wall_us
         self._task: asyncio.Task[None] | None = None
@@ -76,7 +73,6 @@ class Clocks:
         readings.append(Reading(offset_us=body["wall_us"] - midpoint_us, within_us=half_round_trip_us))
 
     async def begin(self) -> None:
-        """Request the time of every node repeatedly until :meth:`close`."""
         if self._task is None:
             self._task = asyncio.create_task(self._measure_forever(), name="clocks")
 
@@ -90,7 +86,6 @@ class Clocks:
             await asyncio.sleep(MEASUREMENT_INTERVAL_S)
 
     async def close(self) -> None:
-        """Stop the measurements."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -98,5 +93,4 @@ class Clocks:
 
 @cache
 def clocks() -> Clocks:
-    """The single :class:`Clocks` instance of this process."""
     return Clocks()

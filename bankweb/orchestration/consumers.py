@@ -25,9 +25,7 @@ _log = logging.getLogger(__name__)
 CLOSE_MALFORMED: Final = 4400
 CLOSE_BAD_HELLO: Final = 4401
 CLOSE_TOO_LARGE: Final = 1009
-"""Websocket close codes."""
 HELLO_WITHIN_S: Final = 5.0
-"""A connection is closed if no ``Hello`` arrives within this time."""
 
 
 class WorkerConsumer(BusySocket):
@@ -138,7 +136,6 @@ class WorkerConsumer(BusySocket):
 
 
 def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
-    """Why a handshake is refused; "" if it is accepted."""
     if b"origin" in headers:
         return "it carries an Origin header, as only browsers do"
     expected_header = f"Bearer {settings.BANK_SECRET}".encode()

@@ -22,11 +22,7 @@ _waiting_callers = 0
 
 
 async def take(*, accounts: bool) -> BankCut:
-    """Make a cut that begins after this call. With ``accounts``, it includes every balance.
-
-    Raises:
-        Problem: a cluster cannot take its snapshot, or too many callers are waiting (503).
-    """
+    """Make a cut that begins after this call. With ``accounts``, it includes every balance."""
     global _waiting_callers  # noqa: PLW0603  (one per process)
     if _waiting_callers >= CALLERS_MAX:
         raise Problem("overloaded", f"{CALLERS_MAX} audits wait for their turn")

@@ -27,9 +27,7 @@ from consensus.protocol.types import NodeId
 CHECK: Final = "disks have room"
 """The name under which live pages list this check."""
 FREE_BYTES_MIN: Final = 1 << 20
-"""The minimum free space; with less, the site's database soon cannot write."""
 _SITE_ID: Final = 0
-"""The pseudo node id of the site."""
 
 
 class Trouble(NamedTuple):
@@ -53,13 +51,10 @@ def troubles() -> list[Trouble]:
 
 
 class Watch:
-    """Detects changes in the disk problems, so that live pages can show them."""
-
     def __init__(self) -> None:
         self._last_reported_text = ""
 
     async def event_if_changed(self) -> dict[str, Any] | None:
-        """Return a ``check`` event with one line per problem, or None if nothing has changed."""
         await processes.refresh()
         text = "\n".join(trouble.text for trouble in troubles())
         if text == self._last_reported_text:

@@ -49,16 +49,12 @@ class Experiment(NamedTuple):
     path: str
 
     def can_run_with(self, other: Experiment) -> bool:
-        """Whether both may use the bank at the same time."""
         return {self.what, other.what} == _COMPATIBLE_KINDS
 
 
 class Experiments:
-    """The running and waiting experiments."""
-
     def __init__(self) -> None:
         self.holders: list[Experiment] = []
-        """The running experiments: those that have reserved the bank."""
         self.commands: dict[Experiment, str] = {}
         """The shell commands that held the bank at the last look, with their ids."""
         self._waiting: list[tuple[Experiment, asyncio.Future[None]]] = []
@@ -76,11 +72,7 @@ class Experiments:
         return next((holder for holder in self.holders if not wanted.can_run_with(holder)), None)
 
     def reserve_or_refuse(self, wanted: Experiment) -> None:
-        """Reserve the bank without waiting. Release it with :meth:`release_bank`.
-
-        Raises:
-            Problem: another experiment uses it (409).
-        """
+        """Reserve the bank without waiting. Release it with :meth:`release_bank`."""
         blocker = self._try_reserve(wanted)
         if blocker is not None:
             path_note = f" ({blocker.path})" if blocker.path else ""
@@ -88,11 +80,7 @@ class Experiments:
             raise Problem("conflict", f"{detail}: wait until it is over, or cancel it")
 
     def require_reset_allowed(self) -> None:
-        """Check that no experiment prevents a reset. A scenario may reset the bank before its first step.
-
-        Raises:
-            Problem: an experiment uses the bank (409).
-        """
+        """Check that no experiment prevents a reset. A scenario may reset the bank before its first step."""
         for holder in self.holders:
             if holder.what != SCENARIO or holder in self._started_scenarios:
                 advice = f"cancel it ({holder.path}) or wait until it is over, then reset"
@@ -211,7 +199,6 @@ class Experiments:
 
 
 def _emit_event(phase: str, experiment: Experiment) -> None:
-    """Send an event to the live pages. Its node ``n`` is 0, because it comes from the site."""
     connections().on_event({"k": "experiment", "n": 0, "phase": phase, **experiment._asdict()})
 
 

@@ -11,15 +11,12 @@ from consensus.protocol.types import NodeId
 
 
 class FaultyLink(NamedTuple):
-    """A fault that affects the messages that node ``source`` sends to ``target``."""
-
     source: NodeId
     target: NodeId
     fault: LinkFault
 
     @property
     def is_healthy(self) -> bool:
-        """Whether the link is healthy: an empty ``LinkFault`` means no fault."""
         return self.fault == LinkFault()
 
     def sentence(self) -> str:

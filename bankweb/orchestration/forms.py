@@ -42,7 +42,6 @@ class LinkForm(forms.Form):
         return values
 
     def links(self) -> list[FaultyLink]:
-        """The one or two links that the form describes. The form must be valid."""
         values = self.cleaned_data
         fault_arguments = {
             argument.name: values[argument.name] for argument in LINK_ARGUMENTS if values[argument.name]
@@ -53,6 +52,5 @@ class LinkForm(forms.Form):
 
 
 def directions(source: int, target: int, fault: LinkFault, *, both: bool) -> list[FaultyLink]:
-    """The faulty link from ``source`` to ``target``. With ``both``, the reverse link is included too."""
     forward = FaultyLink(source, target, fault)
     return [forward, FaultyLink(target, source, fault)] if both else [forward]

@@ -35,7 +35,6 @@ from consensus.protocol.types import majority
 _log = logging.getLogger(__name__)
 
 _GAUGE_FIELDS = ("watermark", "applied", "lag", "queue", "in_flight", "sessions", "journal_bytes", "uptime_s")
-"""The fields of a node's row that are exported as gauges (see :mod:`bankweb.orchestration.nodes`)."""
 
 
 class Live(BankView):
@@ -44,7 +43,7 @@ class Live(BankView):
     @documented("Is the site alive?", schemas.Health)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Open to every visitor; checks only the site's process."""
-        read_query(request)  # refuses unknown query parameters
+        read_query(request)
         return answer({"status": "ok"})
 
 
@@ -115,8 +114,6 @@ class Metrics(BankView):
 
 
 class _BankCollector(Collector):
-    """The state of all nodes as Prometheus metrics."""
-
     def collect(self) -> Iterator[Metric]:
         row_by_node = {row["id"]: row for row in node_rows()}
         up_gauge = GaugeMetricFamily("bank_node_up", "1: the node takes part.", labels=("node", "cluster"))

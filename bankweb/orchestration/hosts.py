@@ -35,17 +35,14 @@ def host_rows() -> list[dict[str, Any]]:
 
 
 def exposed_nodes() -> list[NodeId]:
-    """The nodes that other machines can reach without TLS."""
     return [node for node, view in connections().nodes.items() if view.status.get("exposed")]
 
 
 def waiting_nodes() -> list[NodeId]:
-    """The nodes that wait for ``paxos-bank init`` to form the bank."""
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
 
 
 def older_nodes() -> list[NodeId]:
-    """The nodes that run an earlier release than the site."""
     return [node for node, view in connections().nodes.items() if view.feature_level < FEATURE_LEVEL]
 
 

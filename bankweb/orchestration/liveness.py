@@ -19,7 +19,6 @@ from collections.abc import Callable
 from typing import Final
 
 CHECK_INTERVAL_S: Final = 0.25
-"""The interval at which all nodes are checked."""
 SILENT_S: Final = 3.5
 """The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
 WATCHED_SILENT_S: Final = 2.5
@@ -28,7 +27,6 @@ WATCHED_SILENT_S: Final = 2.5
 Nodes then report at least twice a second.
 """
 SLOW_NODE_TIMEOUT_S: Final = 2 * SILENT_S
-"""The longer timeout for a node that was recently slow."""
 SLOW_NODE_PERIOD_S: Final = 60.0
 """How long a slow node keeps the longer timeout."""
 

@@ -29,11 +29,8 @@ _log = logging.getLogger(__name__)
 CALL_DEADLINE_S: Final = 3.0
 ASK_DEADLINE_S: Final = 1.0
 OUTSTANDING_MAX: Final = 256
-"""Maximum number of unanswered commands per node."""
 IDLE_HZ: Final = 1.0
-"""Reports per second from each node while no live page is open."""
 LIVE_HZ: Final = 10.0
-"""Reports per second from each node while a live page is open."""
 CLOSE_REPLACED: Final = 4409
 CLOSE_SILENT: Final = 4410
 """Websocket close codes: the node has opened a newer connection, or it has stopped reporting."""
@@ -45,8 +42,6 @@ Close = Callable[[int], Awaitable[None]]
 
 
 class Listener(Protocol):
-    """Receives the reports of nodes on the event loop; must not block."""
-
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
@@ -63,8 +58,6 @@ class Listener(Protocol):
 
 
 class Connection:
-    """One control connection. ``incarnation`` is a number that increases with each reset of the bank."""
-
     def __init__(self, node: NodeId, incarnation: int, send: Send, close: Close) -> None:
         self.node = node
         self.incarnation = incarnation
@@ -74,8 +67,6 @@ class Connection:
 
 
 class NodeView:
-    """What the site knows about one node: its connection and its last report."""
-
     def __init__(self, node: NodeId) -> None:
         self.node = node
         self.life = 0
@@ -90,9 +81,7 @@ class NodeView:
         self.reported_at = 0.0
         """Monotonic time of the last report, 0 for never."""
         self.reports = 0
-        """The number of reports received."""
         self.dropped = 0
-        """The total number of trace events that the node has left out of its reports."""
         self.pulse = Pulse()
         self.disconnect_reason = ""
         """A phrase that says why the last connection ended; "" if none has ended yet."""
@@ -109,9 +98,7 @@ class NodeConnections:
         self.listeners: list[Listener] = []
         self.bad_frames = 0
         self.audit_cut_lock = asyncio.Lock()
-        """Held while an audit takes a consistent cut (snapshot) of all clusters."""
         self.silence_clock = UnblockedClock()
-        """The clock for silence timeouts. It stops while the event loop is blocked."""
         self._liveness_task: asyncio.Task[None] | None = None
         self._report_hz = IDLE_HZ
         self._detail_level = 0
@@ -137,7 +124,6 @@ class NodeConnections:
         self._run_in_background(self._send_report_settings(connection.node))
 
     def detach(self, connection: Connection, why: str = _DEFAULT_DETACH_REASON) -> None:
-        """Remove a connection that has ended; its pending commands fail."""
         view = self.nodes[connection.node]
         connection.commands.fail(_not_connected(connection.node))
         if view.connection is connection:
@@ -161,7 +147,7 @@ class NodeConnections:
         """Check periodically for silent connections and close them. Return once no node is connected."""
         while self.connected():
             await asyncio.sleep(CHECK_INTERVAL_S)
-            self.silence_clock.advance()  # advances the clock
+            self.silence_clock.advance()
             silent_nodes = [node for node in self.connected() if not self.is_up(node)]
             if silent_nodes:
                 await processes.refresh()
@@ -202,11 +188,7 @@ class NodeConnections:
         return [node for node, view in self.nodes.items() if view.connection is not None]
 
     async def call(self, node: NodeId, name: str, *, deadline_s: float = CALL_DEADLINE_S, **args: Any) -> Any:
-        """Send a command to ``node`` and return the body of its answer.
-
-        Raises:
-            Problem: the node is not connected or does not answer in time (503), or it refuses (409).
-        """
+        """Send a command to ``node`` and return the body of its answer."""
         view = self.nodes.get(node)
         if view is None:
             raise Problem("not_found", f"there is no node {node}")
@@ -254,7 +236,6 @@ class NodeConnections:
             _log.info("watch: %s", problem)
 
     def on_event(self, event: dict[str, Any]) -> None:
-        """Notify the listeners of an event that comes from the site itself."""
         for listener in self.listeners:
             listener.on_event(event)
 
@@ -279,6 +260,5 @@ def connections() -> NodeConnections:
 
 
 def forget() -> None:
-    """Discard the instance, so that :func:`connections` creates a new one. Used at shutdown and in tests."""
     global _connections  # noqa: PLW0603
     _connections = None

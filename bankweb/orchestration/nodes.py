@@ -2,30 +2,9 @@
 
 :func:`node_row` returns a dict with these keys:
 
-``id``, ``cluster``, ``host``, ``port``
-    from the topology.
-``connected``
-    whether the node's websocket to the site is open.
-``age_s``
-    seconds since its last report; None if there was none.
 ``state``
     ``up``, ``failed`` (cut off by the ``fail`` action), ``paused``, ``killed`` (on purpose), or ``down`` (not
     connected, or silent).
-``role``
-    ``leader``, ``follower``, ``candidate`` or ``learner``; "" if unknown.
-``ballot``
-    ``[round, node]`` or None.
-``leader``
-    the node that it follows; 0 if unknown.
-``watermark``, ``applied``, ``proposed``, ``checkpoint``, ``lag``, ``queue``, ``in_flight``, ``sessions``,
-``epoch``, ``incarnation``, ``journal_bytes``
-    integers from the node's last report, 0 if unknown. ``watermark`` is the slot up to which all slots
-    are known to be chosen. ``lag`` counts the chosen slots that the node has not applied. ``incarnation``
-    increases with each reset of the bank.
-``uptime_s``
-    the node's uptime in seconds, as a float; 0 if unknown.
-``clock``
-    the offset of the node's clock from the site's (:mod:`bankweb.orchestration.clocks`); None if unknown.
 ``actions``
     the actions that are possible in the current state, in this order: ``fail``, ``recover``, ``kill``,
     ``restart``, ``pause``, ``resume``.
@@ -77,7 +56,6 @@ _ACTIONS_BY_STATE: Final[dict[str, tuple[str, ...]]] = {
 
 
 def state_of(node: NodeId) -> str:
-    """The state of a node: ``up``, ``failed``, ``paused``, ``killed`` or ``down``."""
     process_state = processes.state(node)
     if process_state in ("paused", "killed"):
         return process_state
@@ -87,7 +65,6 @@ def state_of(node: NodeId) -> str:
 
 
 def node_row(node: NodeId) -> dict[str, Any]:
-    """The row of a node, as the module's docstring describes it."""
     view = connections().nodes[node]
     address = topology().nodes[node]
     state = state_of(node)
@@ -143,17 +120,12 @@ def cluster_rows() -> list[dict[str, Any]]:
 
 
 def best_node(cluster: ClusterId) -> NodeId:
-    """The node of ``cluster`` with the newest state: its leader, or else the most up-to-date connected node.
-
-    Raises:
-        Problem: no node of the cluster is connected (503).
-    """
+    """The node of ``cluster`` with the newest state: its leader, or else the most up-to-date connected node."""
     row = cluster_row(topology().cluster_by_id[cluster])
     if row["leader"]:
         return int(row["leader"])
     reachable = [node for node in row["nodes"] if node["connected"] and node["state"] in ("up", "failed")]
     if not reachable:
         raise Problem("unavailable", f"no node of cluster {cluster} is connected to the site")
-    # Prefer a node that is up to one that is failed, and then the one that has applied the most slots.
     best_row = max(reachable, key=lambda node: (node["state"] == "up", node["applied"]))
     return int(best_row["id"])

@@ -1,8 +1,4 @@
-"""REST views that list clusters and nodes, show a node's data, and fail, kill or restart a node.
-
-Names in parentheses in the summaries (PrintDB, PrintLog, F, R) are the matching commands of the university
-course whose project the bank implements.
-"""
+"""REST views that list clusters and nodes, show a node's data, and fail, kill or restart a node."""
 
 from __future__ import annotations
 
@@ -29,7 +25,7 @@ SLOT: Final = Param(
     "Return the state hash at this slot. Nodes store a hash every 1,000 slots, less often in a large bank.",
 )
 NONZERO: Final = Param("nonzero", "bool", "Leave out accounts with a balance of 0.", default=False)
-LOG_LIMIT: Final = LIMIT._replace(most=500)  # `most` is the highest value allowed
+LOG_LIMIT: Final = LIMIT._replace(most=500)
 AFTER: Final = Param("after", "int", "Begin after this slot.", default=0)
 EXPORT_PAGE_SIZE: Final = 1_000
 
@@ -180,26 +176,22 @@ class NodeExport(BankView):
 
 
 def account_document(row: list[int]) -> dict[str, int]:
-    """Convert an account row from a node's answer to a dict."""
     number, balance, version, epoch = row
     return {"id": number, "balance": balance, "version": version, "epoch": epoch}
 
 
 class _NodeAction(BankView):
-    """Base of the views that each carry out one action on a node."""
-
     action = ""
 
     async def _act(self, request: HttpRequest, node: int) -> HttpResponse:
         read_query(request)
         require_empty_body(request, read_bytes(request))
-        scenario = actions.scenario_of(request)  # "" unless a scripted experiment sent the request
+        scenario = actions.scenario_of(request)
         result = await actions.act_on_node(actor_of(request), node, self.action, scenario)
         return answer({"result": result})
 
 
 def _node_action(action: str, summary: str, description: str) -> Any:
-    """Create the view class for one action. ``summary`` and ``description`` go into the OpenAPI document."""
 
     async def post(self: _NodeAction, request: HttpRequest, node: int) -> HttpResponse:
         return await self._act(request, node)

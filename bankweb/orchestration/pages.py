@@ -24,7 +24,6 @@ from bankweb.store import StoreError
 
 @require_POST
 async def node_action(request: HttpRequest, node: int, action: str) -> HttpResponse:
-    """``/nodes/<node>/<action>/``: fail, recover, kill, restart, pause or resume a node."""
     try:
         text = await actions.act_on_node(actor_of(request), node, action)
     except (Problem, StoreError) as error:
@@ -34,7 +33,6 @@ async def node_action(request: HttpRequest, node: int, action: str) -> HttpRespo
 
 @require_POST
 async def link_fault(request: HttpRequest) -> HttpResponse:
-    """``/links/``: set the fault of network links, as described by a :class:`LinkForm`."""
     form = LinkForm(request.POST)
     if not form.is_valid():
         text = "; ".join(f"{field}: {' '.join(errors)}" for field, errors in form.errors.items())
@@ -48,7 +46,6 @@ async def link_fault(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def heal(request: HttpRequest) -> HttpResponse:
-    """``/heal/``: remove all faults from nodes and links."""
     try:
         text = await actions.heal(actor_of(request))
     except (Problem, StoreError) as error:
@@ -58,7 +55,6 @@ async def heal(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def reset(request: HttpRequest) -> HttpResponse:
-    """``/reset/``: a GET shows a confirmation page, and a POST resets the bank."""
     if request.method != "POST":
         return render(request, "reset.html")
     try:

@@ -40,7 +40,6 @@ _last_exits: dict[NodeId, tuple[int | None, str]] = {}
 An entry is removed once the restarted process has run for STEADY_S, or when it is killed on purpose.
 """
 _asked_at = 0.0
-"""When the supervisor was last asked for the states, on the monotonic clock."""
 _action_count: Counter[NodeId] = Counter()
 """The completed actions on each node. A status that was requested before one of them is out of date."""
 
@@ -98,11 +97,7 @@ async def refresh() -> None:
 
 
 async def act(operation: str, node: NodeId) -> None:
-    """Kill, restart, pause or resume a node's process.
-
-    Raises:
-        Problem: no supervisor answers on this machine (503), or the supervisor refused (409).
-    """
+    """Kill, restart, pause or resume a node's process."""
     if not _socket_path().exists():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
         is_multi_host = topology().init  # true if the command `init` forms the bank

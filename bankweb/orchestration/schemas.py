@@ -1,7 +1,4 @@
-"""The bodies of REST requests and responses about nodes, clusters, network links and experiments.
-
-``about`` gives a field its description in the OpenAPI document. A ``Document`` is any JSON object.
-"""
+"""The bodies of REST requests and responses about nodes, clusters, network links and experiments."""
 
 from __future__ import annotations
 

@@ -17,10 +17,7 @@ _log = logging.getLogger(__name__)
 
 
 class FirstConnectionListener:
-    """Runs ``work`` when the first node connects, and ignores all other notifications.
-
-    This class implements :class:`bankweb.orchestration.node_connections.Listener`.
-    """
+    """Runs ``work`` when the first node connects, and ignores all other notifications."""
 
     def __init__(self, work: Callable[[], Awaitable[Any]]) -> None:
         self._work = work
@@ -46,5 +43,4 @@ class FirstConnectionListener:
 
 
 def run_at_first_connection(work: Callable[[], Awaitable[Any]]) -> None:
-    """Run ``work`` once, on the event loop, when the first node connects to this process."""
     connections().listeners.append(FirstConnectionListener(work))

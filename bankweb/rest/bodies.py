@@ -65,7 +65,6 @@ class OneOf:
         self._first_fields_and_kinds = [(kind.__struct_encode_fields__[0], kind) for kind in reversed(kinds)]
 
     def checked(self, value: Any, where: str = "") -> Any:
-        """Check ``value`` as one of the kinds; see the function :func:`checked`."""
         if type(value) is dict:
             for first_field, kind in self._first_fields_and_kinds:
                 if first_field in value:
@@ -98,16 +97,11 @@ def page_of(item: type[Body]) -> Any:
 
 
 def read_body(request: HttpRequest, kind: type[BodyType]) -> BodyType:
-    """Read and check the JSON body of ``request``.
-
-    Raises:
-        Problem: wrong content type (415), too large (413), not JSON or not valid (400).
-    """
+    """Read and check the JSON body of ``request``."""
     return checked(read_json(request), kind)
 
 
 def members(body: Body) -> dict[str, Any]:
-    """The members of a body that are set, by name."""
     by_name: dict[str, Any] = msgspec.to_builtins(body)
     return by_name
 
@@ -116,9 +110,6 @@ def checked(value: Any, kind: type[BodyType], where: str = "") -> BodyType:
     """Validate decoded JSON and convert it to the type ``kind``.
 
     ``where`` is the path of ``value`` in the request, for error messages. It is "" for the whole body.
-
-    Raises:
-        Problem: a field is wrong, missing or unknown (400).
     """
     try:
         return msgspec.convert(value, kind)
@@ -153,7 +144,6 @@ def _to_problem(message: str, value: Any, kind: Any, where: str) -> Problem:
 
 
 def _member_type(type_info: inspect.Type, name: str) -> inspect.Type:
-    """The type of the member ``name`` of a struct, or of the items of a list."""
     if isinstance(type_info, inspect.StructType):
         return next(member.type for member in type_info.fields if member.encode_name == name)
     assert isinstance(type_info, inspect.ListType), type_info
@@ -172,7 +162,6 @@ def _unwrap_type(type_info: inspect.Type) -> inspect.Type:
 
 
 def _describe_type(type_info: inspect.Type) -> str:
-    """Describe the values that ``type_info`` allows, for an error message."""
     match type_info:
         case inspect.IntType():
             return f"an integer{_range_text(type_info.ge, type_info.le)}"

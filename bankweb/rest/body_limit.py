@@ -35,12 +35,10 @@ class _TooLargeError(Exception):
 
 
 def is_upload(path: str) -> bool:
-    """Whether this path accepts uploads, which are stored in chunks and may be larger."""
     return f"{path.rstrip('/')}/" in settings.UPLOAD_PATHS
 
 
 def bytes_max(path: str) -> int:
-    """The maximum size of a request body for ``path``."""
     return int(settings.UPLOAD_BYTES_MAX if is_upload(path) else settings.BODY_BYTES_MAX)
 
 

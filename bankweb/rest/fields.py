@@ -25,8 +25,6 @@ class Param(NamedTuple):
 
     Attributes:
         kind: ``int``, ``bool``, ``str`` or ``list``. A ``list`` is a comma-separated subset of ``choices``.
-        text: the description in the OpenAPI document.
-        default: the value if the parameter is omitted.
         least: the minimum of an integer, inclusive.
         most: the maximum of an integer, inclusive.
         choices: the allowed values of a ``str`` or of the items of a ``list``.
@@ -41,7 +39,6 @@ class Param(NamedTuple):
     choices: tuple[str, ...] = ()
 
     def documented(self) -> OpenApiParameter:
-        """The parameter as the OpenAPI schema shows it."""
         if self.kind == "list":
             array_schema = {
                 "type": "array",
@@ -63,11 +60,7 @@ class Param(NamedTuple):
         )
 
     def read(self, text: str) -> Any:
-        """Parse ``text``, the value of this parameter in a query string.
-
-        Raises:
-            Problem: ``text`` is not a valid value (400).
-        """
+        """Parse ``text``, the value of this parameter in a query string."""
         if self.kind == "int":
             if not _INTEGER.fullmatch(text):
                 raise invalid(self.name, f"must be an integer, not {brief(text)}")
@@ -94,11 +87,6 @@ class Param(NamedTuple):
 
 
 def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
-    """The value of each of ``params``, by name. An omitted parameter gets its default.
-
-    Raises:
-        Problem: a parameter is wrong, unknown, or occurs twice (400).
-    """
     values = {param.name: param.default for param in params}
     param_by_name = {param.name: param for param in params}
     for name, raw_values in request.GET.lists():
@@ -114,10 +102,5 @@ def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
 
 
 def require_empty_body(request: HttpRequest, data: bytes) -> None:
-    """Check that ``data``, the body of ``request``, is empty or ``{}``.
-
-    Raises:
-        Problem: the request has a body (400).
-    """
     if data.strip() not in (b"", b"{}"):
         raise Problem("invalid", "body: this address takes none", "body")

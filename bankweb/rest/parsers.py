@@ -23,22 +23,12 @@ DIGITS_MAX: Final = 400
 
 
 def read_json(request: HttpRequest) -> Any:
-    """The body of ``request`` as plain data.
-
-    Raises:
-        Problem: wrong content type (415), too large (413), not JSON (400).
-    """
     if request.content_type != MEDIA_TYPE:
         raise Problem("unsupported_media_type", f"send the body as {MEDIA_TYPE}", "Content-Type")
     return decode(read_bytes(request))
 
 
 def read_bytes(request: HttpRequest) -> bytes:
-    """The body of ``request``.
-
-    Raises:
-        Problem: it is too large (413) or incomplete (400).
-    """
     try:
         body: bytes = request.body
     except RequestDataTooBig:
@@ -51,7 +41,6 @@ def read_bytes(request: HttpRequest) -> bytes:
 
 
 def too_large(most: int) -> Problem:
-    """The problem for a body that exceeds the limit of ``most`` bytes."""
     return Problem("too_large", f"a body may have {most} bytes")
 
 
@@ -76,11 +65,7 @@ def body_file(request: HttpRequest) -> IO[bytes]:
 
 
 def decode(data: bytes) -> Any:
-    """Decode JSON according to RFC 8259: no NaN, no lone surrogates, nothing after the value.
-
-    Raises:
-        Problem: it is not JSON (400).
-    """
+    """Decode JSON according to RFC 8259: no NaN, no lone surrogates, nothing after the value."""
     if is_nested_too_deeply(data):
         raise Problem("malformed", f"the body is nested too deeply; the limit is {NESTING_MAX} levels")
     try:
@@ -101,7 +86,6 @@ def _parse_integer(digits: str) -> float:
 
 
 def _refuse_constant(constant: str) -> None:
-    """Refuse ``NaN``, ``Infinity`` and ``-Infinity``, which the standard library would accept."""
     raise Problem("malformed", f"the body is not JSON: {constant}")
 
 

@@ -25,14 +25,10 @@ _log = logging.getLogger(__name__)
 CONTENT_TYPE: Final = "application/problem+json"
 RETRY_AFTER_S: Final = 1
 BRIEF_MAX: Final = 80
-"""Maximum number of characters that an error message quotes from an invalid value."""
 _EXCEPTION_TEXT_MAX: Final = 300
-"""Maximum number of characters quoted from the framework's message about a bad request."""
 
 
 class Kind(NamedTuple):
-    """The HTTP status and the title that belong to an error code."""
-
     status: int
     title: str
 

@@ -51,8 +51,6 @@ class BankSchema(AutoSchema):
 
 
 class _BodyExtension(OpenApiSerializerExtension):
-    """Makes drf-spectacular use msgspec's schemas of structs."""
-
     target_class = Body
     match_subclasses = True
 
@@ -71,8 +69,6 @@ class _BodyExtension(OpenApiSerializerExtension):
 
 
 class _OneOfExtension(OpenApiSerializerExtension):
-    """Makes drf-spectacular describe a :class:`OneOf` as a choice between its structs."""
-
     target_class = OneOf
 
     def get_name(self, auto_schema: AutoSchema, direction: Direction) -> str:

@@ -51,7 +51,6 @@ def answer(body: Any, status: int = 200, headers: dict[str, str] | None = None) 
 
 
 def raw_answer(body: bytes, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
-    """A response from already encoded JSON."""
     return HttpResponse(body, "application/json", status, headers=headers)
 
 

@@ -42,7 +42,6 @@ class Processes(Generic[Row]):
     """
 
     noun = "run"
-    """What a run is called in messages."""
     word = "run"
     """The command name under which runs appear in the action log."""
 
@@ -59,7 +58,6 @@ class Processes(Generic[Row]):
     # --- hooks of a subclass ---------------------------------------------------------------
 
     def options(self, row: Row) -> list[str]:
-        """The ``manage.py`` command and its options."""
         raise NotImplementedError
 
     def experiment(self, row: Row) -> Experiment | None:
@@ -105,11 +103,7 @@ class Processes(Generic[Row]):
     # --- requests ----------------------------------------------------------------------
 
     async def queue(self, row: Row) -> Row:
-        """Store a new row with its entry in the action log, and add it to the queue.
-
-        Raises:
-            Problem: the queue is full (503).
-        """
+        """Store a new row with its entry in the action log, and add it to the queue."""
         if len(self.waiting) >= QUEUE_MAX:
             raise Problem(
                 "overloaded",
@@ -148,12 +142,10 @@ class Processes(Generic[Row]):
         return row
 
     def send_line(self, line: str) -> None:
-        """Write a line to the running command, if it reads lines."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.write(f"{line}\n".encode())
 
     def close_input(self) -> None:
-        """Close the standard input of the running command."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
 
@@ -223,12 +215,10 @@ class Processes(Generic[Row]):
         await self._store_end(row, status=FAILED if error else DONE, error=error, result=result)
 
     async def _store_end(self, row: Row, **values: Any) -> None:
-        """Store the outcome of a run: ``values``, the end time and the last progress."""
         final_values = {"ended": now(), "progress": row.progress, **self.extra_fields(row)}
         await write_until_stored(partial(self._records.change, row, **final_values, **values))
 
     async def _read_stderr(self, row: Row, stderr: Any) -> list[str]:
-        """Pass progress lines to :meth:`on_progress`, and return the last few of the other lines."""
         stderr_tail: deque[str] = deque(maxlen=STDERR_LINES_MAX)
         while line := await stderr.readline():
             if line.startswith(b"{"):

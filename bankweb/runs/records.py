@@ -18,11 +18,9 @@ DONE: Final = "done"
 FAILED: Final = "failed"
 CANCELLED: Final = "cancelled"
 FINAL_STATUSES: Final = (DONE, FAILED, CANCELLED)
-"""The statuses of a finished run."""
 NEVER_STARTED: Final = "it never started: the site stopped while it waited for its turn; run it again"
 INTERRUPTED: Final = "the site stopped while it ran"
 ID_MAX: Final = 2**63 - 1
-"""The largest id that the database accepts."""
 
 
 def now() -> datetime.datetime:
@@ -30,7 +28,6 @@ def now() -> datetime.datetime:
 
 
 PROCESS_STARTED: Final = now()
-"""When this process began."""
 
 
 class Run(models.Model):
@@ -40,15 +37,12 @@ class Run(models.Model):
     started = models.DateTimeField(null=True)
     ended = models.DateTimeField(null=True)
     actor = models.CharField(max_length=150)
-    """The name of the user who created the run."""
     name = models.CharField(max_length=100)
     status = models.CharField(max_length=10)
     error = models.TextField(default="")
     parameters = models.JSONField()
-    """The parameters of the POST request that created the run."""
     progress = models.JSONField(default=dict)
     result = models.JSONField(null=True)
-    """The JSON document that the run produced."""
 
     class Meta:
         abstract = True
@@ -57,7 +51,6 @@ class Run(models.Model):
         return f"{self.pk} {self.name} {self.status}"
 
     def to_json(self) -> dict[str, Any]:
-        """The REST fields common to all runs."""
         return {
             "id": self.pk,
             "name": self.name,

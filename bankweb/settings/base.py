@@ -65,13 +65,11 @@ UPLOAD_BYTES_MAX = 96 << 20
 UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
 """The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
 KEY_HOURS = 24
-"""How long an Idempotency-Key is remembered."""
 KEPT_TRANSACTIONS_MAX = 20_000
 """Maximum number of stored single transactions, from forms or REST. The oldest are deleted first."""
 KEPT_BATCHES_MAX = 200
 """Maximum number of stored batches that had no Idempotency-Key."""
 AUDIT_ROWS_MAX = 100_000
-"""Maximum number of entries in the action log, which records what users did."""
 BANK_AMBIENT = os.environ.get("PAXOS_BANK_AMBIENT", "")
 if BANK_AMBIENT not in ("", "on", "off", "fresh"):
     raise ImproperlyConfigured(f"PAXOS_BANK_AMBIENT: must be on, off or fresh, not {BANK_AMBIENT!r:.20}")

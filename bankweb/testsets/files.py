@@ -36,8 +36,6 @@ COURSE_FILE: Final = "course-testcases.csv"
 
 
 class Sizes(msgspec.Struct, frozen=True):
-    """Sizes of a bank: clusters, nodes per cluster, total accounts, initial balance."""
-
     clusters: int = 3
     nodes: int = 3
     accounts: int = 9_000
@@ -49,11 +47,6 @@ class Sizes(msgspec.Struct, frozen=True):
         return cls(len(bank.clusters), nodes_per_cluster, bank.accounts, bank.initial_balance)
 
     def topology(self) -> Topology:
-        """A topology of these sizes, without ports.
-
-        Raises:
-            Problem: a size is out of range (400).
-        """
         if self.clusters * self.nodes > NODES_MAX:
             raise invalid(
                 "nodes", f"{self.clusters} × {self.nodes} nodes; a private bank has {NODES_MAX} at most"
@@ -68,9 +61,6 @@ class Sizes(msgspec.Struct, frozen=True):
 
         If the set does not fit these sizes, the topology has different ones and the note says so.
         Otherwise the note is empty.
-
-        Raises:
-            Problem: there are too few accounts for that topology (400).
         """
         needed_size, note = bank_for(test_set, BankSize(self.clusters, self.nodes))
         adjusted_sizes = msgspec.structs.replace(self, clusters=needed_size.clusters, nodes=needed_size.nodes)
@@ -82,8 +72,6 @@ def live_bank_sizes() -> Sizes:
 
 
 class ShippedFile(msgspec.Struct, frozen=True):
-    """A built-in file, with its numbers of sets and commands, and the sizes of the bank it needs."""
-
     name: str
     sets: int
     commands: int
@@ -115,11 +103,6 @@ def shipped() -> list[ShippedFile]:
 
 
 def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
-    """A built-in file and its contents.
-
-    Raises:
-        Problem: there is no such file (400).
-    """
     for file in shipped():
         if file.name == name:
             return file, (_folder() / name).read_bytes()
@@ -127,11 +110,6 @@ def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
 
 
 async def read_sets(data: bytes) -> list[TestSet]:
-    """Parse the contents of a file into test sets.
-
-    Raises:
-        Problem: the file is malformed; the message gives the line and column (400).
-    """
     try:
         sets = await parse_in_background(data)
     except FaultError as error:
@@ -160,7 +138,7 @@ async def parse_in_background(data: bytes) -> list[TestSet]:
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         cwd=settings.BASE_DIR,
-        preexec_fn=make_die_with_parent_hook(),  # the child dies if this process exits
+        preexec_fn=make_die_with_parent_hook(),
     )
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -188,5 +166,5 @@ async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list
         frame = decode(await process.stdout.readexactly(length))
         if frame.fault is not None:
             raise FaultError(*frame.fault)
-        append_frame(sets, frame)  # appends to sets
+        append_frame(sets, frame)
     return sets

@@ -29,11 +29,6 @@ ACTOR = "test set"
 
 
 class LiveBank:
-    """Runs test sets on the live bank. :func:`open_live_bank` creates it.
-
-    It implements :class:`bankweb.testsets.temporary_bank.BankHandle`.
-    """
-
     def __init__(self, backend: Backend, exit_stack: contextlib.AsyncExitStack) -> None:
         self.backend = backend
         self._exit_stack = exit_stack

@@ -36,7 +36,6 @@ from consensus.course.testset.report import CommandResult, SetReport
 from consensus.trace.events import plain_topology
 
 ROWS_MAX: Final = 60
-"""How many commands of a set are always listed."""
 UNCOMMITTED_ROWS_MAX: Final = 300
 """After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
@@ -51,13 +50,6 @@ EXPLAINED_MAX: Final = 5_000
 @require_http_methods(["GET", "HEAD", "POST"])
 async def testsets(request: HttpRequest) -> HttpResponse:
     """``/testsets/``: the upload form, the built-in files and the list of runs (``testsets.html``).
-
-    Context:
-        form: :class:`UploadForm`.
-        shipped: the built-in files, from :func:`bankweb.testsets.files.shipped`.
-        shown_sizes: the sizes of the site's live bank. Files that need these sizes can run on it.
-        runs: newest first, each a :class:`bankweb.testsets.run.Run`.
-        bytes_max: the size limit if the upload exceeded it, else None.
 
     POST creates a run and redirects to its page. The file is either an upload, or the built-in file
     that the field ``shipped`` names. A form with errors is shown again with status 422. The message for an
@@ -87,7 +79,6 @@ async def testsets(request: HttpRequest) -> HttpResponse:
 
 
 async def _create_run(request: HttpRequest) -> tuple[Run | None, UploadForm]:
-    """Return the new run and the upload form to show. The run is None if the request is invalid."""
     if "shipped" not in request.POST:
         form = UploadForm(request.POST, request.FILES)
         run = await form.create_run() if form.is_valid() else None
@@ -130,32 +121,27 @@ async def next_set(request: HttpRequest, run: int) -> HttpResponse:
 
 @require_POST
 async def skip_set(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/skip/``: skip the next set."""
     return await _change_and_answer(request, _run_or_404(run), "testset-skip", runs().skip)
 
 
 @require_POST
 async def stop(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/stop/``: stop the running set or PrintReshard."""
     return await _change_and_answer(request, _run_or_404(run), "testset-stop", runs().stop)
 
 
 @require_POST
 async def reshard(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/reshard/``: start PrintReshard, which moves accounts between clusters."""
     return await _change_and_answer(request, _run_or_404(run), "testset-reshard", runs().reshard)
 
 
 @require_POST
 async def release(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/release/``: stop the run's private bank, or release the live bank."""
     return await _change_and_answer(request, _run_or_404(run), "testset-release", runs().release)
 
 
 async def _change_and_answer(
     request: HttpRequest, run: Run, action_name: str, change: Callable[[Run], Any]
 ) -> HttpResponse:
-    """Apply ``change`` to the run, record it in the action log, and show the run or the error."""
     try:
         result = change(run)
         if isawaitable(result):
@@ -208,14 +194,6 @@ async def _render_run(request: HttpRequest, run: Run, printed: dict[str, Any] | 
 
 
 async def _context(run: Run) -> dict[str, Any]:
-    """The template context for a run.
-
-    * ``upcoming``: the next set, or None.
-    * ``percent``: the progress of the running set.
-    * ``ended``: the HTML of the last finished sets, newest first.
-    * ``earlier``: how many older sets are left out.
-    * ``questions``: the form for predicting the results of the next set, or None.
-    """
     upcoming_set = run.upcoming
     command_count = len(upcoming_set.commands) if upcoming_set else 0
     visible_indexes = range(max(0, len(run.finished_sets) - SETS_MAX), len(run.finished_sets))
@@ -245,7 +223,6 @@ def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
 
 
 def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
-    """Render a set that was run or skipped."""
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,

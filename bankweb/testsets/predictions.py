@@ -37,7 +37,6 @@ class Guess(msgspec.Struct, frozen=True):
 
 
 def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -> Guess | None:
-    """Read a submitted form; None if nothing was filled in."""
     commits = {
         index: YES_OR_NO[answer]
         for index, command in enumerate(test_set.commands[:COMMANDS_MAX])
@@ -54,13 +53,7 @@ def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -
 
 
 def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None) -> dict[str, Any] | None:
-    """The template context of the form, prefilled from ``guess``. Returns None if the set is too large.
-
-    * ``balance``: the initial balance of every account.
-    * ``commands``: the set's commands. Only a transfer has a ``place`` (its index) and an ``answer``.
-    * ``tables``: one table per cluster, with a row per node and a cell per account. A row's ``live`` says
-      whether the node is up when the set starts.
-    """
+    """The template context of the form, prefilled from ``guess``. Returns None if the set is too large."""
     cluster_accounts = _accounts_by_cluster(test_set, topology)
     account_count = sum(len(accounts) for _, accounts in cluster_accounts)
     if not 0 < account_count <= ACCOUNTS_MAX or len(test_set.commands) > COMMANDS_MAX:
@@ -98,16 +91,7 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
 
 
 def grade_guess(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons) -> dict[str, Any]:
-    """Grade a prediction, and return the template context that shows each answer next to the result.
-
-    * ``right`` and ``total``: the number of correct answers, and of all graded answers.
-    * ``commands``: the transfers for which the visitor gave an answer.
-    * ``tables``: one table per cluster, with a row per node and a cell per account.
-    * ``reasons``: sentences that explain the wrong answers.
-
-    In a command or a cell, ``said`` is the visitor's answer and ``right`` says whether it was correct.
-    A cell also has ``was``, the actual balance.
-    """
+    """Grade a prediction, and return the template context that shows each answer next to the result."""
     graded_commands, explanations = [], []
     for index, predicted_commit in guess.commits.items():
         result = report.commands[index]

@@ -29,7 +29,6 @@ class FinishedSet(NamedTuple):
     """The visitor's prediction."""
 
     def to_stored(self) -> StoredResult:
-        """The record that stores this result on disk (:mod:`bankweb.testsets.stored_runs`)."""
         return StoredResult(Sizes.of(self.topology), self.report, self.guess)
 
 
@@ -102,7 +101,6 @@ class Run:
 
     @property
     def last_report(self) -> SetReport | None:
-        """The report of the last set that ran."""
         return next(
             (result.report for result in reversed(self.finished_sets) if result.report is not None), None
         )
@@ -112,14 +110,10 @@ class Run:
 
         If the set does not fit the sizes that the user chose, the topology has different ones and the note
         says so. Otherwise the note is empty.
-
-        Raises:
-            Problem: there are too few accounts for that topology (400).
         """
         return (self.topology, "") if self.on_show else self.sizes.topology_for(test_set)
 
     def summary(self) -> dict[str, Any]:
-        """The run without its reports, for REST (``schemas.TestsetRun``)."""
         upcoming = self.upcoming
         return {
             "id": self.id,
@@ -139,7 +133,6 @@ class Run:
         }
 
     def document(self) -> dict[str, Any]:
-        """The run with the report of each set, for REST."""
         results = list(
             self.finished_sets
         )  # copied, since this function runs in a thread and the list may grow
@@ -148,17 +141,13 @@ class Run:
         return {**self.summary(), "sets": reports, "skipped": skipped_numbers}
 
     def to_stored(self) -> StoredRun:
-        """The record that stores this run on disk. Its sets are stored in separate records."""
         return StoredRun(self.id, self.name, self.created, self.sizes, self.on_show)
 
     @classmethod
     def from_stored(
         cls, kept: StoredRun, sets: list[TestSet], ended: list[StoredResult], topology: Topology
     ) -> Run:
-        """Restore a stored run, ready to run its next set on a bank with this ``topology``.
-
-        ``kept`` is the run's stored record, and ``ended`` holds the stored results of its finished sets.
-        """
+        """Restore a stored run, ready to run its next set on a bank with this ``topology``."""
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
         run.finished_sets = [

@@ -49,7 +49,6 @@ LIVE_BANK_IDLE_S: Final = 120.0
 PRINT_WIDTH: Final = 100_000
 """The console width for the Print functions. It is so large that no line is wrapped."""
 FUNCTIONS: Final = ("printbalance", "printdb", "printview", "printlog", "performance")
-"""The Print functions that only read the bank's state."""
 
 _EXPECTED_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, TimeoutError, OSError,
@@ -73,7 +72,6 @@ class Runs:
         self._write_turn = asyncio.Lock()
 
     def restore(self) -> None:
-        """Restore the runs that an earlier process stored."""
         for stored_run, sets, stored_results in stored_runs.read_all():
             try:
                 topology = live_topology() if stored_run.on_show else stored_run.sizes.topology()
@@ -103,21 +101,12 @@ class Runs:
         return list(reversed(self._runs.values()))
 
     def get(self, number: int) -> Run:
-        """The run with this number.
-
-        Raises:
-            Problem: there is none (404).
-        """
         if number not in self._runs:
             raise Problem("not_found", f"there is no run {number}; the last {STORED_RUNS_MAX} are kept")
         return self._runs[number]
 
     async def add(self, name: str, data: bytes, sizes: Sizes, *, on_show: bool = False) -> Run:
-        """Create the run of a file. With ``on_show`` it uses the live bank, and ``sizes`` is ignored.
-
-        Raises:
-            Problem: the file is malformed, or the sizes are invalid (400).
-        """
+        """Create the run of a file. With ``on_show`` it uses the live bank, and ``sizes`` is ignored."""
         if on_show:
             sizes = live_bank_sizes()
         topology = live_topology() if on_show else sizes.topology()
@@ -131,11 +120,7 @@ class Runs:
         return run
 
     def _make_room(self, new_command_count: int) -> None:
-        """Delete the oldest runs until there is room for one more that has this many commands.
-
-        Raises:
-            Problem: the other runs are all in use (409).
-        """
+        """Delete the oldest runs until there is room for one more that has this many commands."""
         stored_command_count = sum(run.command_count for run in self._runs.values())
         while self._runs and (
             len(self._runs) >= STORED_RUNS_MAX
@@ -151,28 +136,20 @@ class Runs:
             self._write_in_background(partial(stored_runs.forget, oldest_unused.id))
 
     def next(self, run: Run) -> None:
-        """Run the next set in the background, after starting a bank if the run has none.
-
-        Raises:
-            Problem: a set is running in this or another run, or no set is left (409).
-        """
+        """Run the next set in the background, after starting a bank if the run has none."""
         self._require_next_set(run)
         busy_run = next((other_run for other_run in self._runs.values() if other_run.busy), None)
         if busy_run is not None:
             raise Problem("conflict", f"run {busy_run.id} is in progress; only one can run at a time")
         if run.on_show and run.experiment not in experiments().holders:
-            experiments().reserve_or_refuse(run.experiment)  # reserves the live bank
+            experiments().reserve_or_refuse(run.experiment)
         run.state = "running" if run.bank else "starting"
         run.error = run.resharded = ""
         run.commands_finished = 0
         self._sets.start(self._run_next_set(run), key=run.id, on_failure=partial(self._fail_set, run))
 
     def skip(self, run: Run) -> int:
-        """Skip the next set; returns its number.
-
-        Raises:
-            Problem: a set is running, or no set is left (409).
-        """
+        """Skip the next set; returns its number."""
         test_set = self._require_next_set(run)
         run.finished_sets.append(FinishedSet(test_set, None, run.topology))
         run.next_index, run.guess = run.next_index + 1, None
@@ -183,11 +160,7 @@ class Runs:
         return test_set.number
 
     async def stop(self, run: Run) -> None:
-        """Stop the running set or PrintReshard, and release the bank. The stopped set can be run again.
-
-        Raises:
-            Problem: nothing is running, or the run is already stopping (409).
-        """
+        """Stop the running set or PrintReshard, and release the bank. The stopped set can be run again."""
         if not run.busy or run.state == "stopping":
             raise Problem("conflict", "this run has nothing to stop")
         run.state = "stopping"
@@ -199,21 +172,13 @@ class Runs:
         run.state, run.commands_finished = "ready", 0
 
     async def release(self, run: Run) -> None:
-        """Stop the run's private bank, or release the live bank.
-
-        Raises:
-            Problem: a set is running (409).
-        """
+        """Stop the run's private bank, or release the live bank."""
         if run.busy:
             raise Problem("conflict", "a set of this run is in progress")
         await self._stop_bank(run)
 
     async def print(self, run: Run, function: str, argument: str = "") -> str:
-        """The output of one of :data:`FUNCTIONS` for the run's bank after its last set.
-
-        Raises:
-            Problem: the run is busy or has no bank (409), or the function or argument is invalid (400).
-        """
+        """The output of one of :data:`FUNCTIONS` for the run's bank after its last set."""
         bank = self._require_bank(run)
         if function not in FUNCTIONS:
             raise Problem("invalid", f"function: must be one of {', '.join(FUNCTIONS)}", "function")
@@ -223,11 +188,7 @@ class Runs:
         return text
 
     def reshard(self, run: Run) -> None:
-        """Start PrintReshard, which moves accounts between clusters based on the last set's transfers.
-
-        Raises:
-            Problem: the run is busy or has no bank (409).
-        """
+        """Start PrintReshard, which moves accounts between clusters based on the last set's transfers."""
         bank = self._require_bank(run)
         run.state, run.error, run.resharded = "resharding", "", ""
         self._sets.start(self._reshard(run, bank), key=run.id, on_failure=partial(self._fail, run))
@@ -268,7 +229,6 @@ class Runs:
         return succeeded, "\n".join(line.rstrip() for line in output.getvalue().splitlines())
 
     async def close(self) -> None:
-        """Stop any running work and the bank."""
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         await self._sets.close()
@@ -277,7 +237,6 @@ class Runs:
             await self._stop_bank(run)
 
     def _require_next_set(self, run: Run) -> TestSet:
-        """Return the run's next set. Raises a Problem (409) if the run is busy or no set is left."""
         if run.busy:
             raise Problem("conflict", "a set of this run is in progress")
         if run.upcoming is None:
@@ -350,7 +309,7 @@ class Runs:
         except Problem as problem:  # live bank only: a node could not be recovered
             run.error = problem.detail
         finally:
-            experiments().release_bank(run.experiment)  # releases the live bank, if this run has reserved it
+            experiments().release_bank(run.experiment)
 
 
 _runs: Runs | None = None

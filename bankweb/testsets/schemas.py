@@ -35,7 +35,7 @@ class TestsetRunDetail(TestsetRun):
         list[Document],
         about("The report of each set that has run: commands, balances, views, performance, notes."),
     ]
-    skipped: list[int]  # the numbers of the skipped sets
+    skipped: list[int]
 
 
 class Printed(Body):

@@ -81,11 +81,6 @@ def _path(number: int) -> Path:
 
 
 def store_new_run(run: StoredRun, sets: list[TestSet]) -> None:
-    """Store a new run.
-
-    Raises:
-        OSError: it cannot be written.
-    """
     path = _path(run.number)
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary_path = path.with_suffix(".new")
@@ -98,11 +93,7 @@ def store_new_run(run: StoredRun, sets: list[TestSet]) -> None:
 
 
 def store_result(number: int, ended: StoredResult) -> None:
-    """Append the result of a finished set to the file of run ``number``.
-
-    Raises:
-        OSError: it cannot be written.
-    """
+    """Append the result of a finished set to the file of run ``number``."""
     if _path(number).exists():
         _append(_path(number), _split_into_records(ended))
 
@@ -132,11 +123,6 @@ def _append(path: Path, records: Iterable[Record]) -> None:
 
 
 def forget(number: int) -> None:
-    """Delete the file of a run.
-
-    Raises:
-        OSError: the folder cannot be written.
-    """
     _path(number).unlink(missing_ok=True)
 
 
@@ -171,7 +157,7 @@ def _read(path: Path) -> tuple[StoredRun, list[TestSet], list[StoredResult]]:
         if isinstance(record, StoredRun):
             run = record
         elif isinstance(record, StoredSets):
-            append_frame(sets, record.frame)  # appends to sets
+            append_frame(sets, record.frame)
         else:  # a StoredResult
             if record.report is not None:
                 record.report.commands.extend(pending_rows)

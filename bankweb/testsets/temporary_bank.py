@@ -1,7 +1,4 @@
-"""Starts a private bank for a run of test sets, and deletes it afterwards.
-
-A private bank is a temporary one, separate from the live bank that the site shows.
-"""
+"""Starts a private bank for a run of test sets, and deletes it afterwards."""
 
 from __future__ import annotations
 
@@ -57,7 +54,6 @@ class PrivateBank:
         self._exit_stack = exit_stack
 
     async def run(self, test_set: TestSet, on_progress: Callable[[int], None]) -> SetReport:
-        """Reset the bank, run a set and record it. ``on_progress`` gets the number of finished commands."""
         topology, secret = self._bank.topology, self._bank.secret
         with tempfile.TemporaryDirectory(prefix="paxos-bank-") as folder:
             path = Path(folder) / "set.ndjson.gz"

@@ -1,11 +1,6 @@
 """Template filters for reason codes and for the state of a cluster.
 
 A reason code says why a transaction did not commit (see :mod:`consensus.trace.words`).
-
-* ``{{ reason|in_words }}``: a short phrase for the code.
-* ``{{ reason|explained }}``: a sentence that explains the code, without a full stop; "" if there is none.
-* ``{{ cluster.nodes|have_majority }}``: whether a majority of the nodes is available.
-* ``{{ cluster.nodes|lag_of:node }}``: the number of chosen slots that a node has not applied.
 """
 
 from __future__ import annotations
@@ -21,13 +16,11 @@ register = template.Library()
 
 @register.filter
 def in_words(code: Any) -> str:
-    """A short phrase for ``code``. It is empty if ``code`` is None, as for a committed transaction."""
     return "" if code is None else words.in_words(str(code))
 
 
 @register.filter
 def explained(code: Any) -> str:
-    """A sentence that explains ``code``. It is empty if ``code`` is None."""
     return "" if code is None else words.explained(str(code))
 
 

@@ -77,7 +77,6 @@ class Command(LightCommand):
         self.stdout.flush()
 
     async def _run(self, options: dict[str, Any]) -> None:
-        """Start the bank, print its URL, wait for a signal, and stop the bank."""
         supervisor, site_url = self._prepare(options)
         stop_requested = asyncio.Event()
         loop = asyncio.get_running_loop()
@@ -106,7 +105,6 @@ class Command(LightCommand):
             await supervisor.stop()
 
     def _prepare(self, options: dict[str, Any]) -> tuple[Supervisor, str]:
-        """Return the supervisor of the bank's processes, not yet started, and the site's URL."""
         host, port = options["host"], options["port"]
         folder = DataFolder(options["data_dir"])
         running_pid = folder.running_pid()
@@ -137,7 +135,6 @@ class Command(LightCommand):
         return Supervisor(bank, site, report=self._report)
 
     def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_browser: bool) -> None:
-        """Print the site's URL and open it. Failing to write a file causes only a warning."""
         try:
             write_durably(folder.url_path, f"{url}\n", mode=0o600)
         except OSError as error:

@@ -38,7 +38,6 @@ PROGRESS_EVERY_SEEDS = 100
 
 
 def seed_range(text: str) -> range:
-    """Parse a single seed (``7``) or an inclusive range of seeds (``1..100``)."""
     first, dots, last = text.partition("..")
     try:
         seeds = range(int(first), int(last if dots else first) + 1)
@@ -163,7 +162,6 @@ class Command(LightCommand):
             return ""
 
     def _search_exhaustively(self, scope_name: str, as_json: bool, disabled_rule: str) -> None:
-        """Search one scope (a small setup with fixed limits), or all scopes, and print the results."""
         scopes = [*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE] if scope_name == "all" else [scope_name]
         has_violation = False
         for scope in scopes:

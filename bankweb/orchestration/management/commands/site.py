@@ -85,7 +85,6 @@ class Command(LightCommand):
 
 
 def _local_site_address(topology: Topology) -> tuple[str, int] | None:
-    """The host and port of the site that the topology places on this machine, or None."""
     for url in topology.sites:
         parsed_url = urlsplit(url)
         if parsed_url.hostname and sockets.is_local(parsed_url.hostname):
@@ -104,7 +103,6 @@ def _listen_address(host: str) -> str:
 
 
 def _allowed_hosts(topology: Topology, host: str) -> list[str]:
-    """The host names under which the site answers."""
     names = [
         "localhost",
         "127.0.0.1",
