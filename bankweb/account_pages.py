@@ -46,15 +46,10 @@ async def find_account(request: HttpRequest) -> HttpResponse:
 async def account(request: HttpRequest, account: int) -> HttpResponse:
     """``/accounts/<number>/``: an account's balance and history. Template ``account.html``.
 
-    Context:
-        account: its number.
-        now: the account's current state, from :func:`bankweb.ledger.replicas.replicas_of`. Each replica also
-            has ``missed``, the changes that it has not applied.
-
     The page also requests these parts:
 
-    * An htmx request without ``?part=`` is a poll. It returns 204 if the digest has not changed. Otherwise it
-      returns ``partials/account_now.html`` with the header ``HX-Trigger: account-changed``.
+    * An htmx request without ``?part=`` is a poll. It returns 204 if ``?seen=`` is still the digest, or else
+      ``partials/account_now.html`` with the header ``HX-Trigger: account-changed``.
     * ``?part=history`` returns ``partials/account_history.html``. The page loads it after that trigger.
     * ``?part=home`` returns a sentence about the account's cluster. It is loaded separately because it
       needs traffic counts from all nodes.
@@ -132,7 +127,7 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
     """The newest transactions of an account that the site has not stored, at most :data:`RECORDED_ROWS_MAX`.
 
     They come from the current recording, which has every transaction of a scenario, and a sample of those of
-    test sets, benchmarks and ambient traffic. Each dict has these keys:
+    test sets, benchmarks and ambient traffic.
     """
     recording_id = live_feed().run
     changes: list[dict[str, Any]] = []

@@ -24,11 +24,9 @@ from bankweb.identity.action_log import actor_of
 from bankweb.rest import bodies
 from bankweb.rest.bodies import members, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
-from bankweb.rest.fields import read_query, require_empty_body
-from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView, answer, attachment
 from consensus.benchmark import csvfile, htmlfile
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, PAXOS, TITLES
@@ -225,7 +223,6 @@ class BenchmarkList(BankView):
 
         The benchmark waits in a queue; poll its URL for its progress.
         """
-        read_query(request)
         try:
             body = members(read_body(request, BenchmarkRequest))
         except Problem as problem:
@@ -245,14 +242,11 @@ class BenchmarkDetail(BankView):
     @documented("A benchmark", schemas.BenchmarkDetail, errors=(404,))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """The progress of a run, and its result once it is over."""
-        read_query(request)
         return answer(detail(await records.find(benchmark)))
 
     @documented("Cancel a benchmark", schemas.Benchmark, errors=(404,))
     async def delete(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """Stops the run or removes it from the queue. A finished run does not change."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         row = await benchmarks().cancel(await records.find(benchmark), actor_of(request))
         return answer(summary(row))
 
@@ -264,29 +258,21 @@ async def _find_run_with_result(benchmark_id: int) -> Benchmark:
     return row
 
 
-def _attachment(content: str, content_type: str, file_name: str) -> HttpResponse:
-    response = HttpResponse(content, f"{content_type}; charset=utf-8")
-    response["Content-Disposition"] = f'attachment; filename="{file_name}"'
-    return response
-
-
 class BenchmarkJson(BankView):
     @documented(
         "A benchmark's result as a file", {(200, "application/json"): OpenApiTypes.OBJECT}, errors=(404, 409)
     )
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """The output of `bench --json`, as a file."""
-        read_query(request)
         row = await _find_run_with_result(benchmark)
         content = await asyncio.to_thread(json.dumps, row.result, ensure_ascii=False, indent=1)
-        return _attachment(content + "\n", "application/json", f"benchmark-{benchmark}.json")
+        return attachment(content + "\n", "application/json", f"benchmark-{benchmark}.json")
 
 
 class BenchmarkHtml(BankView):
     @documented("A benchmark as a report", {(200, "text/html"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """A self-contained HTML file with results, tables and charts. Most of its 5 MB is Plotly."""
-        read_query(request)
         row = await _find_run_with_result(benchmark)
         run_facts = {
             "began": row.created.isoformat(timespec="seconds"),
@@ -295,14 +281,13 @@ class BenchmarkHtml(BankView):
         }
         title = f"Benchmark {row.pk}: {row.name}"
         content = await asyncio.to_thread(htmlfile.text, row.result, title, run_facts)
-        return _attachment(content, "text/html", f"benchmark-{benchmark}.html")
+        return attachment(content, "text/html", f"benchmark-{benchmark}.html")
 
 
 class BenchmarkCsv(BankView):
     @documented("A benchmark's figures as CSV", {(200, "text/csv"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """Parameters, metrics, latencies by kind and the timeline, in the columns section, name, value."""
-        read_query(request)
         row = await _find_run_with_result(benchmark)
         content = await asyncio.to_thread(csvfile.text, row.result)
-        return _attachment(content, "text/csv", f"benchmark-{benchmark}.csv")
+        return attachment(content, "text/csv", f"benchmark-{benchmark}.csv")

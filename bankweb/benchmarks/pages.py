@@ -7,7 +7,7 @@ import json
 from typing import Any, Final
 
 from django.contrib import messages
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -145,10 +145,7 @@ async def _counterpart_id(row: dict[str, Any]) -> int | None:
 @require_safe
 async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     """``/benchmarks/<id>/``: one run, live and afterwards. Template ``benchmark.html``."""
-    try:
-        row = api.detail(await records.find(benchmark))
-    except Problem as problem:
-        raise Http404(problem.detail) from problem
+    row = api.detail(await records.find_or_404(benchmark))
     parameters, progress = row["parameters"], row["progress"]
     measurements = row["course"]
     load_options = build_options(parameters)

@@ -52,7 +52,7 @@ class Benchmarks(Processes[Benchmark]):
         return self.word, {"bank": row.bank, **row.parameters}
 
     def options(self, row: Benchmark) -> list[str]:
-        return options_of(row)
+        return ["bench", *bench_arguments(row.parameters, row.bank), "--json", "--progress"]
 
     def experiment(self, row: Benchmark) -> Experiment | None:
         if row.bank != SHOWN:
@@ -89,10 +89,6 @@ class Benchmarks(Processes[Benchmark]):
         elapsed_s = round(self._step_offset_s + progress["seconds"], 2)
         measurement = [elapsed_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]
         row.course = [*row.course[-MEASUREMENTS_MAX:], measurement]
-
-
-def options_of(row: Benchmark) -> list[str]:
-    return ["bench", *bench_arguments(row.parameters, row.bank), "--json", "--progress"]
 
 
 def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:

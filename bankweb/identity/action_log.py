@@ -40,10 +40,7 @@ async def record(actor: str, command: str, arguments: dict[str, Any], result: st
 
     To store a change and its log entry in one transaction, use :func:`entry`.
     """
-    handler, row = entry(actor, command, arguments, result)
-    write_future = writer().put(handler, row)
-    write_future.add_done_callback(partial(_log_if_lost, row))
-    await asyncio.wait((write_future,), timeout=WAIT_S)
+    await _write(*entry(actor, command, arguments, result))
 
 
 async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
@@ -64,7 +61,11 @@ async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
 async def end(row: Action, result: str) -> None:
     """Store the result of an action started with :func:`begin`; adds the entry if it is missing."""
     row.result = result[:_RESULT_CHARS_MAX]
-    write_future = writer().put(_write_results, row)
+    await _write(_write_results, row)
+
+
+async def _write(handler: Handler, row: Action) -> None:
+    write_future = writer().put(handler, row)
     write_future.add_done_callback(partial(_log_if_lost, row))
     await asyncio.wait((write_future,), timeout=WAIT_S)
 

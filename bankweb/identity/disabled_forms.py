@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from django.http import HttpRequest, HttpResponse
 from django.urls import Resolver404, resolve
 
-from bankweb.identity.roles import Person, RequiredRoles, Role, refusal, required_roles_of
+from bankweb.identity.roles import UNMARKED, Person, RequiredRoles, refusal, required_roles_of
 
 _POST_FORM: Final = re.compile(
     r'(<form\b(?=[^>]*\smethod="post")[^>]*>)(.*?)(</form>)', re.DOTALL | re.IGNORECASE
@@ -51,4 +51,4 @@ def _required_roles(path: str) -> RequiredRoles:
     try:
         return required_roles_of(resolve(path).func)
     except Resolver404:
-        return RequiredRoles(Role.ADMIN, Role.ADMIN)
+        return UNMARKED

@@ -17,7 +17,7 @@ from rest_framework.exceptions import AuthenticationFailed
 
 from bankweb import store
 from bankweb.identity.models import PersonalToken
-from bankweb.identity.roles import Person, role_of
+from bankweb.identity.roles import Person, read_person
 
 DAYS_MAX: Final = 365
 TOKENS_MAX: Final = 50
@@ -38,19 +38,14 @@ def _read_holder(token: str) -> Person | None:
         user, _ = TokenAuthentication().authenticate_credentials(token.encode())
     except AuthenticationFailed:
         return None
-    return _person_if_has_role(user)
+    return read_person(user)
 
 
 def holder_of_digest(digest: str) -> Person | None:
     """Like :func:`holder_of`, but takes the token's digest (:func:`digest_of`). It reads the database."""
     query = PersonalToken.objects.filter(digest=digest, expiry__gt=timezone.now()).select_related("user")
     row = query.first()
-    return _person_if_has_role(row.user) if row else None
-
-
-def _person_if_has_role(user: Any) -> Person | None:
-    role = role_of(user)
-    return Person(user, role) if role else None
+    return read_person(row.user) if row else None
 
 
 def digest_of(token: str) -> str:

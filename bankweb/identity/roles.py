@@ -96,11 +96,15 @@ def role_of(user: Any) -> Role:
     return Role.NOBODY
 
 
-async def person_of(user: Any) -> Person | None:
+def read_person(user: Any) -> Person | None:
     """``user`` with its role; None if the user has no role, which counts as not signed in."""
-    # A superuser needs no database query, and therefore no switch to a thread.
-    role = Role.ADMIN if user.is_active and user.is_superuser else await sync_to_async(role_of)(user)
+    role = role_of(user)
     return Person(user, role) if role else None
+
+
+async def person_of(user: Any) -> Person | None:
+    # A superuser needs no database query, and therefore no switch to a thread.
+    return read_person(user) if user.is_superuser else await sync_to_async(read_person)(user)
 
 
 def _mark_view(view: Any, needs: RequiredRoles) -> Any:

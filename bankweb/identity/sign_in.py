@@ -18,7 +18,7 @@ from django.contrib.auth import aget_user, alogin, alogout, get_user, get_user_m
 from django.http import HttpRequest
 
 from bankweb.identity import action_log, passwords, personal_tokens
-from bankweb.identity.roles import Person, Role, person_of, role_of
+from bankweb.identity.roles import Person, Role, person_of, read_person
 from bankweb.identity.tokens import digest, is_bank_token
 
 OPENED_WITH: Final = "opened_with"
@@ -148,8 +148,7 @@ def person_of_key(session_key: str) -> Person | None:
     user = get_user(SimpleNamespace(session=session))
     if not user.is_authenticated or not is_session_valid(session):
         return None
-    role = role_of(user)
-    return Person(user, role) if role else None
+    return read_person(user)
 
 
 def is_session_valid(session: Mapping[str, Any]) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 import msgspec
@@ -12,14 +11,11 @@ from django.urls import URLPattern
 
 from bankweb.identity import origins, sign_in, tokens
 from bankweb.identity.roles import Role, refusal, required_roles_of
+from bankweb.internals import Receive, Scope, SendMessage
 
 # Websocket close codes, modelled on the HTTP statuses 401 and 403.
 CLOSE_NOT_SIGNED_IN: Final = 4401
 CLOSE_FORBIDDEN: Final = 4403
-
-Scope = dict[str, Any]
-Receive = Callable[[], Awaitable[dict[str, Any]]]
-SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
 
 class SocketGate(URLRouter):

@@ -17,8 +17,6 @@ from bankweb.lab.service import lab
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
-from bankweb.rest.fields import read_query, require_empty_body
-from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
@@ -56,7 +54,6 @@ class VerdictList(BankView):
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Queues a run. It does not touch the live bank. `GET verdicts/ID/` shows its progress."""
-        read_query(request)
         row = await requests.start(read_body(request, schemas.VerdictRequest), actor_of(request))
         return answer(summary(row))
 
@@ -65,14 +62,11 @@ class VerdictDetail(BankView):
     @documented("A verdict", schemas.VerdictDetail, errors=(404,))
     async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
         """The progress of a run, and its result once it is over."""
-        read_query(request)
         return answer(detail(await records.find(verdict)))
 
     @documented("Cancel a run", schemas.Verdict, errors=(404,))
     async def delete(self, request: HttpRequest, verdict: int) -> HttpResponse:
         """Stops the run or removes it from the queue. A finished run does not change."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         row = await lab().cancel(await records.find(verdict), actor_of(request))
         return answer(summary(row))
 
@@ -84,7 +78,6 @@ class ScenarioList(BankView):
 
         Each entry includes the most recent run of its scenario.
         """
-        read_query(request)
         latest_run_by_scenario: dict[str, Verdict] = {}
         for row in await records.newest(STORED_RUNS_MAX):
             if row.kind == SCENARIO:
@@ -118,7 +111,6 @@ class ScenarioList(BankView):
 
         The response is a verdict; `GET verdicts/ID/` shows its progress.
         """
-        read_query(request)
         row = await requests.start_scenario(read_body(request, schemas.ScenarioRequest), actor_of(request))
         return answer(summary(row))
 
@@ -135,7 +127,6 @@ class VerdictNext(BankView):
 
         The field `progress.waits` of the verdict describes the step that runs next.
         """
-        read_query(request)
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)
         has_resumed = lab().continue_scenario(row, step)

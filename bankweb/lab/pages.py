@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from django import forms
 from django.contrib import messages
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.template.loader import render_to_string
 from django.utils.safestring import SafeString
@@ -104,10 +104,7 @@ async def _start_run(request: HttpRequest, body: dict[str, Any]) -> int:
 
 @require_safe
 async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
-    try:
-        row = await records.find(verdict)
-    except Problem as problem:
-        raise Http404(problem.detail) from problem
+    row = await records.find_or_404(verdict)
     run_json = api.detail(row)
     kind, parameters = run_json["kind"], run_json["parameters"]
     failure_count = len((run_json["result"] or {}).get("failures", ()))
@@ -221,12 +218,10 @@ def _schedule_file(failure: dict[str, Any]) -> str:
 @require_POST
 async def cancel(request: HttpRequest, verdict: int) -> HttpResponse:
     try:
-        row = await records.find(verdict)
-        await service().cancel(row, actor_of(request))
+        await service().cancel(await records.find(verdict), actor_of(request))
     except Problem as problem:
         messages.error(request, problem.detail)
-        return redirect("verdict", verdict)
-    return redirect_to_run(row)
+    return redirect("verdict", verdict)
 
 
 @require_POST
@@ -236,7 +231,7 @@ async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
         body = _body_to_repeat_run(row.kind, row.parameters)
         if row.kind == SCENARIO:
             new_row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
-            return redirect_to_run(new_row)
+            return redirect("verdict", new_row.pk)
         return redirect("verdict", await _start_run(request, body))
     except Problem as problem:
         messages.error(request, problem.detail)

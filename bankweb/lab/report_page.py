@@ -56,14 +56,7 @@ class ReportForm(forms.Form):
 async def report(request: HttpRequest) -> HttpResponse:
     """``/report/``: the course's report form (``report.html``).
 
-    POST queues a report and redirects to its run. A form with errors is shown again with status 422. The
-    context has:
-
-    * ``form``: a :class:`ReportForm`.
-    * ``row``: the newest report (:func:`bankweb.lab.api.detail`), or None.
-    * ``results``: its cases (:func:`bankweb.lab.reports.cases`).
-    * ``seconds``: how long the last complete report took, or None.
-    * ``cases``: the test cases that the report form lists.
+    POST queues a report and redirects to its run. A form with errors is shown again with status 422.
     """
     form = ReportForm()
     if request.method == "POST":

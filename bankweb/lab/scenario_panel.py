@@ -1,10 +1,6 @@
 """Builds the panel that shows a scenario's run: finished steps, the next step, and the visitor's answers.
 
-A scenario is a scripted demonstration on a real bank, and its run is stored as a :class:`Verdict` row. The
-keys of the row's ``progress`` are explained in :func:`bankweb.lab.progress.apply_line`.
-
-A scenario may run step by step. It then waits for a click before each step, and may ask the visitor to
-predict the step's result.
+:func:`bankweb.lab.service.apply_line` explains the keys of a run's ``progress``.
 """
 
 from __future__ import annotations

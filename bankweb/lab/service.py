@@ -19,7 +19,7 @@ from bankweb.lab import lessons, progress, reports
 from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict
 from bankweb.lab.records import records
 from bankweb.lab.verdicts import verdict_of
-from bankweb.observatory import labels, recordings
+from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.experiments import SCENARIO as SCENARIO_EXPERIMENT
 from bankweb.orchestration.experiments import Experiment, experiments
@@ -29,7 +29,6 @@ from consensus import project
 from consensus.scenarios.runner import RESULT_PREFIX
 from consensus.scenarios.scenario import scenarios
 from consensus.trace.events import TraceError
-from consensus.trace.recorder import SEGMENT_SUFFIX
 
 # The values of a scenario's ``bank`` parameter: the live bank, or a private one.
 SHOWN: Final = "shown"
@@ -176,12 +175,11 @@ class Lab(Processes[Verdict]):
         path = recording_path(row)
         recording_name = row.name if row.kind == SCENARIO else ""
         try:
-            saved_path = await asyncio.to_thread(_import_recording, path, recording_name)
+            row.recording = await asyncio.to_thread(lambda: recordings.add(path.open("rb"), recording_name))
         except (OSError, TraceError, recordings.FullError) as error:
             return f"the run is over, but its recording could not be stored: {error}"
         finally:
             path.unlink(missing_ok=True)
-        row.recording = saved_path.name.removesuffix(SEGMENT_SUFFIX)
         return ""
 
 
@@ -205,15 +203,6 @@ def runs_on_live_bank(row: Verdict) -> bool:
 
 def recording_path(row: Verdict) -> Path:
     return _run_file(row, "ndjson.gz")
-
-
-def _import_recording(path: Path, name: str) -> Path:
-    """Add a recording to the site's recordings as ``name``. An empty name selects a default."""
-    with path.open("rb") as file:
-        saved_path = recordings.upload(file)
-    if name:
-        labels.rename(saved_path, name)
-    return saved_path
 
 
 def _is_single_seed(row: Verdict) -> bool:

@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 from io import BytesIO
-from pathlib import Path
 from typing import Any, Final
 
 from django.contrib import messages
@@ -29,7 +28,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.lab import failed_runs
 from bankweb.lab.step_links import link
 from bankweb.lab.stepping import Player, failed_run_player, player
-from bankweb.observatory import labels, recordings
+from bankweb.observatory import recordings
 from bankweb.rest.problems import Problem
 from consensus.simulation.stepping import rules
 from consensus.simulation.stepping.failed_run import FailedRun
@@ -39,7 +38,6 @@ from consensus.simulation.stepping.rules import RULES
 from consensus.simulation.stepping.view import Board, View
 from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.events import TraceError
-from consensus.trace.recorder import SEGMENT_SUFFIX
 
 SEARCH_VALUES: Final = ("1", "2")
 RUN_GONE_MESSAGE: Final = "This run is not stored any more. Simulate its seed again."
@@ -169,19 +167,12 @@ async def record(request: HttpRequest) -> HttpResponse:
         if failed_run is not None:
             title = f"Seed {failed_run.seed}, step by step"
         trace = b"".join(line + b"\n" for line in map(bytes, view.trace))
-        path = await asyncio.to_thread(_save_recording, trace, title)
+        recording_id = await asyncio.to_thread(recordings.add, BytesIO(trace), title)
     except (Problem, TraceError, recordings.FullError, OSError) as error:
         messages.error(request, f"Not recorded: {error}")
         return redirect(_step_url(board, moves))
-    recording_id = path.name.removesuffix(SEGMENT_SUFFIX)
     await action_log.record(actor_of(request), "recording", {"id": recording_id}, "ok")
     return redirect("recording", recording_id)
-
-
-def _save_recording(trace: bytes, title: str) -> Path:
-    path = recordings.upload(BytesIO(trace))
-    labels.rename(path, title)
-    return path
 
 
 def _rule_after(name: str) -> str:

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from django.contrib import messages
-from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
+from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -22,6 +22,7 @@ from bankweb.lab.service import PRIVATE, lab, recording_path
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
+from bankweb.rest.views import attachment
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.recording import lines_so_far
@@ -36,7 +37,7 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         try:
             body = {"name": name, "bank": request.POST.get("bank", PRIVATE), "by_step": True}
             row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
-            return redirect_to_run(row)
+            return redirect("verdict", row.pk)
         except Problem as problem:
             messages.error(request, problem.detail)
             return redirect("lab")
@@ -56,10 +57,6 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         "own": name not in scenarios(),
     }
     return render(request, "scenario.html", context)
-
-
-def redirect_to_run(row: Verdict) -> HttpResponseRedirect:
-    return redirect("verdict", row.pk)
 
 
 @require_safe
@@ -101,7 +98,7 @@ async def run_next_step(request: HttpRequest, verdict: int) -> HttpResponse:
         return render(
             request, "partials/scenario_panel.html", {"panel": scenario_panel(row, visitor(request))}
         )
-    return redirect_to_run(row)
+    return redirect("verdict", row.pk)
 
 
 @require_POST
@@ -109,7 +106,7 @@ async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/answer/``: store the ``answer`` to the question of ``step``, without running the step."""
     row = await _scenario_run_or_404(verdict)
     _store_answer(request, row)
-    return HttpResponse(status=204) if request.headers.get("HX-Request") else redirect_to_run(row)
+    return HttpResponse(status=204) if request.headers.get("HX-Request") else redirect("verdict", row.pk)
 
 
 def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
@@ -131,10 +128,7 @@ def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
 
 
 async def _scenario_run_or_404(verdict_id: int) -> Verdict:
-    try:
-        row = await records.find(verdict_id)
-    except Problem as problem:
-        raise Http404(problem.detail) from problem
+    row = await records.find_or_404(verdict_id)
     if row.kind != SCENARIO:
         raise Http404(f"verdict {verdict_id} is not a run of a scenario")
     return row
@@ -160,9 +154,7 @@ async def add_lesson(request: HttpRequest) -> HttpResponse:
 @require_safe
 async def example(request: HttpRequest) -> HttpResponse:
     """``/lab/lessons/example.yaml``: an example lesson as a file."""
-    response = HttpResponse(await asyncio.to_thread(LESSON.read_bytes), "application/yaml; charset=utf-8")
-    response["Content-Disposition"] = 'attachment; filename="my-lesson.yaml"'
-    return response
+    return attachment(await asyncio.to_thread(LESSON.read_bytes), "application/yaml", "my-lesson.yaml")
 
 
 @require_POST

@@ -215,5 +215,4 @@ class AccountReplicas(BankView):
 
         A node in the state `failed` still answers, with its outdated balance.
         """
-        read_query(request)
         return answer(await replicas_of(account))

@@ -24,7 +24,7 @@ from bankweb.ledger import switches
 from bankweb.ledger.gateway import gateway
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError
@@ -56,7 +56,6 @@ SWITCH_POLL_S: Final = 1.0
 """Polling interval after the database has failed to confirm a change of the switch."""
 
 OFF, ON, SILENT, YIELDING, WAITING = "off", "on", "silent", "yielding", "waiting"
-MODES: Final = (OFF, ON, SILENT, YIELDING, WAITING)
 """The states of the traffic. The last three mean that it is switched on, but paused:
 
 * ``silent``: an experiment is running.
@@ -101,7 +100,7 @@ class Rate:
         return sum(count for _, count in self._counts)
 
 
-class Ambient:
+class Ambient(Listener):
     """Sends the ambient traffic of this process."""
 
     def __init__(self, seed: int = 0) -> None:
@@ -271,12 +270,6 @@ class Ambient:
                 self._all_traffic.add(
                     sum(int(event["tx"].get(name, 0)) for name in ("committed", "aborted", "reads"))
                 )
-
-    def on_connect(self, node: NodeId) -> None: ...
-
-    def on_disconnect(self, node: NodeId) -> None: ...
-
-    def on_event(self, event: dict[str, Any]) -> None: ...
 
 
 @cache

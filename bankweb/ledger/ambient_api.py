@@ -8,7 +8,6 @@ from bankweb.identity.action_log import actor_of
 from bankweb.ledger import schemas
 from bankweb.ledger.ambient import ambient
 from bankweb.rest.bodies import read_body
-from bankweb.rest.fields import read_query
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
@@ -17,7 +16,6 @@ class AmbientTraffic(BankView):
     @documented("Ambient traffic", schemas.Ambient)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The site itself sends ten transfers per second, so that pages always show activity."""
-        read_query(request)
         return answer(ambient().row())
 
     @documented(
@@ -28,7 +26,6 @@ class AmbientTraffic(BankView):
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """The choice is stored, so it survives a restart of the site."""
-        read_query(request)
         switch = read_body(request, schemas.AmbientSwitch)
         await ambient().switch(on=switch.on, actor=actor_of(request))
         return answer(ambient().row())

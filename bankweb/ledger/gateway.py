@@ -9,16 +9,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Sequence
-from functools import partial
-from typing import Any, Final
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
+from typing import Final
 
 import msgspec
 from django.conf import settings
 
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
-from bankweb.rest.problems import Problem, brief, invalid
+from bankweb.rest.problems import Problem
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, ClientSaturatedError
 from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, ReadValues, TxResult
@@ -115,7 +115,7 @@ class Gateway:
     async def reserve(self, count: int, *, keep: bool = False) -> Reservation:
         """Reserve ids, so that they can be stored before their transactions are submitted."""
         client = await self.client()
-        with _ClientErrorsAsProblems():
+        with _client_errors_as_problems():
             while True:
                 guard = client.new_tx_id(keep=keep)
                 tx_ids = [client.new_tx_id(keep=keep) for _ in range(count)]
@@ -135,20 +135,20 @@ class Gateway:
         of the ids (see :meth:`BankClient.wait_open`).
         """
         client = await self.client()
-        with _ClientErrorsAsProblems():
+        with _client_errors_as_problems():
             payers = (payer_of(legs) for legs in items)
             return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id."""
         client = await self.client()
-        with _ClientErrorsAsProblems():
+        with _client_errors_as_problems():
             return await client.submit(legs, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
         """Run one transaction of the site's background ("ambient") traffic, under an id that says so."""
         client = await self.client()
-        with _ClientErrorsAsProblems():
+        with _client_errors_as_problems():
             return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
 
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
@@ -207,7 +207,7 @@ class Gateway:
         which come from the transaction's first answer.
         """
         client = await self.client()
-        with _ClientErrorsAsProblems():
+        with _client_errors_as_problems():
             if legs:
                 result = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
             elif has_any_account_moved():
@@ -231,19 +231,18 @@ class Gateway:
         self, account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]
     ) -> ReadValues:
         client = await self.client()
-        with _ClientErrorsAsProblems():
+        with _client_errors_as_problems():
             return await client.read((account,), level, bound_ms=bound_ms, versions=versions)
 
 
-class _ClientErrorsAsProblems:
-    def __enter__(self) -> None:
-        return None
-
-    def __exit__(self, error_type: Any, error: BaseException | None, traceback: Any) -> None:
-        if isinstance(error, ClientSaturatedError):
-            raise Problem("overloaded", str(error)) from error
-        if isinstance(error, ClientError):
-            raise Problem("unavailable", str(error)) from error
+@contextlib.contextmanager
+def _client_errors_as_problems() -> Iterator[None]:
+    try:
+        yield
+    except ClientSaturatedError as error:
+        raise Problem("overloaded", str(error)) from error
+    except ClientError as error:
+        raise Problem("unavailable", str(error)) from error
 
 
 def has_any_account_moved() -> bool:
@@ -253,28 +252,16 @@ def has_any_account_moved() -> bool:
 
 def incarnation() -> int:
     """The bank's incarnation; 0 before the first contact. The client may hear of a reset first."""
-    reported = (int(view.status.get("incarnation") or 0) for view in connections().nodes.values())
-    return max(gateway().incarnation, *reported)
+    return max(gateway().incarnation, connections().incarnation)
 
 
-def require_account(account: int, field: str) -> None:
-    last_account = topology().accounts
-    if not 1 <= account <= last_account:
-        raise invalid(field, f"must be an account 1..{last_account}, not {brief(account)}")
-
-
-_gateway: Gateway | None = None
-
-
+@cache
 def gateway() -> Gateway:
-    global _gateway  # noqa: PLW0603  (one per process, closed by shutdown)
-    if _gateway is None:
-        _gateway = Gateway()
-    return _gateway
+    return Gateway()
 
 
 async def close() -> None:
-    global _gateway
-    open_gateway, _gateway = _gateway, None
-    if open_gateway is not None:
-        await open_gateway.close()
+    if gateway.cache_info().currsize:
+        closing = gateway()
+        gateway.cache_clear()
+        await closing.close()

@@ -1,15 +1,8 @@
-"""Reads the transactions that this site has stored: those from forms and single REST calls.
+"""Finds and lists the transactions that this site has stored, or that still wait for its database.
 
-The results include transactions that still wait in memory for the database (:mod:`bankweb.ledger.unstored`).
-
-:func:`describe` converts a stored transaction to a dict for the pages, with these keys:
-
-``created``
-    when the site recorded the answer, as a timezone-aware datetime.
-``sides``
-    the result in each cluster, as a list of ``{"cluster", "position", "accounts"}``. ``position`` is an item
-    of ``positions`` or None. ``accounts`` has pairs of an account and its balance after the transaction.
-    Accounts whose cluster the site does not know are listed under ``cluster`` 0.
+For pages and REST, a transaction is a dict with the members of :class:`.schemas.KeptTransaction`, and with
+``sides``: its position and its accounts' balances in each cluster. Accounts whose cluster the site does not
+know are listed under cluster 0.
 """
 
 from __future__ import annotations
@@ -26,7 +19,7 @@ from bankweb.ledger.account_order import Gap
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, incarnation
 from bankweb.ledger.models import Kept
 from bankweb.ledger.records import Ended
-from bankweb.ledger.unstored import unstored
+from bankweb.ledger.unstored import TimedEnded, unstored
 from bankweb.rest.fields import INT64_MAX
 from bankweb.store import read
 from consensus.trace.words import in_words
@@ -56,22 +49,22 @@ def kept_max() -> int:
     return int(settings.KEPT_TRANSACTIONS_MAX)
 
 
-async def find(tx: str) -> dict[str, Any] | None:
-    """The transaction with the id ``tx``, as :func:`describe` returns it; None if there is none."""
-    pending = unstored().find(tx)
-    if pending is not None:
-        return describe_record(*pending)
+async def _find(tx: str) -> TimedEnded | None:
+    """A pending record is newer than a stored one."""
+    if (pending := unstored().find(tx)) is not None:
+        return pending
     row = await read(records.find, tx) if tx else None
-    return None if row is None else describe(row)
+    return None if row is None else (records.record_from_row(row), row.created)
+
+
+async def find(tx: str) -> dict[str, Any] | None:
+    found = await _find(tx)
+    return None if found is None else describe_record(*found)
 
 
 async def find_record(tx: str) -> Ended | None:
-    pending = unstored().find(tx)
-    if pending is not None:
-        record, _ = pending
-        return record
-    row = await read(records.find, tx)
-    return None if row is None else records.record_from_row(row)
+    found = await _find(tx)
+    return None if found is None else found[0]
 
 
 async def final_bodies(txs: list[str]) -> dict[str, bytes]:
@@ -150,14 +143,7 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
 
 
 def describe(row: Kept) -> dict[str, Any]:
-    return _build_description(
-        msgspec.json.decode(bytes(row.body)),
-        msgspec.json.decode(row.legs),
-        row.source,
-        row.actor,
-        row.created,
-        row.incarnation,
-    )
+    return describe_record(records.record_from_row(row), row.created)
 
 
 def describe_record(record: Ended, created: datetime.datetime) -> dict[str, Any]:

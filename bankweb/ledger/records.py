@@ -422,16 +422,8 @@ def steps(tx: str) -> bytes | None:
     return None if body is None else bytes(body)
 
 
-def page(before: int, limit: int, outcome: str = "", account: int = 0) -> Sequence[Kept]:
-    """Stored transactions whose primary key is below ``before``, newest first.
-
-    ``outcome`` and ``account`` are optional filters.
-    """
-    if account:
-        legs = KeptLeg.objects.filter(account=account, kept__lt=before).select_related("kept")
-        if outcome:
-            legs = legs.filter(kept__outcome=outcome)
-        return [leg.kept for leg in legs.defer("kept__steps").order_by("-kept")[:limit]]
+def page(before: int, limit: int, outcome: str = "") -> Sequence[Kept]:
+    """Stored transactions whose primary key is below ``before``, newest first."""
     rows = Kept.objects.filter(pk__lt=before).defer("steps")
     if outcome:
         rows = rows.filter(outcome=outcome)

@@ -1,12 +1,4 @@
-"""The balance of an account on each node, and why nodes differ.
-
-``replicas``
-    a dict for each node of ``cluster``, with ``node``, ``state``, ``role``, ``reachable``, ``balance``,
-    ``version``, ``applied``, ``epoch`` and ``why``. ``applied`` is the last log slot that the node has
-    applied. ``why`` explains why the node differs from the others or does not answer; otherwise it is "".
-``trouble``
-    why the cluster cannot serve the account; "" if it can.
-"""
+"""The balance of an account on each node, and why nodes differ (:class:`.schemas.AccountReplicas`)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
 """Sends a single transaction to the bank: reserve an id, claim the key, submit, store the outcome, answer.
 
-:mod:`.keys` makes a repeat safe. :mod:`.unstored` lets the caller have the outcome even if the site's
-database fails.
+The outcome travels one way. The bank holds it until the site's database has it (:class:`.Reservation`). The
+site writes it only through :mod:`.unstored`, which bridges a failure of the database, and reads it through
+:mod:`.history`. A request with an Idempotency-Key also stores its answer under that key (:mod:`.keys`),
+because a key must outlive the history, which is limited in number.
 """
 
 from __future__ import annotations

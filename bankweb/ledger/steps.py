@@ -10,12 +10,13 @@ import asyncio
 import logging
 import time
 import zlib
+from functools import cache
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from bankweb.ledger import records
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError, read, writer
 from consensus.protocol.types import KEPT_PREFIX, NodeId
@@ -54,7 +55,7 @@ class _EventBuffer:
         self.store_task: asyncio.Task[None] | None = None
 
 
-class StepCollector:
+class StepCollector(Listener):
     def __init__(self) -> None:
         self._buffers: dict[str, _EventBuffer] = {}
         self._jobs = Jobs("storing steps")
@@ -69,15 +70,6 @@ class StepCollector:
             is_well_formed = not schema.problems(event)
             if is_well_formed:
                 self._add_event(tx, event)
-
-    def on_connect(self, node: NodeId) -> None:
-        """Nothing to do."""
-
-    def on_disconnect(self, node: NodeId) -> None:
-        """Nothing to do."""
-
-    def on_event(self, event: dict[str, Any]) -> None:
-        """Ignore the events that the site itself emits."""
 
     def _add_event(self, tx: str, event: dict[str, Any]) -> None:
         buffer = self._buffers.get(tx)
@@ -136,19 +128,15 @@ def _sorted_by_time(unsorted_events: list[dict[str, Any]]) -> list[dict[str, Any
     return sorted(unsorted_events, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
 
 
-_collector: StepCollector | None = None
-
-
+@cache
 def steps() -> StepCollector:
-    global _collector  # noqa: PLW0603  (one per process)
-    if _collector is None:
-        _collector = StepCollector()
-        connections().listeners.append(_collector)
-    return _collector
+    collector = StepCollector()
+    connections().listeners.append(collector)
+    return collector
 
 
 async def close() -> None:
-    global _collector
-    open_collector, _collector = _collector, None
-    if open_collector is not None:
-        await open_collector.close()
+    if steps.cache_info().currsize:
+        closing = steps()
+        steps.cache_clear()
+        await closing.close()

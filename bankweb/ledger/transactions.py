@@ -57,7 +57,6 @@ class Transactions(BankView):
         To make a read at the level `ryw` (read your writes) see this transaction, send the response's
         `Session-Position` header with that read.
         """
-        read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         legs = requests.check_transaction(read_json(request))
         reply = await sending.send_single(actor_of(request), legs, key, owner=keys.owner_of(request))
@@ -102,7 +101,6 @@ class TransactionBatch(BankView):
         The body is a list, or `{"items": […]}`. If one item is invalid, the whole batch is refused and has no
         effect.
         """
-        read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         items = requests.check_batch(read_json(request))
         reply = await batches.send_batch(actor_of(request), items, key, keys.owner_of(request))
@@ -124,7 +122,6 @@ class TransactionDetail(BankView):
 
         If you chose an `Idempotency-Key` in the form of an id, that key finds your transaction too.
         """
-        read_query(request)
         transaction = await look_up(tx_id) or await look_up_by_key(keys.owner_of(request), tx_id)
         if transaction is None:
             raise Problem(
@@ -141,7 +138,6 @@ class TransactionSteps(BankView):
         Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
         in batches are not. Events arrive up to a second late, so repeat the request until `settled` is true.
         """
-        read_query(request)
         transaction = await look_up(tx_id)
         if transaction is None:
             raise Problem("not_found", "no transaction with this id was sent through this site")

@@ -51,22 +51,16 @@ class AlwaysOn:
         """
         if not events:
             return
-        batch = (lines, len(events), state)
-        if self._lost_range is not None:
-            first_lost, last_lost = self._lost_range
-            gap = {"k": "gap", "ts": state["ts"], "from": first_lost, "to": last_lost, "q": last_lost}
-            try:
-                self._queue.put_nowait(gap)
-                self._queue.put_nowait(batch)
-            except queue.Full:
-                self._lost_range = (first_lost, events[-1]["q"])
-            else:
-                self._lost_range = None
-            return
         try:
-            self._queue.put_nowait(batch)
+            if self._lost_range is not None:
+                first, last = self._lost_range
+                self._queue.put_nowait({"k": "gap", "ts": state["ts"], "from": first, "to": last, "q": last})
+            self._queue.put_nowait((lines, len(events), state))
         except queue.Full:
-            self._lost_range = (events[0]["q"], events[-1]["q"])
+            first_lost = events[0]["q"] if self._lost_range is None else self._lost_range[0]
+            self._lost_range = (first_lost, events[-1]["q"])
+        else:
+            self._lost_range = None
 
     def _write_loop(self) -> None:
         try:

@@ -19,12 +19,12 @@ from bankweb.observatory.recording_pages import context_with_clusters
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page, saving
 from bankweb.rest.bodies import checked, read_body
-from bankweb.rest.fields import INT64_MAX, Param, read_query, require_empty_body
+from bankweb.rest.fields import INT64_MAX, Param, read_query
 from bankweb.rest.parsers import MEDIA_TYPE as JSON_MEDIA_TYPE
 from bankweb.rest.parsers import body_file, decode, read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer, raw_answer
+from bankweb.rest.views import BankView, answer, attachment, raw_answer
 from consensus.trace.events import KINDS, TraceError
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
@@ -89,7 +89,6 @@ class RecordingList(BankView):
     @documented("List recordings", schemas.RecordingPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """All recordings, newest first: those that the site makes automatically, saved ones and uploads."""
-        read_query(request)
         return answer({"results": await asyncio.to_thread(recordings.list_summaries)})
 
     @documented(
@@ -107,7 +106,6 @@ class RecordingList(BankView):
 
         Any other body is uploaded as a new recording.
         """
-        read_query(request)
         try:
             if request.content_type == JSON_MEDIA_TYPE:
                 data = read_bytes(request)
@@ -135,7 +133,6 @@ class RecordingDetail(BankView):
     @documented("A recording", schemas.Recording, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """The recording's name, source, time and size."""
-        read_query(request)
         return answer(await described(await path_of(recording)))
 
     @documented(
@@ -146,7 +143,6 @@ class RecordingDetail(BankView):
     )
     async def patch(self, request: HttpRequest, recording: str) -> HttpResponse:
         """The recording's id does not change."""
-        read_query(request)
         name = read_body(request, schemas.RenameRecording).name
         path = await path_of(recording)
         try:
@@ -162,8 +158,6 @@ class RecordingDetail(BankView):
 
         The site deletes the oldest of them itself.
         """
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         body = await described(await path_of(recording))
         if not await asyncio.to_thread(recordings.remove, recording):
             raise Problem(
@@ -260,7 +254,6 @@ class RecordingTransaction(BankView):
     @documented("A transaction of a recording", schemas.RecordedSteps, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str, tx_id: str) -> HttpResponse:
         """The transaction's recorded events from all nodes. Its waterfall chart is drawn from them."""
-        read_query(request)
         steps = await _read_in_thread(recordings.transaction_steps, await path_of(recording), tx_id)
         if steps is None:
             raise Problem("not_found", "this recording has no event of a transaction with this id")
@@ -271,13 +264,8 @@ class RecordingDownload(BankView):
     @documented("Download a recording", {(200, "application/gzip"): OpenApiTypes.BINARY}, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """A gzip file of JSON lines: the header, the events and the keyframes (snapshots of the state)."""
-        read_query(request)
         pieces = recordings.gzip_pieces(await path_of(recording))
-        # Read the first piece before streaming starts, so that an unreadable recording still gets a 409.
-        first_piece = await _read_in_thread(next, pieces, b"")
-        response = StreamingHttpResponse(_stream_pieces(first_piece, pieces), "application/gzip")
-        response["Content-Disposition"] = f'attachment; filename="{recording}.ndjson.gz"'
-        return response
+        return await _download(pieces, "application/gzip", f"{recording}.ndjson.gz")
 
 
 class RecordingExport(BankView):
@@ -301,10 +289,7 @@ class RecordingExport(BankView):
             return await _html_export_response(request, recording, path, query["from"], query["to"])
         export_format = EXPORT_FORMATS[query["format"]]
         pieces = recordings.export_pieces(path, query["format"], query["from"], query["to"])
-        first_piece = await _read_in_thread(next, pieces, b"")
-        response = StreamingHttpResponse(_stream_pieces(first_piece, pieces), export_format.media_type)
-        response["Content-Disposition"] = f'attachment; filename="{recording}.{export_format.suffix}"'
-        return response
+        return await _download(pieces, export_format.media_type, f"{recording}.{export_format.suffix}")
 
 
 async def _html_export_response(
@@ -317,9 +302,14 @@ async def _html_export_response(
     end_us = summary["end"] if end_us is None else min(summary["end"], end_us)
     context["files"] = dict(file for _, file in await saving.asend(None, path=path, last_us=end_us))
     html = await _read_in_thread(saved_page, request, context, path, start_us, end_us)
-    response = HttpResponse(html, "text/html; charset=utf-8")
-    response["Content-Disposition"] = f'attachment; filename="{recording}.html"'
-    return response
+    return attachment(html, "text/html", f"{recording}.html")
+
+
+async def _download(pieces: Iterator[bytes], media_type: str, file_name: str) -> HttpResponse:
+    # Read the first piece before streaming starts, so that an unreadable recording still gets a 409.
+    first_piece = await _read_in_thread(next, pieces, b"")
+    headers = {"Content-Disposition": f'attachment; filename="{file_name}"'}
+    return StreamingHttpResponse(_stream_pieces(first_piece, pieces), media_type, headers=headers)
 
 
 async def _stream_pieces(first_piece: bytes, pieces: Iterator[bytes]) -> AsyncIterator[bytes]:

@@ -1,52 +1,11 @@
-"""The template context that every page gets, in addition to the keys documented in its view.
+"""The template context that every page gets, and the navigation.
 
-Keys of every page:
+``mode`` is ``live``; the pages of recordings override it with ``replay`` or ``sim``. The ``id`` of ``bank``
+distinguishes it from other banks that are served at the same address.
 
-``page``
-    The URL name of the page, such as ``cluster`` or ``transactions``. It is ``error`` if the request matched
-    no named URL.
-``mode``
-    ``live``. The pages of recordings override it with ``replay`` or ``sim``.
-``bank``
-    ``{"id": str, "clusters": int, "nodes": int, "accounts": int, "initial_balance": int}``. The ``id``
-    distinguishes this bank from other banks that are served at the same address.
-``faults``
-    Active faults, a list of ``{"kind": "failed|killed|paused|link", "node": int, "to": int | None,
-    "text": str}``. ``to`` is the node at the other end of a faulty link, and None for other faults.
-``disks``
-    Warnings about full disks, with advice (see :mod:`bankweb.orchestration.disks`). Usually empty.
-``experiments``
-    Experiments (such as benchmarks) that are running or queued on the site's bank. See
-    :meth:`bankweb.orchestration.experiments.Experiments.row`.
-``csp_nonce``
-    The nonce that the Content Security Policy requires of inline scripts, such as the import map.
-``live_path``
-    ``/ws/live/``, the websocket path of :mod:`bankweb.observatory.consumers`.
-``actor``
-    The name of the signed-in user, or "".
-``role``
-    The role of that user: ``viewer``, ``operator`` or ``admin``.
-``navigation``
-    The entries of :data:`NAVIGATION`.
-``here``, ``here_link``
-    The navigation entry and its link to which the page belongs, or None.
-
-Django adds ``request``, ``messages`` and ``csrf_token``.
-
-URL names for ``{% url %}`` include the following, with their arguments in parentheses:
-
-* The bank: ``cluster``, ``consensus-first``, ``consensus`` (cluster), ``transactions``, ``transaction`` (id).
-* Test sets: ``testsets``, ``testset`` (run), ``testset-next`` (run), ``testset-skip`` (run),
-  ``testset-print`` (run).
-* Actions: ``node-action`` (node, action), ``link-fault``, ``heal``, ``reset``.
-* Others: ``help``, ``sign-in``, ``sign-out``, ``api-docs``, ``api-schema``.
-
-An htmx request, which has the header ``HX-Request``, gets an HTML fragment instead of the whole page. Each
-view documents its fragment. Fragments also get ``messages``, so that htmx can update the toasts with an
-out-of-band swap. If the request changed something, the response has an ``HX-Trigger`` header:
-
-* ``transaction-kept`` if the list of transactions changed.
-* ``nodes-changed`` after an action on nodes or links.
+An htmx request gets an HTML fragment instead of the whole page. Fragments also get ``messages``, so that htmx
+can update the toasts with an out-of-band swap. If the request changed something, the response has the header
+``HX-Trigger``: ``transaction-kept`` for the list of transactions, ``nodes-changed`` for nodes and links.
 """
 
 from __future__ import annotations

@@ -45,6 +45,7 @@ import asyncio
 import logging
 import secrets
 import time
+from functools import cache
 from typing import Any, Final
 
 import msgspec
@@ -59,7 +60,7 @@ from bankweb.orchestration import disks, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.experiments import experiments
-from bankweb.orchestration.node_connections import IDLE_HZ, LIVE_HZ, connections
+from bankweb.orchestration.node_connections import IDLE_HZ, LIVE_HZ, Listener, connections
 from consensus.protocol.types import NodeId
 from consensus.trace import events, fold, schema
 from consensus.trace.causes import Causes
@@ -84,7 +85,7 @@ _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 """The parts of the displayed state that come from the site and not from the nodes."""
 
 
-class LiveFeed:
+class LiveFeed(Listener):
     """Numbers, folds and records all events of this process, and sends them to browsers."""
 
     def __init__(self) -> None:
@@ -351,17 +352,11 @@ def now_us() -> int:
     return time.time_ns() // 1_000
 
 
-_live: LiveFeed | None = None
-
-
+@cache
 def live_feed() -> LiveFeed:
-    global _live  # noqa: PLW0603  (one per process)
-    if _live is None:
-        _live = LiveFeed()
-        connections().listeners.append(_live)
-    return _live
+    feed = LiveFeed()
+    connections().listeners.append(feed)
+    return feed
 
 
-def forget() -> None:
-    global _live  # noqa: PLW0603
-    _live = None
+forget = live_feed.cache_clear

@@ -29,7 +29,6 @@ from bankweb.rest.parsers import body_file
 from bankweb.tasks import finish, start
 from consensus.trace.events import JUDGED, NODE_STATUS, TraceError
 from consensus.trace.reader import Recording
-from consensus.trace.recorder import SEGMENT_SUFFIX
 
 SUMMARY_TIMEOUT_S: Final = 0.7
 """How long a page waits for recordings to be summarized.
@@ -142,7 +141,7 @@ async def save(request: HttpRequest, recording: str) -> HttpResponse:
     except (TraceError, recordings.FullError) as error:
         messages.error(request, f"Not saved: {error}.")
         return redirect("recordings")
-    saved_id = path.name.removesuffix(SEGMENT_SUFFIX)
+    saved_id = recordings.id_of(path)
     await action_log.record(actor_of(request), "recording", {"id": saved_id}, "ok")
     start(_summarize(path))
     messages.success(request, "The recording is saved; it stays until it is deleted.")

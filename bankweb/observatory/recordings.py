@@ -86,6 +86,10 @@ def find(name: str) -> Path | None:
     return run_folder if run_folder.is_dir() and any(run_folder.glob(f"*{SEGMENT_SUFFIX}")) else None
 
 
+def id_of(path: Path) -> str:
+    return path.name.removesuffix(SEGMENT_SUFFIX)
+
+
 def paths() -> list[Path]:
     root = folder()
     if not root.is_dir():
@@ -138,7 +142,7 @@ def read_summary(path: Path) -> dict[str, Any]:
     label = labels.read(path)
     playback_start = start if label.contents is None else max(start, label.contents.opens)
     return {
-        "id": path.name.removesuffix(SEGMENT_SUFFIX),
+        "id": id_of(path),
         "name": labels.name_of(label, header),
         "opens": playback_start,
         "run": header["run"],
@@ -236,6 +240,13 @@ def gzip_pieces(path: Path) -> Iterator[bytes]:
     yield compressed.getvalue()
 
 
+def state_before(recording: Recording, time_us: int) -> dict[str, Any]:
+    try:
+        return recording.state_at_time(time_us - 1)
+    except TraceError:  # nothing is known before the recording begins
+        return folding.begin(recording.header)
+
+
 def export_pieces(path: Path, form: str, first: int | None, last: int | None) -> Iterator[bytes]:
     """Yield the section from ``first`` to ``last`` in the export format ``form``.
 
@@ -248,11 +259,7 @@ def export_pieces(path: Path, form: str, first: int | None, last: int | None) ->
     recording = Recording(path)
     start, end, _, _ = _cached_span(path, recording)
     first = start if first is None else max(start, first)
-    try:
-        state = recording.state_at_time(first - 1)
-    except TraceError:
-        # The section begins where the recording does, so there is no earlier state.
-        state = folding.begin(recording.header)
+    state = state_before(recording, first)
     events = recording.between(first, end if last is None else last)
     piece = bytearray()
     for line in EXPORT_FORMATS[form].export(recording.header, state, events):
@@ -292,6 +299,15 @@ def upload(file: IO[bytes]) -> Path:
     decoded_lines = checking.validate_recording(file)
     header = next(decoded_lines)
     return _store(header, (_encode(line) + b"\n" for line in chain((header,), decoded_lines)))
+
+
+def add(file: IO[bytes], name: str = "") -> str:
+    """:func:`upload` a recording that the site has made, close ``file``, and return the recording's id."""
+    with file:
+        path = upload(file)
+    if name:
+        labels.rename(path, name)
+    return id_of(path)
 
 
 def _store(header: dict[str, Any], lines: Iterable[bytes]) -> Path:

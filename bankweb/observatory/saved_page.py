@@ -20,9 +20,9 @@ from django.dispatch import Signal
 from django.http import HttpRequest
 from django.template.loader import render_to_string
 
+from bankweb.observatory.recordings import state_before
 from bankweb.rest.problems import Problem
-from consensus.trace import fold
-from consensus.trace.events import TraceError, TraceEvent
+from consensus.trace.events import TraceEvent
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 
@@ -99,10 +99,7 @@ def _module_data_urls() -> dict[str, str]:
 def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int) -> str:
     """The data that ``saved.js`` serves: a gzipped JSON object, in Base64."""
     recording = Recording(path)
-    try:
-        state = recording.state_at_time(first - 1)
-    except TraceError:
-        state = fold.begin(recording.header)  # nothing is known before the start
+    state = state_before(recording, first)
     events: list[TraceEvent] = []
     for _, line in recording.raw_between(first, last):
         events.append(msgspec.json.decode(line))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from functools import cache
 from typing import Any, Final
 
@@ -18,12 +18,13 @@ from django.http import HttpRequest
 
 from bankweb import store
 from bankweb.identity.sign_in import person_of_key
+from bankweb.tasks import start
 
 _log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 30.0
 
-CloseSocket = Callable[[], Awaitable[None]]
+CloseSocket = Callable[[], Coroutine[Any, Any, None]]
 
 
 class OpenSockets:
@@ -33,7 +34,6 @@ class OpenSockets:
         self._callbacks_by_session: dict[str, set[CloseSocket]] = {}
         self._polling_task: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._closing_tasks: set[asyncio.Future[None]] = set()
 
     def add(self, session_key: str, close: CloseSocket) -> None:
         self._callbacks_by_session.setdefault(session_key, set()).add(close)
@@ -54,9 +54,7 @@ class OpenSockets:
 
     def _close_sockets(self, session_key: str) -> None:
         for close in self._callbacks_by_session.pop(session_key, set()):
-            task = asyncio.ensure_future(close())
-            self._closing_tasks.add(task)
-            task.add_done_callback(self._closing_tasks.discard)
+            start(close())
 
     async def _poll_sessions(self) -> None:
         while self._callbacks_by_session:

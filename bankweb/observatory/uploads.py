@@ -21,7 +21,6 @@ from bankweb.identity import action_log
 from bankweb.observatory import labels, recordings
 from bankweb.runs.jobs import Jobs
 from consensus.trace.events import TraceError
-from consensus.trace.recorder import SEGMENT_SUFFIX
 
 _log = logging.getLogger(__name__)
 
@@ -149,7 +148,7 @@ def _save_recording(file: IO[bytes], upload: Upload) -> str:
         file.seek(0)
         path = recordings.upload(io.BufferedReader(_ProgressReader(file, size, upload)))
     labels.contents(path)  # summarizes the contents, from which the default name is derived
-    return path.name.removesuffix(SEGMENT_SUFFIX)
+    return recordings.id_of(path)
 
 
 @cache

@@ -159,10 +159,10 @@ async def reset(actor: str, scenario: str = "") -> str:
 
 async def _claim_and_reset(actor: str, scenario: str) -> str:
     running_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
-    reported = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
+    reported = connections().incarnation
     try:
         async with Claim(connections().ask).held(running_nodes, "A reset from the site") as present:
-            incarnation = max(present, *reported) + 1
+            incarnation = max(present, reported) + 1
             operation = partial(_reset, running_nodes, incarnation)
             await _run_logged(actor, "reset", {"incarnation": incarnation}, operation, scenario)
     except BankBusyError as error:

@@ -20,8 +20,6 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row, state_of
 from bankweb.rest.bodies import read_body
 from bankweb.rest.cursors import page_body
-from bankweb.rest.fields import read_query, require_empty_body
-from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
@@ -32,7 +30,6 @@ class Views(BankView):
     @documented("NEW-VIEWs of every cluster (PrintView)", schemas.ViewsPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The leader changes (NEW-VIEWs) since the last reset, at most 1,000, and each node's state."""
-        read_query(request)
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
         return answer(page_body(request, list(rows)))
@@ -68,7 +65,6 @@ class ExperimentsNow(BankView):
 
         They run one at a time, except that a benchmark and a redistribution may run together.
         """
-        read_query(request)
         return answer(experiments().row())
 
 
@@ -76,7 +72,6 @@ class Performance(BankView):
     @documented("Throughput and latency (Performance)", schemas.Performance)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Latencies at the leaders, from a request's arrival to its reply, and the counters of all nodes."""
-        read_query(request)
         await processes.refresh()
         queried_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
         counters_per_node = await asyncio.gather(*(_fetch_counters(node) for node in queried_nodes))
@@ -101,8 +96,6 @@ class PerformanceReset(BankView):
     @documented("Set the counters to zero", schemas.Done, errors=(409, 413, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Resets the counters of every connected node."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         return answer({"result": await actions.reset_counters(actor_of(request))})
 
 
@@ -132,7 +125,6 @@ class Links(BankView):
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """The fault replaces any earlier fault on this link. A body with only `from` and `to` heals it."""
-        read_query(request)
         link = read_body(request, schemas.Link)
         for name, node in (("from", link.source), ("to", link.target)):
             if node not in topology().nodes:
@@ -148,8 +140,6 @@ class Heal(BankView):
     @documented("End every fault", schemas.Done, errors=(409, 413, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Heals all links, recovers failed nodes, resumes paused nodes and restarts killed nodes."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         return answer({"result": await actions.heal(actor_of(request), actions.scenario_of(request))})
 
 
@@ -160,8 +150,5 @@ class Reset(BankView):
 
         Responds when every running node has confirmed. Killed nodes reset when they are started again.
         """
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         result = await actions.reset(actor_of(request), actions.scenario_of(request))
-        incarnation = max(int(view.status.get("incarnation") or 0) for view in connections().nodes.values())
-        return answer({"result": result, "incarnation": incarnation})
+        return answer({"result": result, "incarnation": connections().incarnation})

@@ -47,7 +47,6 @@ def links() -> list[FaultyLink]:
 
 
 def active() -> list[dict[str, Any]]:
-    """The active faults of nodes and links. :mod:`bankweb.observatory.context` describes the keys."""
     node_faults: list[dict[str, Any]] = []
     for node in topology().nodes:
         state = nodes.state_of(node)

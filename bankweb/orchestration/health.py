@@ -26,7 +26,6 @@ from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import disks, processes, schemas
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_rows, node_rows
-from bankweb.rest.fields import read_query
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
@@ -43,7 +42,6 @@ class Live(BankView):
     @documented("Is the site alive?", schemas.Health)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Open to every visitor; checks only the site's process."""
-        read_query(request)
         return answer({"status": "ok"})
 
 
@@ -59,7 +57,6 @@ class Ready(BankView):
 
         Open to every visitor, but only signed-in users see addresses and folders.
         """
-        read_query(request)
         try:
             await store.read(_ping)
         except DatabaseError as error:
@@ -108,7 +105,6 @@ class Metrics(BankView):
     @documented("Figures for Prometheus", {(200, "text/plain"): OpenApiTypes.STR})
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Node counters as `bank_…_total{node,cluster}`, node state as gauges, and the site's counters."""
-        read_query(request)
         await processes.refresh()
         return HttpResponse(generate_latest(_registry), CONTENT_TYPE_LATEST)
 

@@ -11,13 +11,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
-from typing import Any, Final, Protocol
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import cache
+from typing import Any, Final
 
 from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
 from bankweb.rest.problems import Problem
+from bankweb.tasks import start
 from consensus.client.errors import OperatorError
 from consensus.client.pending_commands import PendingCommands
 from consensus.protocol import codec
@@ -37,21 +39,21 @@ CLOSE_SILENT: Final = 4410
 _DEFAULT_DETACH_REASON: Final = "its control connection ended"
 
 Send = Callable[[bytes], Awaitable[None]]
-Close = Callable[[int], Awaitable[None]]
+Close = Callable[[int], Coroutine[Any, Any, None]]
 """Closes a websocket with the given close code."""
 
 
-class Listener(Protocol):
+class Listener:
+    """Receives the reports of nodes on the event loop; must not block. Override what is of interest."""
+
     def on_report(
-        self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
+        self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int, /
     ) -> None:
-        """``node`` has sent a report. ``dropped`` is the number of events that it left out."""
+        """``dropped`` is the number of events that the node left out."""
 
-    def on_connect(self, node: NodeId) -> None:
-        """The control connection of ``node`` opened."""
+    def on_connect(self, node: NodeId) -> None: ...
 
-    def on_disconnect(self, node: NodeId) -> None:
-        """The control connection of ``node`` ended."""
+    def on_disconnect(self, node: NodeId) -> None: ...
 
     def on_event(self, event: dict[str, Any]) -> None:
         """The site itself has emitted a trace event. The event has no sequence number yet."""
@@ -102,7 +104,6 @@ class NodeConnections:
         self._liveness_task: asyncio.Task[None] | None = None
         self._report_hz = IDLE_HZ
         self._detail_level = 0
-        self._background_tasks: set[asyncio.Task[Any]] = set()
 
     # --- connections, as opened and closed by the websocket consumer --------
 
@@ -114,14 +115,14 @@ class NodeConnections:
         view.pulse.beat(self.silence_clock.seconds())
         if old_connection is not None:
             old_connection.commands.fail(_not_connected(old_connection.node))
-            self._run_in_background(old_connection.close(CLOSE_REPLACED))
+            start(old_connection.close(CLOSE_REPLACED))
         if self._liveness_task is None or self._liveness_task.done():
             self._liveness_task = asyncio.get_running_loop().create_task(
                 self._close_silent_connections(), name="liveness"
             )
         for listener in self.listeners:
             listener.on_connect(connection.node)
-        self._run_in_background(self._send_report_settings(connection.node))
+        start(self._send_report_settings(connection.node))
 
     def detach(self, connection: Connection, why: str = _DEFAULT_DETACH_REASON) -> None:
         view = self.nodes[connection.node]
@@ -130,6 +131,11 @@ class NodeConnections:
             view.connection, view.disconnect_reason = None, why
             for listener in self.listeners:
                 listener.on_disconnect(connection.node)
+
+    @property
+    def incarnation(self) -> int:
+        """The highest one that a node has reported."""
+        return max(int(view.status.get("incarnation") or 0) for view in self.nodes.values())
 
     def is_up(self, node: NodeId) -> bool:
         """Whether ``node`` is connected and has reported recently."""
@@ -163,7 +169,7 @@ class NodeConnections:
             duration_text = "" if view.age_s is None else f" for {view.age_s:.0f} s"
             _log.warning("node %d is silent%s; its connection is closed", node, duration_text)
             self.detach(connection, f"nothing has come from it{duration_text}")
-            self._run_in_background(connection.close(CLOSE_SILENT))
+            start(connection.close(CLOSE_SILENT))
 
     def handle_message(self, connection: Connection, message: Any) -> bool:
         """Handle a message from a node. Return False if its type is not one that nodes may send."""
@@ -226,7 +232,7 @@ class NodeConnections:
             return
         self._report_hz, self._detail_level = hz, level
         for node in self.connected():
-            self._run_in_background(self._send_report_settings(node))
+            start(self._send_report_settings(node))
 
     async def _send_report_settings(self, node: NodeId) -> None:
         try:
@@ -239,26 +245,14 @@ class NodeConnections:
         for listener in self.listeners:
             listener.on_event(event)
 
-    def _run_in_background(self, awaitable: Any) -> None:
-        task = asyncio.ensure_future(awaitable)
-        self._background_tasks.add(task)
-        task.add_done_callback(self._background_tasks.discard)
-
 
 def _not_connected(node: NodeId) -> Problem:
     return Problem("unavailable", f"node {node} is not connected to the site; is it running?")
 
 
-_connections: NodeConnections | None = None
-
-
+@cache
 def connections() -> NodeConnections:
-    global _connections  # noqa: PLW0603  (one per process)
-    if _connections is None:
-        _connections = NodeConnections()
-    return _connections
+    return NodeConnections()
 
 
-def forget() -> None:
-    global _connections  # noqa: PLW0603
-    _connections = None
+forget = connections.cache_clear

@@ -1,16 +1,4 @@
-"""The state of each node, as rows for pages and REST.
-
-:func:`node_row` returns a dict with these keys:
-
-``state``
-    ``up``, ``failed`` (cut off by the ``fail`` action), ``paused``, ``killed`` (on purpose), or ``down`` (not
-    connected, or silent).
-``actions``
-    the actions that are possible in the current state, in this order: ``fail``, ``recover``, ``kill``,
-    ``restart``, ``pause``, ``resume``.
-``reason``
-    why it is down, if that is known; "" in every other state.
-"""
+"""The state of each node, as rows for pages and REST (:class:`bankweb.orchestration.schemas.Node`)."""
 
 from __future__ import annotations
 

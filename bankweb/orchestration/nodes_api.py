@@ -12,8 +12,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import CALL_DEADLINE_S, connections
 from bankweb.orchestration.nodes import cluster_rows, node_row, node_rows
 from bankweb.rest.cursors import CURSOR, LIMIT, page_body
-from bankweb.rest.fields import Param, read_query, require_empty_body
-from bankweb.rest.parsers import read_bytes
+from bankweb.rest.fields import Param, read_query
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
@@ -42,7 +41,6 @@ class Clusters(BankView):
 
         If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
         """
-        read_query(request)
         await processes.refresh()
         return answer(page_body(request, cluster_rows()))
 
@@ -51,7 +49,6 @@ class Nodes(BankView):
     @documented("List nodes", schemas.NodePage)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The state that each node last reported. For a connected node, it is at most a second old."""
-        read_query(request)
         await processes.refresh()
         return answer(page_body(request, node_rows()))
 
@@ -131,7 +128,6 @@ class NodeLocks(BankView):
 
         Only the leader has waiting transactions; the list is empty on other nodes.
         """
-        read_query(request)
         _require_node(node)
         return answer({"node": node, **await connections().call(node, "locks")})
 
@@ -144,7 +140,6 @@ class NodeWal(BankView):
         The response also lists the unfinished decisions. This cluster made them as coordinator, and some
         participant has not acknowledged them yet.
         """
-        read_query(request)
         _require_node(node)
         return answer({"node": node, **await connections().call(node, "wal")})
 
@@ -153,7 +148,6 @@ class NodeExport(BankView):
     @documented("Export a node's accounts", schemas.NodeExport, errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
         """All accounts of the node as one document."""
-        read_query(request)
         _require_node(node)
         accounts: list[dict[str, Any]] = []
         first_applied_slot: int | None = None
@@ -180,25 +174,15 @@ def account_document(row: list[int]) -> dict[str, int]:
     return {"id": number, "balance": balance, "version": version, "epoch": epoch}
 
 
-class _NodeAction(BankView):
-    action = ""
-
-    async def _act(self, request: HttpRequest, node: int) -> HttpResponse:
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
-        scenario = actions.scenario_of(request)
-        result = await actions.act_on_node(actor_of(request), node, self.action, scenario)
-        return answer({"result": result})
-
-
 def _node_action(action: str, summary: str, description: str) -> Any:
 
-    async def post(self: _NodeAction, request: HttpRequest, node: int) -> HttpResponse:
-        return await self._act(request, node)
+    async def post(self: BankView, request: HttpRequest, node: int) -> HttpResponse:
+        result = await actions.act_on_node(actor_of(request), node, action, actions.scenario_of(request))
+        return answer({"result": result})
 
     post.__doc__ = description
     documented_post = documented(summary, schemas.Done, errors=(404, 409, 413, 503))(post)
-    return type(f"Node{action.title()}", (_NodeAction,), {"action": action, "post": documented_post})
+    return type(f"Node{action.title()}", (BankView,), {"post": documented_post})
 
 
 NODE_ACTIONS: Final = {

@@ -9,6 +9,8 @@ response has the header ``HX-Trigger: nodes-changed``.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
+
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
@@ -24,11 +26,7 @@ from bankweb.store import StoreError
 
 @require_POST
 async def node_action(request: HttpRequest, node: int, action: str) -> HttpResponse:
-    try:
-        text = await actions.act_on_node(actor_of(request), node, action)
-    except (Problem, StoreError) as error:
-        return _respond_with_message(request, messages.ERROR, str(error))
-    return _respond_with_message(request, messages.SUCCESS, text)
+    return await _act(request, actions.act_on_node(actor_of(request), node, action))
 
 
 @require_POST
@@ -37,28 +35,24 @@ async def link_fault(request: HttpRequest) -> HttpResponse:
     if not form.is_valid():
         text = "; ".join(f"{field}: {' '.join(errors)}" for field, errors in form.errors.items())
         return _respond_with_message(request, messages.ERROR, text)
-    try:
-        text = await actions.set_link(actor_of(request), form.links())
-    except (Problem, StoreError) as error:
-        return _respond_with_message(request, messages.ERROR, str(error))
-    return _respond_with_message(request, messages.SUCCESS, text)
+    return await _act(request, actions.set_link(actor_of(request), form.links()))
 
 
 @require_POST
 async def heal(request: HttpRequest) -> HttpResponse:
-    try:
-        text = await actions.heal(actor_of(request))
-    except (Problem, StoreError) as error:
-        return _respond_with_message(request, messages.ERROR, str(error))
-    return _respond_with_message(request, messages.SUCCESS, text)
+    return await _act(request, actions.heal(actor_of(request)))
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def reset(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return render(request, "reset.html")
+    return await _act(request, actions.reset(actor_of(request)))
+
+
+async def _act(request: HttpRequest, action: Awaitable[str]) -> HttpResponse:
     try:
-        text = await actions.reset(actor_of(request))
+        text = await action
     except (Problem, StoreError) as error:
         return _respond_with_message(request, messages.ERROR, str(error))
     return _respond_with_message(request, messages.SUCCESS, text)

@@ -10,14 +10,14 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from consensus.protocol.types import NodeId
 
 _log = logging.getLogger(__name__)
 
 
-class FirstConnectionListener:
-    """Runs ``work`` when the first node connects, and ignores all other notifications."""
+class FirstConnectionListener(Listener):
+    """Runs ``work`` when the first node connects, since Daphne has no start-up hook."""
 
     def __init__(self, work: Callable[[], Awaitable[Any]]) -> None:
         self._work = work
@@ -32,14 +32,6 @@ class FirstConnectionListener:
             await self._work()
         except Exception:
             _log.exception("a startup task failed")
-
-    def on_disconnect(self, node: NodeId) -> None: ...
-
-    def on_report(
-        self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
-    ) -> None: ...
-
-    def on_event(self, event: dict[str, Any]) -> None: ...
 
 
 def run_at_first_connection(work: Callable[[], Awaitable[Any]]) -> None:

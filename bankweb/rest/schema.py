@@ -115,7 +115,7 @@ def documented(
     errors: Sequence[int] = (),
     more: dict[int, Any] | None = None,
 ) -> Callable[[View], View]:
-    """Describe a handler for the schema.
+    """Describe a handler for the schema, and for :class:`BankView`, which refuses what is not described.
 
     Args:
         summary: one sentence; the handler's docstring has the details.
@@ -134,4 +134,12 @@ def documented(
         titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)
         responses[status, CONTENT_TYPE] = OpenApiResponse(ProblemDocument, titles)
     parameters = [param.documented() if isinstance(param, Param) else param for param in params]
-    return extend_schema(summary=summary, request=body, responses=responses, parameters=parameters)
+    describe = extend_schema(summary=summary, request=body, responses=responses, parameters=parameters)
+
+    def decorate(handler: View) -> View:
+        vars(handler)["has_query"] = any(isinstance(param, Param) for param in params)
+        vars(handler)["has_body"] = body is not None
+        described: View = describe(handler)
+        return described
+
+    return decorate

@@ -8,7 +8,10 @@ from typing import Any
 import msgspec
 from adrf.views import APIView
 from django.http import HttpRequest, HttpResponse
+from django.utils.http import content_disposition_header
 
+from bankweb.rest.fields import read_query, require_empty_body
+from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, from_exception, to_response
 
 _encoder = msgspec.json.Encoder()
@@ -40,6 +43,10 @@ class BankView(APIView):
             if request.method == "OPTIONS" or handler is None:
                 raise _method_not_allowed(request, self.allowed_methods)
             self.check_permissions(self.request)
+            if not getattr(handler, "has_query", True):
+                read_query(request)
+            if request.method not in ("GET", "HEAD") and not getattr(handler, "has_body", True):
+                require_empty_body(request, read_bytes(request))
             response: HttpResponse = await handler(request, *args, **kwargs)
         except Exception as error:
             response = to_response(from_exception(error))
@@ -52,6 +59,11 @@ def answer(body: Any, status: int = 200, headers: dict[str, str] | None = None) 
 
 def raw_answer(body: bytes, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
     return HttpResponse(body, "application/json", status, headers=headers)
+
+
+def attachment(content: str | bytes, media_type: str, file_name: str) -> HttpResponse:
+    headers = {"Content-Disposition": content_disposition_header(True, file_name)}
+    return HttpResponse(content, f"{media_type}; charset=utf-8", headers=headers)
 
 
 def _method_not_allowed(request: HttpRequest, allowed: list[str]) -> Problem:

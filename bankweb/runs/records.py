@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Generic, TypeVar
 
 from django.db import models
+from django.http import Http404
 
 from bankweb import store
 from bankweb.decisions import write_and_confirm
@@ -145,6 +146,13 @@ class Records(Generic[Row]):
         if row is None:
             raise Problem("not_found", f"there is no {self._noun} {key!s:.40}")
         return row
+
+    async def find_or_404(self, key: int | str) -> Row:
+        """:meth:`find` for pages."""
+        try:
+            return await self.find(key)
+        except Problem as problem:
+            raise Http404(problem.detail) from problem
 
     async def newest(self, limit: int, before: int | None = None) -> list[Row]:
         """The newest runs, with the ``figures`` in place of the deferred fields.

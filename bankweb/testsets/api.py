@@ -13,8 +13,7 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.bodies import members, read_body
 from bankweb.rest.cursors import page_body
-from bankweb.rest.fields import Param, read_query, require_empty_body
-from bankweb.rest.parsers import read_bytes
+from bankweb.rest.fields import Param, read_query
 from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer, raw_answer
@@ -35,7 +34,6 @@ class Testsets(BankView):
     @documented("List the runs of test files", schemas.TestsetRunPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Newest first. The last 20 runs are stored, or fewer if their files are very large."""
-        read_query(request)
         return answer(page_body(request, [run.summary() for run in runs().newest_first()]))
 
     @documented("Add a test file", schemas.TestsetRun, body=schemas.TestsetFile, errors=(409, 503))
@@ -45,7 +43,6 @@ class Testsets(BankView):
         A malformed file is rejected with the `line` and `column` of the error. If a set does not fit the
         requested sizes, it runs on the smallest bank that suits it, and the `notes` of its report say so.
         """
-        read_query(request)
         run = await _add_run(read_body(request, schemas.TestsetFile))
         await action_log.record(actor_of(request), "testset", {"run": run.id, "name": run.name}, "ok")
         return answer(run.summary())
@@ -75,7 +72,6 @@ class TestsetDetail(BankView):
     @documented("A run with its reports", schemas.TestsetRunDetail, errors=(404,))
     async def get(self, request: HttpRequest, run: int) -> HttpResponse:
         """The progress of the run, and the report of each finished set."""
-        read_query(request)
         test_run = runs().get(run)
         return raw_answer(await asyncio.to_thread(lambda: msgspec.json.encode(test_run.document())))
 
@@ -84,8 +80,6 @@ class TestsetNext(BankView):
     @documented("Run the next set", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """Starts the set and returns immediately. Poll the run until its state is `ready` or `failed`."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         runs().next(test_run)
         await action_log.record(actor_of(request), "testset-next", {"run": run}, "begun")
@@ -96,8 +90,6 @@ class TestsetSkip(BankView):
     @documented("Skip the next set", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """Advances to the following set without running this one."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         skipped_set_number = runs().skip(test_run)
         await action_log.record(
@@ -113,8 +105,6 @@ class TestsetStop(BankView):
 
         Returns once the bank is stopped. Calling `next` then runs the stopped set again.
         """
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         await runs().stop(test_run)
         await action_log.record(actor_of(request), "testset-stop", {"run": run}, "ok")
@@ -128,8 +118,6 @@ class TestsetReshard(BankView):
 
         Once this has finished, the run's field `resharded` lists the moved accounts.
         """
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         runs().reshard(test_run)
         await action_log.record(actor_of(request), "testset-reshard", {"run": run}, "begun")
@@ -140,8 +128,6 @@ class TestsetRelease(BankView):
     @documented("Release the bank", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """A private bank is stopped. The live bank is released, and its faults are healed."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         await runs().release(test_run)
         await action_log.record(actor_of(request), "testset-release", {"run": run}, "ok")

@@ -14,7 +14,7 @@ import asyncio
 import io
 import logging
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import cache, partial
 from typing import Final
 
 from bankweb.orchestration.bank import topology as live_topology
@@ -151,13 +151,13 @@ class Runs:
     def skip(self, run: Run) -> int:
         """Skip the next set; returns its number."""
         test_set = self._require_next_set(run)
-        run.finished_sets.append(FinishedSet(test_set, None, run.topology))
-        run.next_index, run.guess = run.next_index + 1, None
-        run.commands_finished = 0
-        self._write_in_background(
-            partial(stored_runs.store_result, run.id, run.finished_sets[-1].to_stored())
-        )
+        self._finish_set(run, FinishedSet(test_set, None, run.topology))
         return test_set.number
+
+    def _finish_set(self, run: Run, finished: FinishedSet) -> None:
+        run.finished_sets.append(finished)
+        run.next_index, run.guess, run.commands_finished = run.next_index + 1, None, 0
+        self._write_in_background(partial(stored_runs.store_result, run.id, finished.to_stored()))
 
     async def stop(self, run: Run) -> None:
         """Stop the running set or PrintReshard, and release the bank. The stopped set can be run again."""
@@ -261,13 +261,8 @@ class Runs:
         except (*_EXPECTED_ERRORS, Problem) as error:
             await self._fail_set(run, str(error) or type(error).__name__)
         else:
-            run.finished_sets.append(FinishedSet(test_set, report, run.topology, run.guess))
-            run.next_index, run.guess = run.next_index + 1, None
-            run.commands_finished = 0
+            self._finish_set(run, FinishedSet(test_set, report, run.topology, run.guess))
             run.state = "ready"
-            self._write_in_background(
-                partial(stored_runs.store_result, run.id, run.finished_sets[-1].to_stored())
-            )
             self._restart_idle_timer(run)
 
     async def _bank_for_set(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
@@ -312,19 +307,14 @@ class Runs:
             experiments().release_bank(run.experiment)
 
 
-_runs: Runs | None = None
-
-
+@cache
 def runs() -> Runs:
-    global _runs  # noqa: PLW0603  (one instance per process; close() discards it)
-    if _runs is None:
-        _runs = Runs()
-    return _runs
+    return Runs()
 
 
 async def close() -> None:
     """Stop the running set and its bank. The runs stay in the data folder."""
-    global _runs
-    if _runs is not None:
-        open_runs, _runs = _runs, None
-        await open_runs.close()
+    if runs.cache_info().currsize:
+        closing = runs()
+        runs.cache_clear()
+        await closing.close()

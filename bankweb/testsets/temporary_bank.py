@@ -25,7 +25,6 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.ports import free_ports
 from consensus.supervisor.temporary_bank import private_bank, without_settings
 from consensus.trace.events import TraceError
-from consensus.trace.recorder import SEGMENT_SUFFIX
 
 RECORDING_PREFIX: Final = "testset-"
 RECORDINGS_MAX: Final = 20
@@ -73,8 +72,7 @@ class PrivateBank:
 
 def _keep_recording(path: Path) -> str:
     recordings.trim_saved(RECORDING_PREFIX, RECORDINGS_MAX)
-    with path.open("rb") as file:
-        return recordings.upload(file).name.removesuffix(SEGMENT_SUFFIX)
+    return recordings.add(path.open("rb"))
 
 
 async def open_bank(topology: Topology) -> PrivateBank:

@@ -48,4 +48,4 @@ async def kill_site() -> None:
         old_unstored._held.clear()
         old_unstored.retry()
         unstored.unstored.cache_clear()
-    gateway._gateway = None
+    gateway.gateway.cache_clear()

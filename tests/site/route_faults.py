@@ -278,7 +278,7 @@ async def end_process(injector: FaultInjector) -> None:
     for module in (node_connections, processes, live):
         module.forget()
     faults.forget_links()
-    runs._runs = None
+    runs.runs.cache_clear()
     for cached_factory in (
         experiments.experiments, ambient.ambient, benchmarks, lab, latency.watch, traffic.gatherer,
         service.redistributions, trigger.trigger,

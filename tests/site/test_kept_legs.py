@@ -8,7 +8,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.db import connection
 
-from bankweb.ledger import records
+from bankweb.ledger import account_order, records
 from bankweb.ledger.records import Ended
 from tests.site.fakes import Site
 
@@ -39,7 +39,7 @@ def test_transactions_of_an_older_database_are_found_by_account_after_migration(
         executor = MigrationExecutor(connection)
         executor.migrate(executor.loader.graph.leaf_nodes())
     tx_ids_by_account = {
-        account: [row.tx for row in records.page(before=99, limit=9, outcome="", account=account)]
+        account: [entry.tx for entry in account_order.stored_entries(account)]
         for account in (21, 7, 700, 2, 1)
     }
     assert tx_ids_by_account == {21: ["1", "0"], 7: ["0"], 700: ["1"], 2: ["2"], 1: []}
@@ -55,7 +55,7 @@ async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings
     await sync_to_async(records.store_transactions)(transactions[:-50])
     await sync_to_async(records.store_transactions)(transactions[-50:])
     assert await KeptLeg.objects.acount() == 2 * 100  # two legs for each remaining transaction
-    rows = await sync_to_async(records.page)(before=10**9, limit=1_000, outcome="", account=3)
+    rows = await sync_to_async(account_order.stored_entries)(3)
     assert [row.tx for row in rows] == [
         transaction.tx for transaction in reversed(transactions[-100:]) if 3 in transaction.legs[::2]
     ]

@@ -1,1 +1,1 @@
-"""Tags of the templates that show scenarios."""
+"""Empty. Django searches this package, so it cannot be an alias in :mod:`consensus.former_names`."""
