@@ -15,8 +15,7 @@ from django.utils.html import escape
 from django.views.decorators.http import require_safe
 
 from bankweb.ledger import history as stored_transactions
-from bankweb.ledger.account_history import History, history_of
-from bankweb.ledger.balance_chart import chart_of
+from bankweb.ledger.account_history import History, chart_of, history_of
 from bankweb.ledger.replicas import replicas_of
 from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed

@@ -32,12 +32,12 @@ from channels.routing import ProtocolTypeRouter
 from django.urls import path, re_path
 
 from bankweb import store
-from bankweb.benchmarks.records import records as benchmark_records
+from bankweb.benchmarks.models import records as benchmark_records
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.roles import open_to_all, open_to_viewers
 from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler
-from bankweb.lab.records import records as lab_records
+from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
 from bankweb.ledger import bulks, gateway, resolver, steps, unstored
 from bankweb.ledger.ambient import ambient
@@ -45,7 +45,7 @@ from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
-from bankweb.orchestration.startup import run_at_first_connection
+from bankweb.orchestration.node_connections import run_at_first_connection
 from bankweb.redistribution import owners
 from bankweb.redistribution.partitions import partitions
 from bankweb.redistribution.partitions import records as partition_records

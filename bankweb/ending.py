@@ -11,10 +11,10 @@ from django.shortcuts import redirect, render
 from django.urls import resolve
 from django.views.decorators.http import require_POST
 
-from bankweb.benchmarks.records import records as benchmark_records
+from bankweb.benchmarks.models import records as benchmark_records
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity import action_log
-from bankweb.lab.records import records as lab_records
+from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
 from bankweb.orchestration.experiments import BENCHMARK, REDISTRIBUTION, SCENARIO, Experiment, experiments
 from bankweb.redistribution import records as redistribution_records

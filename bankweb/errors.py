@@ -21,7 +21,7 @@ from django.views.decorators.csrf import requires_csrf_token
 from bankweb.database_errors import describe_database_error
 from bankweb.identity.gate import is_api, originating_page_url
 from bankweb.internals import skip_error_log
-from bankweb.ledger.unsent import form_with_values, is_transfer, resume_url
+from bankweb.ledger.forms import form_with_values, is_transfer, resume_url
 from bankweb.rest.problems import KINDS, RETRY_AFTER_S, Problem, to_response
 from bankweb.store import StoreError
 

@@ -16,8 +16,7 @@ from drf_spectacular.types import OpenApiTypes
 
 from bankweb import store
 from bankweb.benchmarks import replays, schemas
-from bankweb.benchmarks.models import Benchmark
-from bankweb.benchmarks.records import records
+from bankweb.benchmarks.models import Benchmark, records
 from bankweb.benchmarks.schemas import NAME_MAX, BenchmarkRequest
 from bankweb.benchmarks.service import PRIVATE, SHOWN, benchmarks
 from bankweb.identity.action_log import actor_of

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from django.db import models
 
-from bankweb.runs.records import Run
+from bankweb.runs.records import Records, Run
 
 
 class Benchmark(Run):
@@ -17,3 +19,12 @@ class Benchmark(Run):
     machine = models.JSONField(default=dict)
     course = models.JSONField(default=list)
     """The measurements over time. Each is [elapsed seconds, operations per second, p50 ms, p99 ms]."""
+
+
+records: Final = Records(
+    Benchmark,
+    "benchmark",
+    kept_max=500,
+    deferred=("course", "result"),
+    figures={"tps": "result__throughput_tps", "p99_ms": "result__latency_ms__p99"},
+)

@@ -16,8 +16,7 @@ from django.conf import settings
 from django.urls import reverse
 
 from bankweb.benchmarks import replays
-from bankweb.benchmarks.models import Benchmark
-from bankweb.benchmarks.records import records
+from bankweb.benchmarks.models import Benchmark, records
 from bankweb.orchestration.experiments import BENCHMARK, Experiment
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes

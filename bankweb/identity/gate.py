@@ -10,7 +10,10 @@ URL without the token.
 
 from __future__ import annotations
 
-from typing import Any
+import re
+from functools import lru_cache
+from html import escape
+from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
 from asgiref.sync import markcoroutinefunction
@@ -18,10 +21,10 @@ from django.contrib.auth.models import AnonymousUser
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
-from django.urls import reverse
+from django.urls import Resolver404, resolve, reverse
 
-from bankweb.identity import disabled_forms, origins, sign_in, tokens
-from bankweb.identity.roles import Person, Role, refusal, required_roles_of
+from bankweb.identity import origins, sign_in, tokens
+from bankweb.identity.roles import UNMARKED, Person, RequiredRoles, Role, refusal, required_roles_of
 from bankweb.internals import skip_csrf_check
 from bankweb.middleware import Handler
 from bankweb.rest.body_limit import refusal as body_too_large_response
@@ -66,7 +69,7 @@ class Gate:
                 _set_user(request, person)
         response = await self.get_response(request)
         if Role.NOBODY < request.role < Role.ADMIN:  # a viewer or an operator
-            disabled_forms.disable(request, response, Person(request.user, request.role))
+            disable_forms(request, response, Person(request.user, request.role))
         return response
 
     async def process_view(
@@ -134,3 +137,44 @@ def _url_without_token(request: HttpRequest) -> str:
     # A path that begins with two slashes would name another host.
     path = "/" + request.path.lstrip("/")
     return f"{path}?{query.urlencode()}" if query else path
+
+
+# --- forms that the user may not submit -----------------------------------------------------------
+# The URLconf defines the role that each form's target requires, so templates need no permission checks.
+# The content of a forbidden form is wrapped in a disabled ``fieldset``, which works without JavaScript. The
+# fieldset's ``title`` tells the user why the form is disabled.
+
+_POST_FORM: Final = re.compile(
+    r'(<form\b(?=[^>]*\smethod="post")[^>]*>)(.*?)(</form>)', re.DOTALL | re.IGNORECASE
+)
+_ACTION_ATTRIBUTE: Final = re.compile(r'\saction="([^"]*)"')
+
+
+def disable_forms(request: HttpRequest, response: HttpResponse, person: Person) -> None:
+    """Disable the forms in an HTML response that ``person`` may not submit."""
+    if response.streaming or not response.get("Content-Type", "").startswith("text/html"):
+        return
+
+    def disable_if_forbidden(form_match: re.Match[str]) -> str:
+        start_tag, content, end_tag = form_match.groups()
+        action = _ACTION_ATTRIBUTE.search(start_tag)
+        path = urlsplit(action[1]).path if action else ""
+        required_role = _required_roles(path or request.path_info).changing  # the role for POST
+        if person.role >= required_role:
+            return form_match[0]
+        reason = escape(refusal(person, required_role))
+        fieldset = f'<fieldset class="not-allowed" disabled title="{reason}">{content}</fieldset>'
+        return f"{start_tag}{fieldset}{end_tag}"
+
+    html = response.content.decode()
+    new_html = _POST_FORM.sub(disable_if_forbidden, html)
+    if new_html != html:
+        response.content = new_html.encode()
+
+
+@lru_cache(maxsize=1_000)
+def _required_roles(path: str) -> RequiredRoles:
+    try:
+        return required_roles_of(resolve(path).func)
+    except Resolver404:
+        return UNMARKED

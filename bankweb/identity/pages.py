@@ -1,14 +1,24 @@
-"""The pages for signing in and out."""
+"""The pages for signing in and out, and for personal API tokens."""
 
 from __future__ import annotations
 
-from django.http import HttpRequest, HttpResponse
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django import forms
+from django.conf import settings
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.http import require_http_methods, require_POST
 
+from bankweb.identity import action_log, personal_tokens
 from bankweb.identity import sign_in as sessions
+from bankweb.identity.action_log import actor_of
 from bankweb.identity.passwords import TooManyAttemptsError
+from bankweb.identity.tokens import from_header
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -45,3 +55,61 @@ async def sign_out(request: HttpRequest) -> HttpResponse:
 def _local_path(request: HttpRequest, path: str) -> str:
     hosts = {request.get_host()}
     return path if url_has_allowed_host_and_scheme(path, hosts, require_https=request.is_secure()) else "/"
+
+
+class TokenForm(forms.Form):
+    name = forms.CharField(label="What is it for?", max_length=80)
+    days = forms.IntegerField(
+        label="Valid for, in days", min_value=1, max_value=personal_tokens.DAYS_MAX, initial=30
+    )
+
+
+@require_http_methods(["GET", "HEAD", "POST"])
+async def tokens(request: HttpRequest) -> HttpResponse:
+    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``."""
+    is_bank_token_user = actor_of(request) == settings.BANK_ACTOR
+    form, new_token = TokenForm(), ""
+    valid_tokens = (
+        [] if is_bank_token_user else await sync_to_async(personal_tokens.valid_tokens_of)(request.user)
+    )
+    if request.method == "POST":
+        _require_password_session(request, is_bank_token_user)
+        form = TokenForm(request.POST)
+        if form.is_valid() and len(valid_tokens) >= personal_tokens.TOKENS_MAX:
+            form.add_error(None, f"You have {len(valid_tokens)} tokens; revoke one first.")
+        if form.is_valid():
+            name, days = form.cleaned_data["name"], form.cleaned_data["days"]
+            new_token = await sync_to_async(personal_tokens.make)(request.user, name, days)
+            await action_log.record(actor_of(request), "token", {"name": name, "days": days}, "ok")
+            valid_tokens = await sync_to_async(personal_tokens.valid_tokens_of)(request.user)
+            form = TokenForm()
+    context: dict[str, Any] = {
+        "form": form,
+        "made": new_token,
+        "rows": valid_tokens,
+        "is_shared": is_bank_token_user,
+    }
+    response = render(request, "tokens.html", context)
+    response["Cache-Control"] = "no-store"
+    return response
+
+
+@require_POST
+async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
+    """``/tokens/<digest>/revoke/``: revoke one of the user's tokens and redirect to the list of tokens."""
+    _require_password_session(request, is_bank_token_user=actor_of(request) == settings.BANK_ACTOR)
+    name = await sync_to_async(personal_tokens.revoke)(request.user, digest)
+    if not name:
+        raise Http404("you have no such token")
+    await action_log.record(actor_of(request), "token-revoke", {"name": name}, "ok")
+    messages.success(request, f"The token “{name}” is revoked.")
+    return redirect("tokens")
+
+
+def _require_password_session(request: HttpRequest, is_bank_token_user: bool) -> None:
+    """Refuse the request unless the user signed in with a password.
+
+    Otherwise a token could be used to create a second token that stays valid longer than the first.
+    """
+    if is_bank_token_user or from_header(request.META.get("HTTP_AUTHORIZATION", "")) is not None:
+        raise PermissionDenied("tokens are made and revoked by people who sign in with their password")

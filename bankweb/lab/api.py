@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import Any
 
 from django.http import HttpRequest, HttpResponse
+from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import requests, schemas
 from bankweb.lab.lessons import lessons
-from bankweb.lab.models import SCENARIO, Verdict
-from bankweb.lab.records import KEPT_MAX as STORED_RUNS_MAX
-from bankweb.lab.records import records
+from bankweb.lab.models import KEPT_MAX as STORED_RUNS_MAX
+from bankweb.lab.models import REPORT, SCENARIO, Verdict, records
 from bankweb.lab.service import lab
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView, answer, attachment
+from consensus.course.report import htmlfile
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import without_placeholders
@@ -133,3 +135,28 @@ class VerdictNext(BankView):
         if not has_resumed:
             raise Problem("conflict", f"verdict {verdict} is not waiting for step {step}; see progress.waits")
         return answer(summary(row))
+
+
+async def _load_report(verdict: int) -> dict[str, Any]:
+    row = await records.find(verdict)
+    if row.kind != REPORT or row.result is None:
+        raise Problem("conflict", f"verdict {verdict} is {row.status} and has no report")
+    return dict(row.result)
+
+
+class ReportHtml(BankView):
+    @documented("A report as one HTML file", {(200, "text/html"): OpenApiTypes.STR}, errors=(404, 409))
+    async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
+        """The course's report form, filled in with the results. The verdict must be of kind `report`."""
+        report = await _load_report(verdict)
+        content = await asyncio.to_thread(htmlfile.render_html, report)
+        return attachment(content, "text/html", f"report-{verdict}.html")
+
+
+class ReportJson(BankView):
+    @documented("A report as JSON", {(200, "application/json"): OpenApiTypes.OBJECT}, errors=(404, 409))
+    async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
+        """The output of `manage.py report --json`, as a file."""
+        report = await _load_report(verdict)
+        content = await asyncio.to_thread(json.dumps, report, ensure_ascii=False, indent=1)
+        return attachment(content, "application/json", f"report-{verdict}.json")

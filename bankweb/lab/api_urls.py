@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.lab import api, report_api
+from bankweb.lab import api
 
 urlpatterns = [
     path("scenarios/", open_to_viewers(api.ScenarioList.as_view()), name="api-scenarios"),
@@ -16,12 +16,12 @@ urlpatterns = [
     ),
     path(
         "verdicts/<int:verdict>/report.html",
-        open_to_viewers(report_api.ReportHtml.as_view()),
+        open_to_viewers(api.ReportHtml.as_view()),
         name="api-report-html",
     ),
     path(
         "verdicts/<int:verdict>/report.json",
-        open_to_viewers(report_api.ReportJson.as_view()),
+        open_to_viewers(api.ReportJson.as_view()),
         name="api-report-json",
     ),
 ]

@@ -6,7 +6,7 @@ from typing import Final
 
 from django.db import models
 
-from bankweb.runs.records import Run
+from bankweb.runs.records import Records, Run
 
 SIMULATION: Final = "simulation"
 VERIFY: Final = "verify"
@@ -24,3 +24,7 @@ class Verdict(Run):
 
     It is a separate column so that lists can show it without loading the whole result.
     """
+
+
+KEPT_MAX: Final = 200
+records: Final = Records(Verdict, "verdict", kept_max=KEPT_MAX, deferred=("result",))

@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import json
 import zlib
+from collections import OrderedDict
+from functools import cache
 from itertools import pairwise
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from django.http import HttpRequest
 from django.urls import reverse
 
 from bankweb.lab.estimates import runs_ahead
 from bankweb.lab.models import Verdict
-from bankweb.lab.predictions import guesses
 from bankweb.lab.service import PRIVATE, SHOWN, is_step_by_step, lab, runs_on_live_bank
 from bankweb.observatory import recordings
 from bankweb.orchestration.bank import topology
@@ -172,3 +174,42 @@ def _current_activity(row: Verdict) -> str:
 
 def _is_waiting_step_clicked(row: Verdict) -> bool:
     return bool(row.progress.get("waits", {}).get("clicked"))
+
+
+RUNS_MAX: Final = 50
+GUESSES_MAX: Final = 5_000
+"""Maximum number of guesses per run, across all visitors."""
+CHARS_MAX: Final = 40
+"""A longer guess is cut to this length."""
+
+
+class Guesses:
+    """The visitors' predictions, by run, browser session and step. They are only in memory."""
+
+    def __init__(self) -> None:
+        self._guesses_by_run: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
+
+    def store_guess(self, run: int, visitor: str, step: int, value: str) -> None:
+        """Store a guess unless it is empty. Only the guesses of the newest ``RUNS_MAX`` runs are retained."""
+        run_guesses = self._guesses_by_run.setdefault(run, {})
+        value = value.strip()
+        has_room = len(run_guesses) < GUESSES_MAX or (visitor, step) in run_guesses
+        if value and visitor and has_room:
+            run_guesses[visitor, step] = value[:CHARS_MAX]
+        while len(self._guesses_by_run) > RUNS_MAX:
+            self._guesses_by_run.popitem(last=False)
+
+    def of_visitor(self, run: int, visitor: str) -> dict[int, str]:
+        run_guesses = self._guesses_by_run.get(run, {})
+        return {step: guess for (guesser, step), guess in run_guesses.items() if guesser == visitor}
+
+
+def visitor(request: HttpRequest) -> str:
+    """The session key that identifies a visitor, or "" for an API client without a session."""
+    session: Any = getattr(request, "session", None)
+    return getattr(session, "session_key", None) or ""
+
+
+@cache
+def guesses() -> Guesses:
+    return Guesses()

@@ -15,10 +15,8 @@ from typing import Any, Final
 from django.conf import settings
 from django.urls import reverse
 
-from bankweb.lab import lessons, progress, reports
-from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict
-from bankweb.lab.records import records
-from bankweb.lab.verdicts import verdict_of
+from bankweb.lab import lessons, reports
+from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict, records
 from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.experiments import SCENARIO as SCENARIO_EXPERIMENT
@@ -120,7 +118,7 @@ class Lab(Processes[Verdict]):
     def on_progress(self, row: Verdict, line: dict[str, Any]) -> None:
         previous_progress = row.progress
         if row.kind == SCENARIO:
-            row.progress = progress.apply_line(previous_progress, line)
+            row.progress = apply_line(previous_progress, line)
             # On the live bank, mark the start ("begins") and the result ("step") of each step in the trace.
             if "begins" in line and (experiment := self.experiment(row)) is not None:
                 experiments().mark_started(experiment)  # from now on, resets of the bank are refused
@@ -181,6 +179,69 @@ class Lab(Processes[Verdict]):
         finally:
             path.unlink(missing_ok=True)
         return ""
+
+
+OK: Final = "ok"
+VIOLATION: Final = "violation"
+
+
+def verdict_of(kind: str, result: dict[str, Any]) -> str:
+    if kind == VERIFY:
+        # "available" is false if the bank was unavailable for longer than the allowed time.
+        has_passed = result["verdict"] == "ok" and result["available"]
+    elif kind == SCENARIO:
+        has_passed = result["ok"]
+    elif kind == REPORT:
+        has_passed = result["passed"] == len(result["cases"])
+    else:  # a simulation
+        has_passed = not result["failures"]
+    return OK if has_passed else VIOLATION
+
+
+def apply_line(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
+    """Return ``progress`` updated with one line of output, which has been parsed from JSON.
+
+    The result may have the keys below. A name in parentheses is the class in
+    :mod:`consensus.scenarios.runner` whose JSON form is stored under that key.
+
+    * ``steps``: the finished steps (``Done``).
+    * ``answers``: the correct answers to the questions asked so far (``Answer``).
+    * ``prepares``: a sentence about the preparations before the first step.
+    * ``begins``: the caption of the running step.
+    * ``doing``: a sentence about that step's progress.
+    * ``waits``: the step that waits for a click (``WaitingStep``). The lab's service adds the key
+      ``clicked`` to it once the visitor has clicked.
+    * ``first``: the index of the step that the last click started.
+    * ``of``: the total number of steps.
+    * ``looked``: the state of the nodes before the next step (``NodesSnapshot``).
+    * ``balances``: the ``balances`` of every such snapshot, by the number of steps that were finished then.
+    """
+    # "prepares", "begins" and "doing" describe only the current moment, so they are not carried over.
+    carried_over = {"steps": progress.get("steps", [])}
+    carried_over |= {
+        name: progress[name]
+        for name in ("answers", "looked", "balances", "first", "of", "waits")
+        if name in progress
+    }
+    match line:
+        case {"begins": caption}:
+            if "waits" in carried_over:  # a click has started this step
+                carried_over["first"] = carried_over.pop("waits")["step"]
+            return carried_over | {"begins": caption}
+        case {"doing": text}:
+            return progress | {"doing": text}
+        case {"step": finished_step}:
+            return carried_over | {"steps": [*carried_over["steps"], finished_step]}
+        case {"waits": waiting_step}:
+            return carried_over | {"waits": waiting_step, "of": waiting_step["of"]}
+        case {"answer": answer}:
+            return carried_over | {"answers": [*progress.get("answers", ()), answer]}
+        case {"looked": snapshot}:
+            balances = {**progress.get("balances", {}), str(len(carried_over["steps"])): snapshot["balances"]}
+            return carried_over | {"looked": snapshot, "balances": balances}
+        case {"prepares": text}:
+            return carried_over | {"prepares": text}
+    return carried_over
 
 
 def _mark_in_trace(text: str, at_us: int) -> None:

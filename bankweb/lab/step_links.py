@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
+import re
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
 from urllib.parse import urlencode
 
+import msgspec
+from django.conf import settings
 from django.urls import reverse
+
+from consensus.simulation.stepping.failed_run import FailedRun
 
 
 def link(board: dict[str, str], moves: list[str], **more: str) -> str:
@@ -12,3 +20,41 @@ def link(board: dict[str, str], moves: list[str], **more: str) -> str:
     moves_parameter = {"moves": ",".join(moves)} if moves else {}
     query = board | moves_parameter | more
     return f"{reverse('step')}?{urlencode(query, safe=',')}" if query else reverse("step")
+
+
+# --- failed simulations, stored so that a short URL opens them ------------------------------------
+
+KEPT_MAX: Final = 1_000
+_NAME_PATTERN: Final = re.compile(r"[0-9a-f]{12}")
+"""A run's name is the first 12 hex digits of the SHA-256 hash of its JSON."""
+
+
+def store_run(run: FailedRun) -> str:
+    """Store ``run`` and return the URL that replays it. Deletes the oldest runs if there are too many.
+
+    Raises:
+        OSError: the data folder is not writable.
+    """
+    data = msgspec.json.encode(run)
+    name = sha256(data).hexdigest()[:12]
+    folder = _folder()
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / f"{name}.json").write_bytes(data)
+    oldest_first = sorted(folder.glob("*.json"), key=lambda path: path.stat().st_mtime)
+    for path in oldest_first[:-KEPT_MAX]:
+        path.unlink(missing_ok=True)
+    return f"{reverse('step')}?run={name}"
+
+
+def find(name: str) -> FailedRun | None:
+    """The run stored under ``name``; None if it is missing or was stored in an incompatible format."""
+    if not _NAME_PATTERN.fullmatch(name):
+        return None
+    try:
+        return msgspec.json.decode((_folder() / f"{name}.json").read_bytes(), type=FailedRun)
+    except (FileNotFoundError, msgspec.DecodeError):
+        return None
+
+
+def _folder() -> Path:
+    return Path(settings.BANK_DATA) / "lab" / "runs"

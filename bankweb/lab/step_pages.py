@@ -25,7 +25,7 @@ from django.views.decorators.http import require_POST, require_safe
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.lab import failed_runs
+from bankweb.lab import step_links
 from bankweb.lab.step_links import link
 from bankweb.lab.stepping import Player, failed_run_player, player
 from bankweb.observatory import recordings
@@ -53,7 +53,7 @@ async def step(request: HttpRequest) -> HttpResponse:
     """
     board, moves = _parse_board(request.GET), _parse_moves(request.GET)
     rule_name = board.get("rule", "")
-    failed_run = await asyncio.to_thread(failed_runs.find, board["run"]) if "run" in board else None
+    failed_run = await asyncio.to_thread(step_links.find, board["run"]) if "run" in board else None
     if "run" in board and failed_run is None:
         error_context = {"rules": RULES, "problem": RUN_GONE_MESSAGE, "start": reverse("step")}
         return render(request, "step.html", error_context, status=404)
@@ -157,7 +157,7 @@ async def record(request: HttpRequest) -> HttpResponse:
     board, moves = _parse_board(request.POST), _parse_moves(request.POST)
     rule_name = board.get("rule", "")
     try:
-        failed_run = await asyncio.to_thread(failed_runs.find, board["run"]) if "run" in board else None
+        failed_run = await asyncio.to_thread(step_links.find, board["run"]) if "run" in board else None
         if "run" in board and failed_run is None:
             raise Problem("not_found", RUN_GONE_MESSAGE)
         view = await asyncio.to_thread(

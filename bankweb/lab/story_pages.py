@@ -13,10 +13,8 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import lessons, requests
-from bankweb.lab.models import SCENARIO, Verdict
-from bankweb.lab.predictions import guesses, visitor
-from bankweb.lab.records import records
-from bankweb.lab.scenario_panel import scenario_panel
+from bankweb.lab.models import SCENARIO, Verdict, records
+from bankweb.lab.scenario_panel import guesses, scenario_panel, visitor
 from bankweb.lab.schemas import ScenarioRequest
 from bankweb.lab.service import PRIVATE, lab, recording_path
 from bankweb.orchestration.bank import topology

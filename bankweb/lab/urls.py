@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.lab import pages, report_page, step_pages, story_pages
+from bankweb.lab import pages, step_pages, story_pages
 
 urlpatterns = [
     path("lab/", open_to_viewers(pages.lab), name="lab"),
@@ -18,7 +18,7 @@ urlpatterns = [
     path(
         "lab/lessons/<slug:name>/delete/", open_to_operators(story_pages.delete_lesson), name="lesson-delete"
     ),
-    path("report/", open_to_viewers(report_page.report), name="report"),
+    path("report/", open_to_viewers(pages.report), name="report"),
     path("lab/<int:verdict>/", open_to_viewers(pages.verdict), name="verdict"),
     path("lab/<int:verdict>/panel/", open_to_viewers(story_pages.panel), name="scenario-panel"),
     path("lab/<int:verdict>/trace/", open_to_viewers(story_pages.trace), name="scenario-trace"),

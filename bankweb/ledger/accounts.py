@@ -1,4 +1,4 @@
-"""The REST API for accounts: list them, summarise a range, read one, and compare its replicas."""
+"""The REST API for accounts: list them, summarise a range, read one, compare its replicas, audit all."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from drf_spectacular.utils import OpenApiParameter
 from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway, has_any_account_moved
 from bankweb.ledger.replicas import owner_of, replicas_of
+from bankweb.orchestration import cuts
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node
@@ -216,3 +217,48 @@ class AccountReplicas(BankView):
         A node in the state `failed` still answers, with its outdated balance.
         """
         return answer(await replicas_of(account))
+
+
+TOTALS_ONLY: Final = Param(
+    "totals", "bool", "Return only the totals, without the list of accounts.", default=False
+)
+
+
+class Audit(BankView):
+    @documented(
+        "Count all money in one consistent cut",
+        schemas.Audit,
+        params=(TOTALS_ONLY,),
+        errors=(503,),
+    )
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """Each cluster appends a marker to its log, and together the markers define the cut.
+
+        A transaction counts in all of its clusters or in none, so the total is exact even during transfers.
+        The cut does not preserve real-time order: if two transactions share no account, the cut may include
+        either one without the other.
+
+        Returns 503 while a cluster has no majority.
+        """
+        query = read_query(request, TOTALS_ONLY)
+        cut = await cuts.take(accounts=not query["totals"])
+        body = {
+            "number": cut.number,
+            "incarnation": cut.incarnation,
+            "total": cut.total,
+            "expected": topology().initial_balance * topology().accounts,
+            "in_flight": cut.in_flight,
+            "cut": [
+                {
+                    "cluster": report.cluster,
+                    "slot": report.slot,
+                    "accounts": report.accounts,
+                    "balances": report.balances,
+                    "prepared": len(report.prepared),
+                }
+                for report in cut.reports
+            ],
+        }
+        if cut.accounts is not None:
+            body["accounts"] = [row._asdict() for row in cut.accounts]
+        return answer(body)

@@ -19,13 +19,21 @@ from typing import Any, Final, NamedTuple
 
 from django.conf import settings
 from django.db import Error as DatabaseError
+from django.http import HttpRequest, HttpResponse
 
-from bankweb.ledger import switches
+from bankweb import store
+from bankweb.identity import action_log
+from bankweb.identity.action_log import actor_of
+from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway
+from bankweb.ledger.models import Switch
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import Listener, connections
+from bankweb.rest.bodies import read_body
 from bankweb.rest.problems import Problem
+from bankweb.rest.schema import documented
+from bankweb.rest.views import BankView, answer
 from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError
 from bankweb.tasks import finish
@@ -124,7 +132,7 @@ class Ambient(Listener):
         database applies. If the database has no value, the traffic is on only if the setting is ``fresh``.
         """
         setting = settings.BANK_AMBIENT
-        stored_value = None if setting in ("on", "off") else await switches.read(SWITCH_NAME)
+        stored_value = None if setting in ("on", "off") else await read_switch(SWITCH_NAME)
         self._set_switch(setting in ("on", "fresh") if stored_value is None else stored_value)
 
     async def switch(self, *, on: bool, actor: str) -> None:
@@ -137,7 +145,7 @@ class Ambient(Listener):
 
     async def _store_and_set_switch(self, on: bool, actor: str) -> None:
         try:
-            await switches.write(SWITCH_NAME, on=on, actor=actor)
+            await write_switch(SWITCH_NAME, on=on, actor=actor)
         except StoreError:
             # The write may have committed before the connection broke. So read the value back in the
             # background, and report the error only if the new value is not confirmed in time.
@@ -152,7 +160,7 @@ class Ambient(Listener):
         """Wait until the database can be read, then apply ``on`` if that is the stored value."""
         while True:
             try:
-                stored_value = await switches.read(SWITCH_NAME)
+                stored_value = await read_switch(SWITCH_NAME)
             except DatabaseError:
                 await asyncio.sleep(SWITCH_POLL_S)
             else:
@@ -278,3 +286,49 @@ def ambient() -> Ambient:
     traffic = Ambient()
     connections().listeners.append(traffic)
     return traffic
+
+
+# --- the stored switch ----------------------------------------------------------------------------
+
+
+async def read_switch(name: str) -> bool | None:
+    row = await store.read(lambda: Switch.objects.filter(pk=name).first())
+    return None if row is None else bool(row.on)
+
+
+async def write_switch(name: str, *, on: bool, actor: str) -> None:
+    """Store the state of a switch, and record in the action log that the user ``actor`` has set it.
+
+    Both writes are in one database transaction, so the log always agrees with the stored state.
+    """
+    log_entry = action_log.entry(actor, name, {"on": on}, "ok")
+    switch_write = (_save_rows, Switch(name=name, on=on))  # a handler and the item that it writes
+    await store.writer().write_together(switch_write, log_entry)
+
+
+def _save_rows(rows: list[Any]) -> list[None]:
+    for row in rows:
+        row.save()
+    return [None] * len(rows)
+
+
+# --- REST -----------------------------------------------------------------------------------------
+
+
+class AmbientTraffic(BankView):
+    @documented("Ambient traffic", schemas.Ambient)
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """The site itself sends ten transfers per second, so that pages always show activity."""
+        return answer(ambient().row())
+
+    @documented(
+        "Turn ambient traffic on or off",
+        schemas.Ambient,
+        body=schemas.AmbientSwitch,
+        errors=(503,),
+    )
+    async def post(self, request: HttpRequest) -> HttpResponse:
+        """The choice is stored, so it survives a restart of the site."""
+        switch = read_body(request, schemas.AmbientSwitch)
+        await ambient().switch(on=switch.on, actor=actor_of(request))
+        return answer(ambient().row())

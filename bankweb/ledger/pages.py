@@ -16,9 +16,8 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import bulks, history, keys, sending
 from bankweb.ledger.ambient import ambient
-from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm
-from bankweb.ledger.lookup import look_up
-from bankweb.ledger.unsent import form_with_values, resume_url
+from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
+from bankweb.ledger.history import look_up
 from bankweb.observatory import recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes

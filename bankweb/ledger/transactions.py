@@ -7,7 +7,7 @@ from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import batches, history, keys, requests, schemas, sending
-from bankweb.ledger.lookup import look_up, look_up_by_key
+from bankweb.ledger.history import look_up, look_up_by_key
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
 from bankweb.orchestration.bank import topology

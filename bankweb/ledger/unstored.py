@@ -5,7 +5,7 @@ database is locked, full or unreachable. :meth:`Unstored.store` waits up to :dat
 the write has not succeeded by then, it is retried in the background.
 
 Until it is stored, an answer is *pending*, and can be looked up here by its transaction id or its
-Idempotency-Key. After a failed write, the answer is also saved in a spill file (:mod:`bankweb.ledger.spill`).
+Idempotency-Key. After a failed write, the answer is also saved in a file (:class:`Spill`).
 If the site restarts, its next process reads that file and resumes the retries.
 """
 
@@ -16,7 +16,11 @@ import datetime
 import logging
 import sqlite3
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import cache, partial
+from pathlib import Path
+from queue import Empty, SimpleQueue
 from typing import Any, Final
 
 import msgspec
@@ -24,7 +28,6 @@ from django.conf import settings
 
 from bankweb.ledger import records
 from bankweb.ledger.records import BatchEnded, Claiming, Ended
-from bankweb.ledger.spill import Spill
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.store import Handler, StoreError, writer
@@ -52,6 +55,74 @@ FILE: Final = "unstored.sqlite3"
 
 
 TimedEnded = tuple[Ended, datetime.datetime]
+
+
+_Change = tuple[str, bytes | None]
+"""A name and its new body; None deletes the item."""
+
+
+class Spill:
+    """Named items of bytes in an SQLite file. A separate thread writes and syncs each change."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._queued_changes: SimpleQueue[_Change] = SimpleQueue()
+        self._unwritten_changes: list[_Change] = []
+        """Changes taken from the queue, oldest first. If a write fails, they stay here for the next write."""
+        self._executor: ThreadPoolExecutor | None = None
+
+    def load(self) -> dict[str, bytes]:
+        """The stored items in insertion order. This blocks while it reads the file."""
+        if not self._path.exists():
+            return {}
+        try:
+            with closing(self._connect()) as connection:
+                return dict(connection.execute("SELECT name, body FROM item ORDER BY rowid"))
+        except sqlite3.Error as error:
+            _log.error(
+                "%s cannot be read, so answers from the previous site process may be missing: %s",
+                self._path,
+                error,
+            )
+            return {}
+
+    async def change(self, name: str, body: bytes | None) -> None:
+        """Store ``body`` under ``name``. If ``body`` is None, delete the item instead.
+
+        Raises:
+            sqlite3.Error: the write failed.
+        """
+        if self._executor is None:
+            self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-spill")
+        self._queued_changes.put((name, body))
+        await asyncio.get_running_loop().run_in_executor(self._executor, self._write_changes)
+
+    def close(self) -> None:
+        executor, self._executor = self._executor, None
+        if executor is not None:
+            executor.shutdown()
+
+    def _connect(self) -> sqlite3.Connection:
+        connection = sqlite3.connect(self._path)
+        connection.execute("CREATE TABLE IF NOT EXISTS item (name TEXT PRIMARY KEY, body BLOB NOT NULL)")
+        return connection
+
+    def _write_changes(self) -> None:
+        """Write all waiting changes in one transaction. An earlier call may have written them already."""
+        changes = self._unwritten_changes
+        try:
+            while True:
+                changes.append(self._queued_changes.get_nowait())
+        except Empty:
+            if not changes:
+                return
+        # ``closing`` closes the connection; using ``connection`` itself as a context manager commits.
+        with closing(self._connect()) as connection, connection:
+            for name, body in changes:
+                connection.execute("DELETE FROM item WHERE name = ?", (name,))
+                if body is not None:
+                    connection.execute("INSERT INTO item VALUES (?, ?)", (name, body))
+        changes.clear()
 
 
 class _Spilled(msgspec.Struct):

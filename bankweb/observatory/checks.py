@@ -4,9 +4,14 @@
     At the same slot, all nodes of a cluster have the same state hash.
 ``Σ balances constant``
     The balances of all accounts, plus the money in flight between clusters, add up to the initial total. The
-    check reads a *cut*, a consistent snapshot of all clusters, so it is exact even during transfers.
-``2PC atomic``, ``locks drained``
-    See :mod:`bankweb.observatory.crosschecks`.
+    check reads a consistent cut, so it is exact even during transfers.
+``2PC atomic``
+    Each participant has the outcome (committed or aborted) that the coordinator decided. The nodes are not
+    queried at the same moment, so a difference counts only if two checks in a row find it.
+``locks drained``
+    No prepared transaction holds its locks in a cluster for longer than :data:`LOCK_TIME_MAX_S` while that
+    cluster and the coordinator have leaders. If either has no majority, holding the locks is correct. Other
+    participants do not matter, because the coordinator aborts if their votes do not arrive.
 ``disks have room``
     See :mod:`bankweb.orchestration.disks`. This check runs every second, and its result is sent only when it
     changes. Pages show the result as a banner.
@@ -15,13 +20,16 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from collections.abc import Callable
 from typing import Any, Final
 
-from bankweb.observatory.crosschecks import Atomic, Locks, verdict
 from bankweb.orchestration import cuts, disks
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.nodes import cluster_row
 from bankweb.rest.problems import Problem
+from consensus.protocol.types import ClusterId, NodeId
 
 EVERY_S: Final = 5.0
 DISKS_EVERY_S: Final = 1.0
@@ -116,3 +124,146 @@ async def balances_constant() -> dict[str, Any] | None:
     if cut.total != expected_total:
         detail += f"; it should be {expected_total}"
     return verdict("Σ balances constant", detail, ok=cut.total == expected_total)
+
+
+# --- two-phase commit -----------------------------------------------------------------------------
+
+LOCK_TIME_MAX_S: Final = 15.0
+"""The longest acceptable lock time. It exceeds the wait for 2PC votes, even if that includes an election."""
+REMEMBERED_MAX: Final = 10_000
+"""Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
+_IDS_PER_QUERY_MAX: Final = 500
+_EXAMPLES_MAX: Final = 3
+
+
+def verdict(name: str, detail: str, *, ok: bool = True) -> dict[str, Any]:
+    return {"k": "check", "name": name, "ok": ok, "detail": detail}
+
+
+def leaders() -> dict[ClusterId, NodeId]:
+    rows = [cluster_row(cluster) for cluster in topology().clusters]
+    return {row["id"]: row["leader"] for row in rows if row["leader"]}
+
+
+class Atomic:
+    def __init__(self) -> None:
+        self._counted_ids: dict[str, None] = {}
+        """The ids of the transactions that were counted, oldest first. The dict serves as an ordered set."""
+        self._compared_count = 0
+        self._previous_mismatches: set[tuple[str, ClusterId]] = set()
+
+    async def run_check(self) -> dict[str, Any] | None:
+        leader_by_cluster = leaders()
+        # For each coordinator and transaction: the participants, each with its outcome.
+        participant_outcomes: dict[ClusterId, dict[str, list[tuple[ClusterId, dict[str, Any]]]]] = {}
+        for cluster, node in leader_by_cluster.items():
+            # The query "ends" lists under "finished" the outcomes that this cluster has as a participant.
+            reply = await connections().ask(node, "ends")
+            for outcome in (reply or {}).get("finished", ()):
+                outcomes_by_tx = participant_outcomes.setdefault(outcome["coordinator"], {})
+                outcomes_by_tx.setdefault(outcome["tx"], []).append((cluster, outcome))
+        mismatches: dict[tuple[str, ClusterId], str] = {}
+        for coordinator, outcomes_by_tx in participant_outcomes.items():
+            coordinator_node = leader_by_cluster.get(coordinator)
+            if coordinator_node is None:
+                continue
+            # Given transaction ids, the same query lists under "known" the coordinator's decisions on them.
+            tx_ids = sorted(outcomes_by_tx)[:_IDS_PER_QUERY_MAX]
+            reply = await connections().ask(coordinator_node, "ends", txs=tx_ids)
+            for decision in (reply or {}).get("known", ()):
+                self._count_once(decision["tx"])
+                for cluster, outcome in outcomes_by_tx[decision["tx"]]:
+                    if differs(outcome, decision):
+                        outcome_names = {False: "aborted", True: "committed"}
+                        mismatches[decision["tx"], cluster] = (
+                            f"{decision['tx']} {outcome_names[outcome['commit']]} in cluster {cluster}, "
+                            f"{outcome_names[decision['commit']]} in cluster {coordinator}"
+                        )
+        confirmed_keys = sorted(mismatches.keys() & self._previous_mismatches)
+        self._previous_mismatches = set(mismatches)
+        if confirmed_keys:
+            return verdict(
+                "2PC atomic", "; ".join(mismatches[key] for key in confirmed_keys[:_EXAMPLES_MAX]), ok=False
+            )
+        if not self._compared_count:
+            return None
+        return verdict(
+            "2PC atomic", f"{self._compared_count} transactions had the same outcome in all their clusters"
+        )
+
+    def _count_once(self, tx: str) -> None:
+        if tx in self._counted_ids:
+            return
+        self._compared_count += 1
+        self._counted_ids[tx] = None
+        if len(self._counted_ids) > REMEMBERED_MAX:
+            del self._counted_ids[next(iter(self._counted_ids))]
+
+
+def differs(row: dict[str, Any], known: dict[str, Any]) -> bool:
+    """Whether a participant's outcome (``row``) contradicts the coordinator's decision (``known``).
+
+    A transaction can be retried, and ``number`` identifies the attempt. A participant may still show the
+    abort of an earlier attempt after the coordinator has committed a later one. That is not a contradiction.
+
+    The coordinator's ``number`` is None once all participants have acknowledged its decision. From then on,
+    every difference is a contradiction.
+    """
+    if row["commit"] == known["commit"]:
+        return False
+    return row["commit"] or known["number"] is None or known["number"] == row["number"]
+
+
+class Locks:
+    """The check ``locks drained``: measures how long transactions hold their locks.
+
+    ``clock`` returns a monotonic time in seconds.
+    """
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._held_since: dict[tuple[ClusterId, str], float] = {}
+
+    async def run_check(self) -> dict[str, Any] | None:
+        leader_by_cluster = leaders()
+        now = self._clock()
+        # A holder is a pair (cluster, transaction): the transaction holds locks in that cluster.
+        coordinator_by_holder: dict[tuple[ClusterId, str], ClusterId] = {}
+        reply_count = 0
+        for cluster, node in leader_by_cluster.items():
+            reply = await connections().ask(node, "locks")
+            if reply is not None:
+                reply_count += 1
+                coordinator_by_holder |= {
+                    (cluster, lock["tx"]): lock["coordinator"] for lock in reply["locks"]
+                }
+        if not reply_count:
+            return None
+        self._held_since = {holder: self._held_since.get(holder, now) for holder in coordinator_by_holder}
+        blocked_holders = [
+            holder
+            for holder, coordinator in coordinator_by_holder.items()
+            if coordinator not in leader_by_cluster
+        ]
+        for holder in blocked_holders:
+            # Two-phase commit blocks while the coordinator has no leader, so that time does not count.
+            self._held_since[holder] = now
+        stuck_holders = sorted(
+            holder for holder, since in self._held_since.items() if now - since > LOCK_TIME_MAX_S
+        )
+        if stuck_holders:
+            examples = ", ".join(
+                f"{tx} in cluster {cluster}" for cluster, tx in stuck_holders[:_EXAMPLES_MAX]
+            )
+            detail = (
+                f"held for more than {LOCK_TIME_MAX_S:g} s although the clusters have leaders: {examples}"
+            )
+            return verdict("locks drained", detail, ok=False)
+        detail = (
+            f"{len(coordinator_by_holder)} held at the moment, each for less than {LOCK_TIME_MAX_S:g} s"
+            if coordinator_by_holder
+            else "none is held"
+        )
+        if blocked_holders:
+            detail += f"; {len(blocked_holders)} wait for a coordinator without a leader"
+        return verdict("locks drained", detail)

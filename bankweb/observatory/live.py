@@ -51,11 +51,11 @@ from typing import Any, Final
 import msgspec
 
 from bankweb.observatory import bank_identity, checks, recordings
-from bankweb.observatory.always_on import AlwaysOn
 from bankweb.observatory.backpressure import Backpressure
 from bankweb.observatory.browser import FRAMES_AHEAD_MAX as FRAMES_AHEAD_MAX
 from bankweb.observatory.browser import QUEUE_FRAMES_MAX as QUEUE_FRAMES_MAX
 from bankweb.observatory.browser import Browser as Browser
+from bankweb.observatory.recordings import AlwaysOn
 from bankweb.orchestration import disks, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks

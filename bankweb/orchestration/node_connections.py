@@ -256,3 +256,25 @@ def connections() -> NodeConnections:
 
 
 forget = connections.cache_clear
+
+
+class FirstConnectionListener(Listener):
+    """Runs ``work`` when the first node connects, since Daphne has no start-up hook."""
+
+    def __init__(self, work: Callable[[], Awaitable[Any]]) -> None:
+        self._work = work
+        self._task: asyncio.Future[Any] | None = None
+
+    def on_connect(self, node: NodeId) -> None:
+        if self._task is None:
+            self._task = asyncio.ensure_future(self._run())
+
+    async def _run(self) -> None:
+        try:
+            await self._work()
+        except Exception:
+            _log.exception("a startup task failed")
+
+
+def run_at_first_connection(work: Callable[[], Awaitable[Any]]) -> None:
+    connections().listeners.append(FirstConnectionListener(work))

@@ -108,7 +108,7 @@ def cluster_rows() -> list[dict[str, Any]]:
 
 
 def best_node(cluster: ClusterId) -> NodeId:
-    """The node of ``cluster`` with the newest state: its leader, or else the most up-to-date connected node."""
+    """The leader of ``cluster``, or else its most up-to-date connected node."""
     row = cluster_row(topology().cluster_by_id[cluster])
     if row["leader"]:
         return int(row["leader"])

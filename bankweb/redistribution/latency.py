@@ -7,7 +7,7 @@ from collections import Counter, deque
 from functools import cache
 from typing import Any, Final
 
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from consensus.protocol.types import NodeId
 from consensus.trace.events import hist_bound_us
 
@@ -17,11 +17,8 @@ REPLIES_MIN: Final = 50
 """Minimum number of replies needed to compute a 99th percentile."""
 
 
-class LatencyWatch:
-    """Keeps the latency histograms and commit counts of the last few seconds.
-
-    It is a :class:`bankweb.orchestration.node_connections.Listener`.
-    """
+class LatencyWatch(Listener):
+    """Keeps the latency histograms and commit counts of the last few seconds."""
 
     def __init__(self) -> None:
         self._intervals: deque[tuple[float, dict[str, int], int]] = deque(maxlen=4_096)
@@ -43,12 +40,6 @@ class LatencyWatch:
             commit_count = (event.get("tx") or {}).get("committed", 0)
             if histogram or commit_count:
                 self._intervals.append((now, histogram, commit_count))
-
-    def on_connect(self, node: NodeId) -> None: ...
-
-    def on_disconnect(self, node: NodeId) -> None: ...
-
-    def on_event(self, event: dict[str, Any]) -> None: ...
 
     def p99_ms(self) -> float | None:
         """The 99th percentile of the latency in the last two seconds; None if there were too few replies."""

@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any, Final
 
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.fields import INT64_MAX
 from bankweb.runs.jobs import Jobs
@@ -34,11 +34,8 @@ No epoch is higher, so moves that do not fit in the table are not emitted again 
 """
 
 
-class OwnersWatch:
-    """Notices in the nodes' reports that accounts have moved, and then calls :func:`add_missing_moves`.
-
-    It is a :class:`bankweb.orchestration.node_connections.Listener`.
-    """
+class OwnersWatch(Listener):
+    """Notices in the nodes' reports that accounts have moved, and then calls :func:`add_missing_moves`."""
 
     def __init__(self) -> None:
         self._last_reported: dict[NodeId, tuple[int, int]] = {}
@@ -58,15 +55,6 @@ class OwnersWatch:
         self._last_move_seen_at = time.monotonic()
         if not self.jobs:
             self.jobs.start(self._sync_shard_map())
-
-    def on_connect(self, node: NodeId) -> None:
-        """Nothing to do: the node's first report shows whether accounts have moved."""
-
-    def on_disconnect(self, node: NodeId) -> None:
-        """Nothing to do."""
-
-    def on_event(self, event: dict[str, Any]) -> None:
-        """Nothing to do."""
 
     async def _sync_shard_map(self) -> None:
         for _ in range(TRIES_MAX):

@@ -19,7 +19,7 @@ from bankweb.ledger.gateway import incarnation
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.hosts import topology_conflict
-from bankweb.orchestration.startup import run_at_first_connection
+from bankweb.orchestration.node_connections import run_at_first_connection
 from bankweb.redistribution import exchange, records
 from bankweb.redistribution.execution import OUTLIVED, Execution, experiment, is_outlived
 from bankweb.redistribution.latency import watch

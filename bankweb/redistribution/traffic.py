@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from bankweb.ledger import ambient
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import best_node
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Reset
@@ -242,7 +242,7 @@ class Gatherer:
         return {"bucket_s": HISTORY_BUCKET_S, "bins": bins, "rows": rows.tolist()}
 
 
-class Loads:
+class Loads(Listener):
     """Records when the newest load on the live bank began, and when the bank was last reset.
 
     It is a :class:`bankweb.orchestration.node_connections.Listener`.
@@ -301,10 +301,6 @@ class Loads:
         if stored_reset is not None and stored_reset.incarnation >= self._incarnation:
             self._incarnation = stored_reset.incarnation
             self.reset_ms = stored_reset.at.timestamp() * 1_000
-
-    def on_connect(self, node: NodeId) -> None: ...
-
-    def on_disconnect(self, node: NodeId) -> None: ...
 
 
 @cache

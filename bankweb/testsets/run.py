@@ -10,10 +10,10 @@ from django.urls import reverse
 from django.utils.safestring import SafeString
 
 from bankweb.orchestration.experiments import TESTSET, Experiment
+from bankweb.testsets.banks import BankHandle
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
 from bankweb.testsets.stored_runs import StoredResult, StoredRun
-from bankweb.testsets.temporary_bank import BankHandle
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology

@@ -22,10 +22,9 @@ from bankweb.orchestration.experiments import experiments
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.testsets import stored_runs
+from bankweb.testsets.banks import BankHandle, open_bank, open_live_bank
 from bankweb.testsets.files import Sizes, live_bank_sizes, read_sets
-from bankweb.testsets.live_bank import open_live_bank
 from bankweb.testsets.run import FinishedSet, Run
-from bankweb.testsets.temporary_bank import BankHandle, open_bank
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.banks import BankSize, remarks_on
 from consensus.course.testset.parser import TestSet

@@ -84,9 +84,9 @@ def _set_up_replies(worker: FakeWorker) -> None:
 async def _create_finished_jobs() -> dict[str, Any]:
     """Store a finished redistribution, lab verdict, benchmark and partition. Return their ids."""
     from bankweb.benchmarks.models import Benchmark
-    from bankweb.benchmarks.records import records as benchmarks
+    from bankweb.benchmarks.models import records as benchmarks
     from bankweb.lab.models import Verdict
-    from bankweb.lab.records import records as verdicts
+    from bankweb.lab.models import records as verdicts
     from bankweb.redistribution import records as redistributions
     from bankweb.redistribution.models import Partition, Redistribution
     from bankweb.redistribution.partitions import records as partitions

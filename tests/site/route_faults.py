@@ -226,8 +226,8 @@ def watch_writes(patch: pytest.MonkeyPatch, injector: FaultInjector) -> None:
 
 async def kill_and_restart_site(injector: FaultInjector, machines: Machines) -> None:
     """Simulate ``kill -9`` of the site, and start it again with the same database and bank."""
-    from bankweb.benchmarks.records import records as benchmark_records
-    from bankweb.lab.records import records as lab_records
+    from bankweb.benchmarks.models import records as benchmark_records
+    from bankweb.lab.models import records as lab_records
     from bankweb.ledger import bulks, resolver
     from bankweb.redistribution import service
 

@@ -92,7 +92,7 @@ async def test_uploaded_file_is_replayed_and_can_be_reused_by_name(site: Site) -
 async def test_run_is_not_reported_as_done_before_its_result_is_stored(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import records
 
     statuses_during_write: list[tuple[str, int]] = []
     original_update = records._update
@@ -172,8 +172,7 @@ async def test_old_files_that_no_run_refers_to_are_deleted(site: Site) -> None:
 
 
 async def test_only_runs_of_an_earlier_process_are_marked_as_failed(site: Site) -> None:
-    from bankweb.benchmarks.models import Benchmark
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import FAILED, PROCESS_STARTED, QUEUED
 
     run_ids = []
@@ -190,8 +189,7 @@ async def test_only_runs_of_an_earlier_process_are_marked_as_failed(site: Site) 
 async def test_runs_interrupted_by_a_restart_say_why_and_can_be_repeated(
     site: Site, endless_runs: None
 ) -> None:
-    from bankweb.benchmarks.models import Benchmark
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import PROCESS_STARTED, QUEUED, RUNNING
 
     created = PROCESS_STARTED - datetime.timedelta(seconds=1)
@@ -220,8 +218,7 @@ async def test_runs_interrupted_by_a_restart_say_why_and_can_be_repeated(
 
 
 async def test_list_shows_throughput_and_latency_without_loading_full_results(site: Site) -> None:
-    from bankweb.benchmarks.models import Benchmark
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import DONE, now
 
     result = {"throughput_tps": 12.5, "latency_ms": {"p99": 3.25}, "timeline": "large"}
@@ -279,7 +276,7 @@ async def test_run_page_shows_commands_that_repeat_the_run(site: Site, endless_r
 async def test_choosing_another_engine_queues_a_paxos_run_first(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import records
 
     monkeypatch.setattr("consensus.benchmark.engines.missing.etcd_path", lambda: "etcd")
     await site.sign_in()

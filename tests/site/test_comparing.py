@@ -21,7 +21,7 @@ def make_run(
 
 
 def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> None:
-    from bankweb.benchmarks.comparing import title
+    from bankweb.benchmarks.pages import title
 
     assert title(make_run(4, 1.0)) == "4: mine"
     assert title(make_run(5, 1.0, "postgres")) == "5: mine on PostgreSQL"
@@ -34,7 +34,7 @@ def test_every_parameter_has_a_label() -> None:
 
 
 def test_differing_parameters_have_readable_labels_and_values() -> None:
-    from bankweb.benchmarks.comparing import differing_parameters
+    from bankweb.benchmarks.pages import differing_parameters
 
     runs = [
         make_run(1, 1.0, cross_pct=20.0, rate=1_000.0, seed=1, preset=None),
@@ -61,7 +61,7 @@ def test_differing_parameters_have_readable_labels_and_values() -> None:
     ],
 )
 def test_comparison_sentence_summarizes_the_throughputs(throughputs: list[float], sentence: str) -> None:
-    from bankweb.benchmarks.comparing import comparison_sentence
+    from bankweb.benchmarks.pages import comparison_sentence
 
     assert (
         comparison_sentence([make_run(number, tps) for number, tps in enumerate(throughputs, 1)]) == sentence
@@ -69,8 +69,7 @@ def test_comparison_sentence_summarizes_the_throughputs(throughputs: list[float]
 
 
 async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
-    from bankweb.benchmarks.models import Benchmark
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import DONE, now
 
     run_ids = []

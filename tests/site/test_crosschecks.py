@@ -34,7 +34,7 @@ async def run_twice(check: Any) -> Any:
 
 
 async def test_differing_outcomes_are_reported_only_if_they_persist(site: Site, workers: Workers) -> None:
-    from bankweb.observatory.crosschecks import Atomic
+    from bankweb.observatory.checks import Atomic
 
     set_outcomes(workers, {"number": 3, "commit": False}, {"number": None, "commit": True})
     check = Atomic()
@@ -47,7 +47,7 @@ async def test_differing_outcomes_are_reported_only_if_they_persist(site: Site, 
 
 
 async def test_matching_or_incomparable_outcomes_are_not_violations(site: Site, workers: Workers) -> None:
-    from bankweb.observatory.crosschecks import Atomic
+    from bankweb.observatory.checks import Atomic
 
     assert await run_twice(Atomic()) is None, "no node has answered the query yet"
     set_outcomes(workers, {"number": 3, "commit": True}, None)
@@ -64,7 +64,7 @@ async def test_matching_or_incomparable_outcomes_are_not_violations(site: Site, 
 async def test_long_held_locks_are_reported_unless_the_coordinator_has_no_leader(
     site: Site, workers: Workers
 ) -> None:
-    from bankweb.observatory.crosschecks import LOCK_TIME_MAX_S, Locks
+    from bankweb.observatory.checks import LOCK_TIME_MAX_S, Locks
 
     now = 0.0
     check = Locks(lambda: now)

@@ -112,8 +112,7 @@ async def test_page_and_rest_report_of_a_run_with_many_sets_do_not_block(
 
 @pytest.mark.long
 async def test_showing_large_benchmark_results_does_not_block(site: Site, loop_watch: LoopWatch) -> None:
-    from bankweb.benchmarks.models import Benchmark
-    from bankweb.benchmarks.records import records
+    from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import DONE, now
 
     latency = {"mean": 1.0, "p50": 1.0, "p90": 1.0, "p99": 1.0, "p999": 1.0, "max": 1.0}
@@ -171,8 +170,7 @@ async def test_posting_a_large_replay_file_does_not_block(
 async def test_showing_a_simulation_with_many_failed_seeds_does_not_block(
     site: Site, loop_watch: LoopWatch
 ) -> None:
-    from bankweb.lab.models import Verdict
-    from bankweb.lab.records import records
+    from bankweb.lab.models import Verdict, records
     from bankweb.runs.records import DONE, now
 
     schedule = [{"at_us": 1000 * i, "kind": "crash", "node": i % 9 + 1, "for_us": 500} for i in range(100)]

@@ -353,8 +353,7 @@ async def test_invalid_bank_is_refused(site: Site, bank: Any) -> None:
 
 @pytest.mark.long
 async def test_run_that_never_started_can_be_run_again(site: Site) -> None:
-    from bankweb.lab.models import Verdict
-    from bankweb.lab.records import records
+    from bankweb.lab.models import Verdict, records
     from bankweb.runs.records import PROCESS_STARTED, QUEUED
 
     start_answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 5})

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from bankweb.lab import progress
+from bankweb.lab import service
 from consensus.scenarios.scenario import LESSON
 from tests.site.fakes import Answer, Site
 
@@ -87,6 +87,6 @@ def test_progress_points_to_the_first_step_of_the_latest_click() -> None:
         {"answer": "n2"}, {"waits": {"step": 3, "of": 4}},
     ]  # fmt: skip
     for line in lines:
-        run_progress = progress.apply_line(run_progress, line)
+        run_progress = service.apply_line(run_progress, line)
     assert run_progress["steps"][run_progress["first"] :] == [1, 2]
     assert run_progress["waits"]["step"] == 3 and run_progress["answers"] == ["n2"]

@@ -166,7 +166,7 @@ async def test_forms_and_the_live_socket_trust_the_same_origins(
 async def test_role_change_and_deactivation_apply_to_an_open_session(site: Site) -> None:
     from django.contrib.auth.models import Group, User
 
-    from bankweb.observatory.sessions import open_sockets
+    from bankweb.observatory.consumers import open_sockets
 
     await create_user(site, "ann", "viewer")
     browser, _ = await sign_in_with_password(site, "ann")

@@ -27,7 +27,7 @@ async def create_token(browser: Site, **fields: Any) -> str:
 
 async def test_token_has_the_role_of_its_user_until_it_is_revoked(site: Site, bank: FakeBank) -> None:
     from bankweb.identity.models import Action, PersonalToken
-    from bankweb.observatory.sessions import open_sockets
+    from bankweb.observatory.consumers import open_sockets
 
     for name, role, transfer_status in (("ann", "viewer", 403), ("ben", "operator", 200)):
         await create_user(site, name, role)

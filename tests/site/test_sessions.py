@@ -76,7 +76,7 @@ async def test_sockets_of_an_ended_session_are_closed(site: Site, settings: Any,
     from django.contrib.sessions.models import Session
     from django.utils import timezone
 
-    from bankweb.observatory.sessions import open_sockets
+    from bankweb.observatory.consumers import open_sockets
 
     await site.sign_in()
     socket = await _open_live_socket(site)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bankweb.ledger.spill import Spill
+from bankweb.ledger.unstored import Spill
 
 
 async def test_retried_write_does_not_overwrite_a_later_change(tmp_path: Path) -> None:

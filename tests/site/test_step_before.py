@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from django.core.management import call_command
 
-from bankweb.lab import failed_runs, stepping
+from bankweb.lab import step_links, stepping
 from consensus.simulation.stepping.failed_run import FailedRun
 from tests.site.fakes import Answer, Site
 
@@ -115,8 +115,8 @@ def test_old_failed_runs_are_deleted_beyond_the_limit(
     settings: Any, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings.BANK_DATA = tmp_path
-    monkeypatch.setattr(failed_runs, "KEPT_MAX", 2)
+    monkeypatch.setattr(step_links, "KEPT_MAX", 2)
     runs = [FailedRun(seed, 1, 1, "agreement", []) for seed in range(4)]
-    names = [failed_runs.store_run(run).partition("run=")[2] for run in runs]
-    assert failed_runs.find(names[-1]) == runs[-1]
-    assert [failed_runs.find(name) is not None for name in names].count(True) == 2
+    names = [step_links.store_run(run).partition("run=")[2] for run in runs]
+    assert step_links.find(names[-1]) == runs[-1]
+    assert [step_links.find(name) is not None for name in names].count(True) == 2

@@ -178,7 +178,7 @@ async def test_outcome_is_resolved_before_answering_if_nothing_can_be_stored(
 
     The site must not answer ``unknown``, because it could not resolve the transaction's id after a restart.
     """
-    from bankweb.ledger.spill import Spill
+    from bankweb.ledger.unstored import Spill
 
     def raise_disk_full(self: Spill) -> None:
         raise sqlite3.OperationalError("disk is full")
@@ -239,7 +239,7 @@ async def test_restarted_site_stores_spilled_answers_by_itself(
     """No request is needed. An unreadable entry in the spill file does not block the other entries."""
     from bankweb.ledger import resolver, unstored
     from bankweb.ledger.models import Kept
-    from bankweb.ledger.spill import Spill
+    from bankweb.ledger.unstored import Spill
 
     monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
     bank.verdicts = ["unknown"]

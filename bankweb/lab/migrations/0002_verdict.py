@@ -2,7 +2,7 @@
 
 from django.db import migrations, models
 
-from bankweb.lab.verdicts import verdict_of
+from bankweb.lab.service import verdict_of
 
 
 def fill(apps, schema_editor):

@@ -19,7 +19,7 @@ import msgspec
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandParser
 
-from bankweb.lab import failed_runs
+from bankweb.lab import step_links
 from bankweb.lab.step_links import link
 from bankweb.light_command import LightCommand, load_site_without_data
 from consensus.simulation import exhaustive
@@ -156,7 +156,7 @@ class Command(LightCommand):
         """Store a failed run, and return the URL of a page that shows it one step before the violation."""
         try:
             django.setup()
-            return failed_runs.store_run(run)
+            return step_links.store_run(run)
         except (OSError, ImproperlyConfigured) as error:
             self.stderr.write(f"simulate: seed {run.seed} cannot be opened on the site: {error}")
             return ""
