@@ -22,7 +22,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer, attachment
 from consensus.course.report import htmlfile
-from consensus.scenarios.fitting import misfit
+from consensus.scenarios.checking import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import without_placeholders
 

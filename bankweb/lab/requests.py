@@ -14,7 +14,7 @@ from bankweb.lab.service import SHOWN, lab
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import members
 from bankweb.rest.problems import Problem, brief, invalid
-from consensus.scenarios.fitting import misfit
+from consensus.scenarios.checking import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS

@@ -23,7 +23,7 @@ from bankweb.observatory import recordings
 from bankweb.orchestration.bank import topology
 from bankweb.runs.records import FINAL_STATUSES, QUEUED
 from consensus.protocol.topology_file import generate
-from consensus.scenarios.fitting import CLUSTERS, NODES_PER_CLUSTER, misfit
+from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import FIRST_SCENARIO
 from consensus.trace.events import plain_topology

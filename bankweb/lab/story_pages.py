@@ -21,7 +21,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
-from consensus.scenarios.fitting import misfit
+from consensus.scenarios.checking import misfit
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.recording import lines_so_far
 from consensus.scenarios.scenario import LESSON, scenarios

@@ -26,7 +26,7 @@ from consensus.client.rest import SCENARIO_HEADER
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.redistribution.reshard import Reshard, reshard
-from consensus.scenarios.fitting import CLUSTERS, NODES_PER_CLUSTER, misfit
+from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, misfit
 from consensus.scenarios.recording import BankRecording
 from consensus.scenarios.runner import (
     RESULT_PREFIX,

@@ -20,15 +20,11 @@ It holds the scenario's title, percent-encoded. The site shows the title in its 
 
 
 class Answer(NamedTuple):
-    """An HTTP response: its status code and the JSON object in its body."""
-
     status: int
     body: dict[str, Any]
 
 
 class Response(NamedTuple):
-    """An HTTP response as it arrived."""
-
     status: int
     headers: http.client.HTTPMessage
     data: bytes

@@ -125,7 +125,7 @@ class SiteClient(BankClient):
         self._resendable_legs: dict[TxId, tuple[int, ...]] = {}
         """The legs of the transactions that :meth:`resolve` can send again."""
         for channel in self._channels.values():
-            channel.leadership.leader = 0  # 0 means that the leader is unknown
+            channel.leadership.leader = 0
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
         """Make the client usable. It keeps no connection open between calls."""
@@ -137,7 +137,7 @@ class SiteClient(BankClient):
         answer, _ = await self._request_with_retries(self.now() + timeout_s, "GET", "health/ready/")
         return isinstance(answer, Answer) and answer.status == 200
 
-    reachable = ready  # the two checks are the same for a client of a site
+    reachable = ready
 
     async def wait_open(
         self, tx_id: TxId | str, payers: Iterable[AccountId], *, timeout_s: float | None = None
@@ -146,7 +146,6 @@ class SiteClient(BankClient):
         return True
 
     async def close(self) -> None:
-        """Close the client. Pending transactions get the result ``unknown``."""
         self._running = False
         for task in self._tasks:
             task.cancel()
@@ -412,7 +411,6 @@ def _start_progress(checksum: int, resume: bytes | None) -> _BulkProgress:
 def _non_final_result(
     tx_id: TxId, outcome: str, reason: str, detail: str, legs: tuple[int, ...] = (), latency_ms: float = 0.0
 ) -> TxResult:
-    """A result that is not backed by an outcome in a cluster's log."""
     return TxResult(
         tx_id,
         outcome,

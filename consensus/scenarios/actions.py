@@ -29,7 +29,6 @@ WAIT_S: Final = 15.0
 """How long a step waits for something to happen, such as the election of a new leader."""
 POLL_S: Final = 0.02
 IN_FLIGHT: Final = 64
-"""Maximum number of concurrent transfers in a ``trade`` step."""
 TRADE_GROUP_SIZE: Final = 6
 """Size of a group of accounts. In a ``trade`` step, accounts pay only accounts of the same group."""
 SYNC_TIMEOUT_S: Final = 2.0
@@ -102,7 +101,6 @@ class Actions:
 
     async def _transfer(self, args: steps.Transfer) -> str:
         legs = transfer_legs(args.from_, args.to, args.amount)
-        # ``keep`` makes the nodes trace this transaction; normally they trace only a sample.
         submission = self._client.submit(legs, deadline_s=args.deadline_s, keep=True)
         if args.background:
             self._store_transfer(args.as_, asyncio.ensure_future(submission))
@@ -142,7 +140,6 @@ class Actions:
         legs = result.legs or fallback_legs
         if result.outcome == COMMITTED and result.id not in self._recorded_tx_ids:
             self._recorded_tx_ids.add(result.id)
-            # ``legs`` is a flat list of (account, delta) pairs. A plain transfer has two pairs.
             if len(legs) == 4:
                 payer, _debit, payee, amount = legs
                 text = f"the transfer of {amount} from account {payer} to account {payee}"
@@ -257,17 +254,14 @@ class Actions:
 
     async def _replicas(self, args: steps.Read) -> str:
         """Wait until every node of the account's initial cluster holds the expected balance."""
-        members = next(
-            cluster.members
-            for cluster in self._bank.topology.clusters
-            if cluster.first_account <= args.account <= cluster.last_account
-        )
+        home = self._bank.topology.initial_owner(args.account)
+        assert home is not None
+        members = home.members
         await until(lambda: self._all_hold_balance(members, args))
         return f"{node_names(members)} each hold {args.balance} for account {args.account}"
 
     async def _all_hold_balance(self, members: tuple[NodeId, ...], args: steps.Read) -> bool:
         replies = await self._admin.ask(members, "accounts", ids=[args.account])
-        # "accounts" has one row here, or none. A row begins with the account and its balance.
         balances = [reply["accounts"][0][1] for reply in replies.values() if reply["accounts"]]
         return balances == [args.balance] * len(members)
 
@@ -404,11 +398,6 @@ class Actions:
 
 
 async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Wait until ``condition`` returns True.
-
-    Raises:
-        TimeoutError: the condition is still false after :data:`WAIT_S`.
-    """
     async with asyncio.timeout(WAIT_S):
         while not await condition():  # noqa: ASYNC110  (nodes must be polled)
             await asyncio.sleep(POLL_S)
@@ -428,12 +417,10 @@ def join_numbers(numbers: Sequence[int]) -> str:
 
 
 def _node_phrase(nodes: Sequence[NodeId], verb: str) -> str:
-    """Build a phrase such as ``n5 and n6 were cut off``."""
     return f"{node_names(nodes)} {verb.replace('was ', 'were ') if len(nodes) > 1 else verb}"
 
 
 def describe_outcome(result: TxResult) -> str:
-    """Describe the outcome of a transaction: its duration, its clusters, and why it failed."""
     clusters = sorted(set(result.clusters))
     noun = "clusters" if len(clusters) > 1 else "cluster"
     clusters_text = f" in {noun} {join_numbers(clusters)}" if clusters else ""

@@ -25,8 +25,6 @@ Event = dict[str, Any]
 
 
 class ScenarioObserver:
-    """A context manager that collects the newest events of all nodes."""
-
     def __init__(self, topology: Topology, secret: str) -> None:
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -55,7 +53,6 @@ class ScenarioObserver:
         self._events.extend(events)
 
     def since(self, since_us: int) -> list[Event]:
-        """Events since ``since_us`` (microseconds since 1970), ordered by time."""
         return sorted(
             (event for event in self._events if event["ts"] >= since_us), key=lambda event: event["ts"]
         )
@@ -71,6 +68,5 @@ class ScenarioObserver:
 
 
 def sentences(events: Iterable[Event]) -> str:
-    """Describe the events with one sentence each, and omit duplicate sentences."""
     distinct_sentences = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
     return " ".join(f"{sentence}." for sentence in distinct_sentences)

@@ -34,10 +34,8 @@ _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "home": steps.AccountArgument, "together": steps.AccountArgument, "link": LinkFault,
     "move": steps.Move, "owner": steps.AccountArgument,
 }  # fmt: skip
-"""For each key of a step or a question, the struct that its value is converted to."""
 
 KeyPath = tuple[str | int, ...]
-"""The keys and list indexes that lead to a value in the document."""
 
 
 def parse(data: bytes, name: str) -> Scenario:
@@ -76,10 +74,6 @@ def parse(data: bytes, name: str) -> Scenario:
 
 
 def _build_scenario(document: Any, mistakes: list[tuple[KeyPath, str]]) -> Scenario | None:
-    """Convert and validate the document. Each mistake is appended to ``mistakes``.
-
-    The result is only usable if no mistake was found.
-    """
     if not isinstance(document, dict) or not isinstance(document.get("steps"), list):
         mistakes.append(((), "a scenario needs 'title', 'about' and a list of 'steps'"))
         return None
@@ -103,7 +97,6 @@ def _build_scenario(document: Any, mistakes: list[tuple[KeyPath, str]]) -> Scena
 
 
 def _convert(value: Any, struct: type[Any], path: KeyPath, mistakes: list[tuple[KeyPath, str]]) -> Any:
-    """Convert ``value`` to the type ``struct``. On failure, append to ``mistakes`` and return None."""
     try:
         return msgspec.convert(value, struct)
     except msgspec.ValidationError as error:
@@ -130,7 +123,6 @@ def _convert(value: Any, struct: type[Any], path: KeyPath, mistakes: list[tuple[
 
 
 def _error_path(text: str) -> Iterator[str | int]:
-    """The keys and indexes of the path at the end of a msgspec error message."""
     match = _ERROR_PATH.search(text)
     segments = _PATH_SEGMENT.findall(match[1]) if match else []
     for name, index in segments:
@@ -140,7 +132,6 @@ def _error_path(text: str) -> Iterator[str | int]:
 
 
 def _allowed_keys(struct: type[Any], path: KeyPath) -> list[str]:
-    """The keys that are allowed at ``path`` inside ``struct``."""
     structs_innermost_first = (_STRUCT_BY_KEY[key] for key in reversed(path) if key in _STRUCT_BY_KEY)
     innermost_struct = next(structs_innermost_first, struct)
     return list(innermost_struct.__struct_encode_fields__)

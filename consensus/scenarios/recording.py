@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 import zlib
 from pathlib import Path
 from typing import Any, Final, Protocol, Self
@@ -21,11 +20,11 @@ from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 from consensus.trace import events as trace
 from consensus.trace.blocks import LineWriter
+from consensus.trace.clock import SYSTEM
 from consensus.trace.recorder import lines_of, write_recording
 
 HZ: Final = 10.0
 LEVEL: Final = 1
-"""The telemetry level (0 to 2), which selects how detailed the reports are."""
 EVENTS_MAX: Final = 100_000
 """Events beyond this limit are left out; a final event says how many."""
 FINAL_REPORTS_WAIT_S: Final = 0.5
@@ -92,7 +91,7 @@ class BankRecording:
 
     def __init__(self, topology: Topology, secret: str, path: Path, run: str) -> None:
         plain_topology = trace.plain_topology(topology.clusters)
-        self._header = trace.header(run=run, source="live", t0=_now_us(), topology=plain_topology)
+        self._header = trace.header(run=run, source="live", t0=SYSTEM.wall_us(), topology=plain_topology)
         self._path = path
         self._events: list[dict[str, Any]] = []
         self._left_out_count = 0
@@ -131,13 +130,8 @@ class BankRecording:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def went_on(self, work: Any) -> None:
-        """Old name of :meth:`start`."""
-        self.start(work)
-
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Add an event that does not come from a node, with the current time."""
-        self._append_if_room({"k": kind, "ts": _now_us(), **fields})
+        self._append_if_room({"k": kind, "ts": SYSTEM.wall_us(), **fields})
         if kind == "node.up":  # the faults of its links have ended with its last process
             links = (event for event in self._events if event["k"].startswith("link."))
             last_kinds = {event["b"]: event["k"] for event in links if event["a"] == fields["n"]}
@@ -145,16 +139,11 @@ class BankRecording:
                 if last_kind == "link.cut":
                     self.add_event("link.heal", a=fields["n"], b=target)
 
-    def tell(self, kind: str, **fields: Any) -> None:
-        """Old name of :meth:`add_event`."""
-        self.add_event(kind, **fields)
-
     def heard(self, node: NodeId, status: dict[str, Any], told: list[dict[str, Any]]) -> None:
         """Old name of :meth:`add_report`."""
         self.add_report(node, status, told)
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
-        """Add the events of a node, and its status if that has changed."""
         for event in events:
             self._append_if_room(event)
         traced_status: dict[str, Any] = {name: status[name] for name in trace.NODE_STATUS if name in status}
@@ -162,7 +151,6 @@ class BankRecording:
             self._last_status_by_node[node] = traced_status
             incarnation = int(status.get("incarnation") or 0)
             interval_ms = round(1e3 / HZ)
-            # A trace stores node statuses in ``agg`` (aggregate) events; see docs/trace.md.
             self.add_event("agg", n=0, inc=incarnation, window=interval_ms, nodes={str(node): traced_status})
 
     def _append_if_room(self, event: dict[str, Any]) -> None:
@@ -197,7 +185,3 @@ def lines_so_far(path: Path) -> list[bytes]:
         lines += text.splitlines()
         rest = member.unused_data
     return lines
-
-
-def _now_us() -> int:
-    return time.time_ns() // 1_000

@@ -25,13 +25,14 @@ from consensus.scenarios.actions import (
     UnexpectedError,
     until,
 )
-from consensus.scenarios.fitting import accounts_of
+from consensus.scenarios.checking import accounts_of
 from consensus.scenarios.observer import ScenarioObserver
 from consensus.scenarios.questions import Answer, PreparedQuestion, Questions
 from consensus.scenarios.steps import Scenario, Step, Trade
 from consensus.scenarios.target_bank import TargetBank
 from consensus.supervisor.audit import audit
 from consensus.supervisor.consistent_cut import CutError
+from consensus.trace.clock import SYSTEM
 
 __all__ = [
     "COMMITTED",
@@ -221,7 +222,7 @@ class _Run:
             return False
         if guide is not None:
             await guide.wait(WaitingStep(step_indexes[0], len(self._scenario.steps), caption, shown_question))
-        since_us = _now_us()
+        since_us = SYSTEM.wall_us()
         for index in step_indexes:
             if not await self._run_step(self._scenario.steps[index]):
                 return False
@@ -237,7 +238,7 @@ class _Run:
         try:
             step = msgspec.structs.replace(step, caption=await self._actions.fill_placeholders(step.caption))
             step_started_s = time.monotonic()  # filling in the caption is not part of the step's duration
-            self._on_begin(step, _now_us())
+            self._on_begin(step, SYSTEM.wall_us())
             result, ok = await self._actions.do(step), True
         except (UnexpectedError, TimeoutError, ConnectionError, OperatorError) as error:
             result, ok = str(error) or "there was no result in time", False
@@ -253,7 +254,7 @@ class _Run:
             step.caption,
             action_name,
             at_s,
-            _now_us(),
+            SYSTEM.wall_us(),
             took_ms,
             result,
             ok,
@@ -295,10 +296,6 @@ async def _take_snapshot(
         for cluster in admin.topology.clusters
     }
     return NodesSnapshot(nodes, balances)
-
-
-def _now_us() -> int:
-    return time.time_ns() // 1_000
 
 
 async def check_bank(bank: TargetBank, admin: AdminClient, killed: Iterable[NodeId]) -> list[dict[str, Any]]:

@@ -41,8 +41,6 @@ class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename={"f
 class Transfer(Strict, frozen=True):
     """A payment.
 
-    The fields ``from_`` and ``as_`` are written ``from`` and ``as`` in the file.
-
     Attributes:
         expect: the allowed outcomes.
         reason: if given, the reason that an abort or a refusal must have.
@@ -96,8 +94,6 @@ class NodeState(Strict, frozen=True):
 
 
 class AccountArgument(Strict, frozen=True):
-    """The argument of an action or a question that needs only an account."""
-
     account: int
 
 
@@ -125,7 +121,6 @@ class FaultAction(Strict, frozen=True):
 
     @property
     def link_fault(self) -> faults.LinkFault:
-        """What happens to messages from one cluster to the other."""
         return self.link or faults.LinkFault(delay_ms=self.delay_ms)
 
 
@@ -267,13 +262,6 @@ ACTIONS: Final = tuple(name for name in Step.__struct_fields__ if name not in _N
 
 
 class Scenario(Strict, frozen=True):
-    """A whole scenario file.
-
-    Attributes:
-        next: the name of the scenario to try next.
-        accounts: the number of accounts in the temporary bank that is started for the scenario.
-    """
-
     title: str
     about: str
     next: str
@@ -282,7 +270,6 @@ class Scenario(Strict, frozen=True):
     balance: int = 10
 
     def rounds(self) -> list[list[int]]:
-        """Group the step indexes into rounds. A round is a step and the ``at_once`` steps right after it."""
         rounds: list[list[int]] = []
         for index, step in enumerate(self.steps):
             if rounds and step.at_once:

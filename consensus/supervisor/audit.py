@@ -66,7 +66,6 @@ async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[s
 
 
 async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:
-    """The state of one cluster; ``slot`` is None while its members are at different slots."""
     members = cluster.members
     summaries = await fleet.ask(members, "summary", **{"from": 1, "to": fleet.topology.accounts})
     totals = [summaries[node]["total"] if node in summaries else None for node in members]
@@ -93,7 +92,6 @@ async def _count_money(fleet: AdminClient, timeout_s: float) -> dict[str, Any]:
 
 
 def at_rest(topology: Topology, statuses: dict[NodeId, Status]) -> bool:
-    """Whether every node answered and has applied every slot that its cluster has chosen."""
     if len(statuses) < len(topology.nodes):
         return False
     for cluster in topology.clusters:

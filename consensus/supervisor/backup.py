@@ -162,12 +162,6 @@ async def _download_state(fleet: AdminClient, node: NodeId, cut_number: int) -> 
 
 
 def read_metadata(path: Path) -> Backup:
-    """Read the metadata of the backup in ``path``.
-
-    Raises:
-        BackupError: the file is not a backup that this version can read.
-        OSError: the file cannot be read.
-    """
     return backup_file.read(path).metadata
 
 

@@ -15,8 +15,6 @@ _GIB: Final = 1 << 30
 
 
 class Machine(NamedTuple):
-    """The resources of a machine. ``memory`` is the available memory in bytes."""
-
     cores: int
     memory: int
 

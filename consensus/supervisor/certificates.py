@@ -43,7 +43,6 @@ _CLOCK_SKEW: Final = datetime.timedelta(hours=1)
 
 
 def hosts_of(topology: Topology) -> list[str]:
-    """The hosts that run a node or the Django site, each listed once."""
     site_hosts = [urlsplit(url).hostname or "" for url in topology.sites]
     node_hosts = [node.host for node in topology.nodes.values()]
     return list(dict.fromkeys(node_hosts + site_hosts))
@@ -94,12 +93,10 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
 
 
 def expiry(tls_folder: Path) -> datetime.datetime:
-    """When the host's certificate in ``tls_folder`` expires."""
     return x509.load_pem_x509_certificate((tls_folder / CERTIFICATE_FILE).read_bytes()).not_valid_after_utc
 
 
 def _load_or_create_authority(folder: Path) -> tuple[ec.EllipticCurvePrivateKey, x509.Certificate]:
-    """Return the authority's key and certificate from ``folder``. Create them if they do not exist yet."""
     key_path, certificate_path = folder / CA_KEY_FILE, folder / CA_FILE
     if certificate_path.exists():
         key = serialization.load_pem_private_key(key_path.read_bytes(), None)

@@ -25,11 +25,8 @@ DEFAULT_FILE = PROJECT / "config" / "nodes.yaml"
 
 
 class Sizes(NamedTuple):
-    """The sizes that the user has given; None where a size was omitted."""
-
     clusters: int | None = None
     nodes: int | None = None
-    """The number of nodes in each cluster."""
     accounts: int | None = None
     balance: int | None = None
 
@@ -42,15 +39,6 @@ def choose(
 
     An existing bank keeps its sizes. Busy ports are replaced by free ones, so that two banks can run at the
     same time. Ports from ``config`` are never replaced.
-
-    Args:
-        config: a topology file that the user has named.
-        report: called with a line of text if the ports change.
-
-    Raises:
-        topology_file.TopologyError: the file or the sizes are invalid.
-        FolderError: the bank in the folder has different sizes.
-        PortBusyError: a port in ``config`` is busy.
     """
     given_sizes = {name: size for name, size in sizes._asdict().items() if size is not None}
     if config is not None:

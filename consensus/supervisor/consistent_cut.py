@@ -62,8 +62,6 @@ class _AttemptFailed(Exception):
 
 
 class _NodeReport(NamedTuple):
-    """A cluster's report of a cut, with details about the node that sent it."""
-
     incarnation: int
     report: AuditReport
     node: NodeId

@@ -37,11 +37,6 @@ class NoResponseError(ControlError):
 
 
 async def serve(path: Path, handler: Handler) -> asyncio.Server:
-    """Listen on ``path``, replacing the socket of an earlier process.
-
-    Raises:
-        OSError: the folder cannot be written.
-    """
     path.unlink(missing_ok=True)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:

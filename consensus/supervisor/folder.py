@@ -81,7 +81,6 @@ class DataFolder:
             self._lock_fd = None
 
     def running_pid(self) -> int | None:
-        """The id of the process that runs a bank in this folder, or None."""
         try:
             pid_text = self.pid_path.read_bytes().strip() if bank_folder.is_locked(self.pid_path) else b""
         except OSError:
@@ -104,11 +103,6 @@ class DataFolder:
         return secret
 
     def stored_topology(self) -> Topology | None:
-        """The topology of the bank in this folder; None for a new folder.
-
-        Raises:
-            topology_file.TopologyError: ``nodes.yaml`` is damaged.
-        """
         return topology_file.load(self.topology_path) if self.topology_path.exists() else None
 
     def store_topology(self, topology: Topology) -> None:
@@ -173,7 +167,6 @@ class DataFolder:
 
     @contextmanager
     def _translate_os_errors(self) -> Iterator[None]:
-        """Convert a file system error within the block to a FolderError that says what to do."""
         try:
             yield
         except FolderError:
@@ -217,7 +210,6 @@ def write_durably(path: Path, text: str | bytes, mode: int = 0o644) -> None:
 
 
 def _fixed_parts(topology: Topology) -> object:
-    """The parts of a topology that are fixed for an existing bank: members and accounts."""
     clusters = [
         (cluster.id, cluster.members, cluster.first_account, cluster.last_account)
         for cluster in topology.clusters

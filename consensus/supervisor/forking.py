@@ -43,7 +43,6 @@ class ForkServer:
         self._socket: socket.socket | None = None
         self._is_server_ready = False
         self._request_lock = threading.Lock()
-        """Held from sending a request until its response has arrived."""
 
     async def ready(self) -> None:
         """Start the server if it is not running, and wait until it has finished its imports.
@@ -151,7 +150,6 @@ class Forked:
         return self._exit_status
 
     def wait(self, timeout: float) -> int:
-        """Wait for the process to exit, and return its status. Raises subprocess.TimeoutExpired."""
         deadline = time.monotonic() + timeout
         while (status := self.poll()) is None:
             if time.monotonic() > deadline:

@@ -32,7 +32,6 @@ from consensus.supervisor.process_lifetime import die_with_parent, keep_exit_sta
 READY: Final = RESPONSE_FORMAT.pack(0)
 REQUEST_BYTES_MAX: Final = 1 << 16
 MODULE: Final = ["-m", "consensus.node"]
-"""The part of a command line between the interpreter and the node's arguments."""
 _STDIN: Final = 0
 _STDOUT: Final = 1
 _STDERR: Final = 2
@@ -113,7 +112,6 @@ def _set_up_node_process(supervisor_socket: socket.socket, supervisor_pid: int, 
 
 
 def _redirect(standard_fd: int, file_fd: int) -> None:
-    """Make ``standard_fd`` refer to the file of ``file_fd``, and close ``file_fd``."""
     os.dup2(file_fd, standard_fd)
     os.close(file_fd)
 

@@ -19,9 +19,8 @@ from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import ports
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.forking import ForkServer
-from consensus.supervisor.process import Child, start_program
+from consensus.supervisor.process import Child, never_raising, start_program
 from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, keep_exit_statuses
-from consensus.supervisor.progress import never_raising
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
 PROJECT: Final = project.folder()
@@ -68,7 +67,6 @@ class LocalBank:
         topology: the bank's clusters and nodes. The nodes' ports must be free.
         data_dir: the data folder. It is created if it does not exist, and locked while the bank runs.
         control_url: the WebSocket URL at which the nodes connect to the Django site, if there is a site.
-        environment: the environment of the processes; None to inherit it.
         command: overrides the command line of a node's process, for tests.
     """
 
@@ -232,7 +230,6 @@ class LocalBank:
     async def _wait_for(
         self, nodes: set[NodeId], required_clusters: set[ClusterId], timeout_s: float
     ) -> None:
-        """Wait until ``nodes`` respond and ``required_clusters`` have leaders. Raises StartError."""
         deadline = time.monotonic() + timeout_s
         last_progress_line = ""
         while True:
@@ -263,10 +260,7 @@ class LocalBank:
         return {node: status for node, status in zip(node_ids, replies, strict=True) if status is not None}
 
     def clusters_with_leader(self, statuses: Mapping[NodeId, Status]) -> set[ClusterId]:
-        """The clusters that have an established leader, according to ``statuses``.
-
-        A leader is *established* once it is ready to serve requests.
-        """
+        """The clusters that have an established leader, according to ``statuses``."""
         return {
             self.topology.cluster_by_node[node].id
             for node, status in statuses.items()
@@ -306,7 +300,6 @@ class LocalBank:
     # --- control ------------------------------------------------------------
 
     def kill(self, node_id: NodeId) -> None:
-        """Kill the node with SIGKILL; returns when its process has exited."""
         self._require_child(node_id).kill()
 
     def restart(self, node_id: NodeId) -> None:
@@ -315,7 +308,6 @@ class LocalBank:
         self.spawn(node_id)
 
     def pause(self, node_id: NodeId) -> None:
-        """Suspend the node with SIGSTOP; its connections stay open."""
         self._require_child(node_id).pause()
 
     def resume(self, node_id: NodeId) -> None:

@@ -58,11 +58,6 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
 
 
 def require_free(host: str, port: int) -> None:
-    """Check that this process can listen on ``port``.
-
-    Raises:
-        PortBusyError: the port cannot be used. The message gives the host, the port and the reason.
-    """
     try:
         _listen(host, port).close()
     except OSError as error:
@@ -94,7 +89,6 @@ def claim(port: int) -> bool:
 
 
 def _bind_abstract_socket(port: int) -> socket.socket | None:
-    """Bind a Linux abstract socket that is named after the port; returns None if the name is taken."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
         sock.bind(f"\0paxos-bank-port-{port}")

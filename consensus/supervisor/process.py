@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import signal
 import subprocess
@@ -17,9 +18,10 @@ import msgspec
 from consensus.supervisor.folder import LOG_BYTES_MAX
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
+_log = logging.getLogger(__name__)
+
 TAIL_BYTES: Final = 4_096
 EXIT_REASON_LINES: Final = 50
-"""The number of log lines that :meth:`Child.exit_reason_from_log` searches for the reason for an exit."""
 _POLL_S: Final = 0.1
 _KILL_WAIT_S: Final = 10.0
 PROGRESS_CPU_MIN_S: Final = 0.1
@@ -29,8 +31,6 @@ BUSY_SHARE: Final = 0.5
 
 
 class Process(Protocol):
-    """A child process, with the methods of :class:`subprocess.Popen`."""
-
     @property
     def pid(self) -> int: ...
     def poll(self) -> int | None: ...
@@ -69,7 +69,6 @@ class Child:
         self.log_path = log_path
         self.paused = False
         self.started_at = 0.0
-        """The time of the last start, on the monotonic clock."""
         self.start = start
         self._process: Process | None = None
         self._log_start_offset = 0
@@ -81,7 +80,6 @@ class Child:
 
     @property
     def running(self) -> bool:
-        """Whether the process is alive. A paused process counts as running."""
         return self._process is not None and self._process.poll() is None
 
     @property
@@ -116,7 +114,6 @@ class Child:
             return Path(os.devnull).open("ab")
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal, unless the process has exited."""
         if self._process is not None:
             self._process.send_signal(number)
 
@@ -139,7 +136,6 @@ class Child:
             ) from error
 
     def pause(self) -> None:
-        """Suspend the process with SIGSTOP; its connections stay open."""
         self.signal(signal.SIGSTOP)
         self.paused = self.running
 
@@ -148,7 +144,6 @@ class Child:
         self.paused = False
 
     async def wait(self) -> int:
-        """Wait until the process has exited; returns its exit status (negative for a signal)."""
         process = self._process
         assert process is not None, f"{self.name} was never started"
         try:
@@ -224,7 +219,6 @@ class Child:
             return 0
 
     def describe_exit(self) -> str:
-        """Describe how the process exited: ``stopped with status 2`` or ``was ended by SIGKILL``."""
         status = self.exit_status
         if status is None:
             return "has not ended"
@@ -234,7 +228,6 @@ class Child:
 
 
 Starter = Callable[[Child, BinaryIO], Process]
-"""A function that starts a child's process, with its output going to the open log file."""
 
 
 def start_program(child: Child, log: BinaryIO, stdin: int = subprocess.DEVNULL) -> Process:
@@ -267,7 +260,6 @@ class StartupProgress:
 
     def __init__(self, child: Child) -> None:
         self.cpu_time_s = 0.0
-        """The CPU time that the process had used at the latest call of :meth:`idle_s`."""
         self._child = child
         self._started_at = self._last_progress_at = time.monotonic()
         self._cpu_s_at_last_progress = 0.0
@@ -285,7 +277,6 @@ class StartupProgress:
         return time.monotonic() - self._last_progress_at
 
     def describe(self) -> str:
-        """The elapsed time and the CPU time as text, with a note if other programs keep the machine busy."""
         elapsed_s = time.monotonic() - self._started_at
         text = f"{elapsed_s:.0f} s, {self.cpu_time_s:.1f} s of CPU time"
         if self.cpu_time_s < BUSY_SHARE * elapsed_s:
@@ -303,3 +294,24 @@ def _read_cpu_time_s(child: Child) -> float:
     except psutil.Error:
         return 0.0
     return 0.0 if times is None else float(times.user + times.system)
+
+
+Report = Callable[[str], None]
+
+
+def never_raising(report: Report | None) -> Report:
+    """Wrap ``report`` so that it never raises.
+
+    If ``report`` fails, for example because of a full disk or a closed pipe, the line is logged instead. If
+    ``report`` is None, all lines are dropped.
+    """
+
+    def safe_report(text: str) -> None:
+        if report is None:
+            return
+        try:
+            report(text)
+        except Exception as error:
+            _log.warning("%s (not delivered: %s)", text, error)
+
+    return safe_report

@@ -88,7 +88,6 @@ def make_die_with_parent_hook() -> Callable[[], None]:
 
 
 def _guardian_stdin_fd() -> int:
-    """The descriptor of the guardian's standard input; starts the guardian if it is not running."""
     global _guardian  # noqa: PLW0603  (each process has at most one guardian)
     if _guardian is None or _guardian.poll() is not None:
         command = [sys.executable, "-m", "consensus.supervisor.guardian"]
@@ -101,7 +100,6 @@ def _guardian_stdin_fd() -> int:
 
 
 def _register_with_guardian(guardian_fd: int) -> None:
-    """Send this process's pid to the guardian. This runs in the child, between fork and exec."""
     os.write(guardian_fd, b"%d\n" % os.getpid())
 
 

@@ -17,8 +17,8 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor import capacity
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.ports import free_ports
+from consensus.supervisor.process import Report
 from consensus.supervisor.process_lifetime import cancelled_on_sigterm
-from consensus.supervisor.progress import Report
 
 
 def to_stderr(text: str) -> None:
@@ -29,8 +29,6 @@ def to_stderr(text: str) -> None:
 
 def topology_of(clusters: int, nodes: int, accounts: int, balance: int) -> Topology:
     """Create a topology on free ports of this machine, and print any warnings about its size.
-
-    ``nodes`` is the number of nodes per cluster, and ``balance`` is the initial balance of each account.
 
     Raises:
         topology_file.TopologyError: a size is invalid; the error message says which one.
@@ -67,10 +65,6 @@ async def private_bank(
     control_url: str | None = None,
 ) -> AsyncIterator[LocalBank]:
     """Run a bank in a temporary folder. On exit, or on SIGTERM, stop the bank and delete the folder.
-
-    Args:
-        environment: the environment variables of the bank's processes; None to inherit them.
-        control_url: the WebSocket URL at which the nodes connect to the Django site, if there is one.
 
     Raises:
         StartError, PortBusyError, FolderError: the bank did not start; the error message says why.

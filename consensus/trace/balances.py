@@ -13,7 +13,6 @@ import msgspec
 from consensus.protocol.types import NodeId
 
 CHANGES_SHOWN: Final = 3
-"""Maximum number of transfers that a sentence lists. The rest are only counted."""
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -98,7 +97,6 @@ def _net_amount(changes: Iterable[Change]) -> int:
 
 
 def _describe_missed(missed_by_node: Mapping[NodeId, _MissedChanges]) -> str:
-    """Describe what the nodes missed. Nodes with the same cause and the same changes share a clause."""
     nodes_by_clause: dict[tuple[str, str], list[NodeId]] = {}
     for node, (cause, missed_changes) in missed_by_node.items():
         transfers = " and ".join(change.text for change in missed_changes[:CHANGES_SHOWN])
@@ -113,7 +111,6 @@ def _describe_missed(missed_by_node: Mapping[NodeId, _MissedChanges]) -> str:
 
 
 def history(initial_balance: int, changes: Sequence[Change]) -> str:
-    """Describe the history of a balance, for example ``10 at first, -1 by (3, 4, 1)``."""
     if not changes:
         return "no transfer changed it"
     earlier_changes, latest_changes = changes[:-CHANGES_SHOWN], changes[-CHANGES_SHOWN:]
@@ -127,7 +124,6 @@ def history(initial_balance: int, changes: Sequence[Change]) -> str:
 
 
 def _describe_balances(balance_by_node: Mapping[NodeId, int]) -> str:
-    """Describe the nodes' balances, for example ``n2 and n3 have 8, n1 has 9``."""
     nodes_by_balance: dict[int, list[NodeId]] = {}
     for node, balance in balance_by_node.items():
         nodes_by_balance.setdefault(balance, []).append(node)
@@ -138,6 +134,5 @@ def _describe_balances(balance_by_node: Mapping[NodeId, int]) -> str:
 
 
 def names(nodes: Sequence[NodeId]) -> str:
-    """List nodes for a sentence, for example ``n1, n2 and n3``."""
     *all_but_last, last = [f"n{node}" for node in nodes]
     return f"{', '.join(all_but_last)} and {last}" if all_but_last else last

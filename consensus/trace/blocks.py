@@ -38,9 +38,7 @@ BLOCK_BYTES: Final = 8 << 20
 MEMBER_BYTES: Final = 6 << 20
 """Uncompressed size of a gzip member. It is smaller than a block, so that blocks end where members do."""
 PIECE_BYTES: Final = 1 << 18
-"""Bytes that are read at a time from an uncompressed file."""
 COMPRESSED_PIECE_BYTES: Final = 1 << 14
-"""Bytes that are read at a time from a compressed file."""
 LINE_BYTES_MAX: Final = 16 << 20
 """A longer line means that the file is corrupt. Even the largest keyframe is far smaller."""
 RARE_MAX: Final = 64
@@ -65,7 +63,6 @@ A *chunk* is the data of one read, cut at line boundaries. Together, these chunk
 more than the distance between two keyframes.
 """
 GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
-"""The ``wbits`` argument with which zlib reads the gzip format."""
 
 
 class Line(msgspec.Struct, gc=False):
@@ -86,8 +83,6 @@ class Line(msgspec.Struct, gc=False):
 
 
 class Point(NamedTuple):
-    """A logical position in a recording: the highest time and the highest order number so far."""
-
     ts: int
     q: int
 
@@ -177,7 +172,6 @@ class _Decompressor:
         file.seek(place.offset)
 
     def next_place(self) -> Place:
-        """Where to start reading to get the next piece."""
         return Place(self._file.tell(), self._zlib_decompressor.copy())
 
     def read_piece(self) -> bytes:
@@ -239,7 +233,6 @@ def _split_lines(chunk: bytes) -> list[bytes]:
 
 
 def _chunks(block: Block) -> Iterator[bytes]:
-    """The data of a file from the start of a block on, in chunks of complete lines."""
     try:
         file = block.path.open("rb", buffering=0)
     except FileNotFoundError:
@@ -357,7 +350,6 @@ def blocks_of(path: Path) -> tuple[Block, ...]:
 
 @lru_cache(FILES_MAX)
 def _load_or_build_blocks(path: Path, size: int, mtime_ns: int) -> tuple[Block, ...]:
-    """Load a file's blocks from its stored index, or else compute them and store the index if possible."""
     file_stamp = (size, mtime_ns)
     stored_blocks = index_file.load(path, file_stamp, list[_StoredBlock])
     if stored_blocks is not None:

@@ -22,10 +22,6 @@ That is enough because a cause precedes its effect by milliseconds, and nodes re
 class Causes:
     def __init__(self) -> None:
         self._recent_orders: dict[tuple[Any, ...], int] = {}
-        """The order number of each recent event, by :func:`_event_key`.
-
-        A send event is also stored under its message id.
-        """
         self._older_orders: dict[tuple[Any, ...], int] = {}
         """The previous ``_recent_orders``.
 
@@ -46,7 +42,6 @@ class Causes:
             cause = self._order_of((message_id,))
         if cause is not None:
             event["cause"] = cause
-        # An "agg" event only holds the counts of a time window, so it causes nothing.
         if type(own_ns) is int and kind != "agg":
             self._remember(_event_key(event, own_ns), event["q"])
         if kind == "msg.send" and type(message_id) is str:
@@ -67,6 +62,5 @@ def _event_key(event: dict[str, Any], ns: int) -> tuple[Any, ...]:
 
     The key includes the bank's incarnation (``inc``), which changes when the bank is reset.
     """
-    # In a message event, "n" is the sender and "to" is the receiver.
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
     return str(reporter), str(event.get("inc")), ns

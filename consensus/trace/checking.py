@@ -28,11 +28,6 @@ _GZIP_MAGIC: Final = b"\x1f\x8b"
 
 
 def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
-    """The lines of ``file``, decompressed if necessary, one at a time.
-
-    Raises:
-        TraceError: the file is damaged, its uncompressed size is too large, or a line is too long.
-    """
     buffered = io.BufferedReader(cast("io.RawIOBase", file))
     is_gzip = buffered.peek(2)[:2] == _GZIP_MAGIC
     readline = _utf8_readline(gzip.GzipFile(fileobj=buffered) if is_gzip else buffered)

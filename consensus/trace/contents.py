@@ -20,7 +20,6 @@ They are rare, so the recording's index finds them without a full scan.
 """
 NOTABLE_EVENTS_MAX: Final = 20_000
 STARTUP_EVENTS_MAX: Final = 5_000
-"""The number of initial events in which to look for each node's first status report."""
 LEAD_IN_US: Final = 1_000_000
 """Playback starts this long before the first notable event, so that the viewer sees the earlier state."""
 TITLES_MAX: Final = 2
@@ -110,7 +109,6 @@ def _category(event: Mapping[str, Any]) -> str:
 
 
 def _all_reported_at(recording: Recording, start_ts: int) -> int:
-    """The time by which every node has reported its status; ``start_ts`` if some node never reports."""
     unreported_nodes = {
         node for cluster in recording.header["topology"]["clusters"] for node in cluster["nodes"]
     }

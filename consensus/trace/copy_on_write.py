@@ -22,7 +22,6 @@ class CopyOnWrite:
         self._copies: dict[int, Any] = {}
 
     def part(self, name: str) -> Any:
-        """Return the part ``name`` as a writable value."""
         value = self.state[name]
         if id(value) not in self._copies:
             value = value.copy()
@@ -31,7 +30,6 @@ class CopyOnWrite:
         return value
 
     def entry(self, name: str, key: str) -> dict[str, Any] | None:
-        """Return ``state[name][key]`` as a writable map, or None if there is no such entry."""
         value = self.state[name].get(key)
         if value is None:
             return None
@@ -42,14 +40,7 @@ class CopyOnWrite:
         return value  # type: ignore[no-any-return]
 
     def item(self, name: str, index: int) -> dict[str, Any]:
-        """Return ``state[name][index]`` as a writable map. The part ``name`` is a list."""
-        items = self.part(name)
-        value = items[index]
-        if id(value) not in self._copies:
-            value = value.copy()
-            self._copies[id(value)] = value
-            items[index] = value
-        return value  # type: ignore[no-any-return]
+        return self.writable_child(self.part(name), index)  # type: ignore[no-any-return]
 
     def row(self, name: str, fresh: dict[str, Any], limit: int, back: int) -> dict[str, Any] | None:
         """Find or append a row of a time series, and return it as a writable map.

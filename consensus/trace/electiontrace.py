@@ -23,7 +23,6 @@ REMEMBERED_MAX: Final = 32
 KINDS: Final = frozenset(("paxos.ballot", "paxos.leader", "timer.fire"))
 """The kinds of election events, other than messages."""
 _ALL_WATCHERS: Final = 0
-"""The lowest level of detail. Every *watcher* (subscriber to the node's trace) gets events of this level."""
 
 
 class ElectionTrace:
@@ -52,7 +51,6 @@ class ElectionTrace:
         self._events_this_second = 0
 
     def sent(self, peer: NodeId, mid: str, message: bytes) -> None:
-        """Record an election message that was sent to ``peer``. ``mid`` is its id in the trace."""
         head = head_of(message)  # the message's name, ballot and other traced fields
         cause_names_by_message = {
             "prevote": ("got prevote", "timer"),
@@ -61,24 +59,21 @@ class ElectionTrace:
             "newview": ("leader",),
         }
         fields = self._message_fields(mid, self._me, peer, head, len(message))
-        cause_number = self._find_message_cause(head, *cause_names_by_message.get(head.name, ()))
+        cause_number = self._find_cause(cause_names_by_message.get(head.name, ()), tuple(head.ballot))
         self._record_within_limit("msg.send", {**fields, "by": cause_number})
 
     def received(self, peer: NodeId, mid: str, message: Message) -> None:
-        """Record an election message from ``peer``, before the node processes it."""
         head = head_of(message)
         fields = self._message_fields(mid, peer, self._me, head, len(codec.encode(message)))
         number = self._record_within_limit("msg.recv", fields)
         self._remember(f"got {head.name}", tuple(head.ballot), number)
 
     def lost(self, peer: NodeId, message: bytes, why: str) -> None:
-        """Record an election message that an injected fault dropped."""
         head = head_of(message)
         fields = self._message_fields("", self._me, peer, head, len(message))
         self._record_within_limit("msg.drop", {**fields, "why": why})
 
     def on_event(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Record an event whose kind is in :data:`KINDS`."""
         name = kind.partition(".")[2]
         ballot = tuple(fields.get("b", ()))
         cause_number = None
@@ -99,9 +94,6 @@ class ElectionTrace:
         mid: str, sender: NodeId, receiver: NodeId, head: Head, size_bytes: int
     ) -> dict[str, Any]:
         return {"mid": mid, "n": sender, "to": receiver, "m": head.name, "bytes": size_bytes, **head.fields()}
-
-    def _find_message_cause(self, head: Head, *cause_names: str) -> int | None:
-        return self._find_cause(cause_names, tuple(head.ballot))
 
     def _find_cause(self, cause_names: tuple[str, ...], ballot: tuple[int, ...]) -> int | None:
         """Try ``cause_names`` in order, and return the number of the first remembered event for ``ballot``.

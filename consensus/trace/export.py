@@ -17,11 +17,7 @@ Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[str]]
 
 
 class ExportFormat(NamedTuple):
-    """An export format.
-
-    Attributes:
-        use: tells users what the exported file is for.
-    """
+    """An export format."""
 
     export: Export
     media_type: str

@@ -44,7 +44,6 @@ Row = dict[str, Any]
 
 
 def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
-    """The JSON document, with one event per line."""
     writer = _Writer(header, state)
     yield '{"displayTimeUnit":"ms","otherData":' + _encode_json(writer.metadata) + ',"traceEvents":[\n'
     separator = ""
@@ -58,13 +57,10 @@ _encode_json: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False
 
 
 class _Lanes:
-    """Assigns overlapping activities of one node to the first free lane."""
-
     def __init__(self) -> None:
         self._busy_until_by_lane: list[int] = []
 
     def assign(self, start_ts: int, end_ts: int) -> int:
-        """Reserve a lane from ``start_ts`` to ``end_ts``, and return its index."""
         for lane, busy_until in enumerate(self._busy_until_by_lane):
             if busy_until <= start_ts:
                 self._busy_until_by_lane[lane] = end_ts
@@ -164,7 +160,6 @@ class _Writer:
             yield self._metadata_row(pid, tid, "thread_sort_index", sort_index=tid)
 
     def _slice(self, node: int, start_ts: int, end_ts: int, name: str, **extra_fields: Any) -> Iterator[Row]:
-        """A slice for an activity that may overlap with others of the same node."""
         lane = 1 + self._lanes.setdefault(node, _Lanes()).assign(start_ts, end_ts)
         yield from self._declare_thread(node, lane, f"{self._node_name(node)} work")
         yield self._row("X", node, lane, start_ts, name, dur=max(1, end_ts - start_ts), **extra_fields)
@@ -179,7 +174,6 @@ class _Writer:
         self._leader_terms[cluster] = (event["leader"], list(event["b"]), event["ts"])
 
     def _end_leader_term(self, cluster: int, end_ts: int) -> Iterator[Row]:
-        """End the term of the cluster's leader, if it has one, and yield the slice for that term."""
         if cluster not in self._leader_terms:
             return
         node, ballot, start_ts = self._leader_terms.pop(cluster)
@@ -243,7 +237,6 @@ class _Writer:
 
     def _on_message(self, event: TraceEvent) -> Iterator[Row]:
         is_send = event["k"] == "msg.send"
-        # In both kinds of event, "n" is the sender and "to" is the receiver.
         node, peer = (event["n"], event["to"]) if is_send else (event["to"], event["n"])
         name = f"{event['m']} {'to' if is_send else 'from'} {self._node_name(peer)}"
         args = {key: event[key] for key in ("s", "b", "tx", "bytes") if key in event}

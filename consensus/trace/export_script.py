@@ -30,7 +30,6 @@ _USER_TX_PREFIX: Final = KEPT_PREFIX.hex()
 _NODE_COMMANDS: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
 _EXPORTED_COMMANDS: Final = (*_NODE_COMMANDS, "link", "heal", "reset")
 _NODE_DOWN_COMMANDS: Final = frozenset(("fail", "kill", "pause"))
-"""Commands that become F (fail) in a test set. The other node commands become R (recover)."""
 
 
 class Act(NamedTuple):
@@ -45,7 +44,6 @@ class Act(NamedTuple):
 
 
 def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
-    """Users' transfers and commands, in order, without retries."""
     exported_tx_ids: set[str] = set()
     for event in events:
         if (
@@ -108,7 +106,6 @@ def _time_text(ts: int) -> str:
 
 
 def _title_comment(header: dict[str, Any]) -> str:
-    """A comment with the run's name, always on one line."""
     run_name = "".join(char if char.isprintable() else " " for char in header["run"])
     return f"# {run_name}, {datetime.fromtimestamp(header['t0'] / 1e6, UTC):%Y-%m-%d %H:%M:%S} UTC\n"
 
@@ -144,7 +141,6 @@ def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) ->
 
 
 def _single_request(act: Act) -> tuple[str, dict[str, Any] | None]:
-    """The request for an act: its path below ``/api/`` and its body."""
     if act.name == "transfer":
         sender, receiver, amount = (act.args[name] for name in ("from", "to", "amt"))
         return "transactions/", {"sender": sender, "receiver": receiver, "amount": amount}
@@ -180,7 +176,6 @@ def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> 
 
 
 def _requests(act: Act) -> list[tuple[str, dict[str, Any] | None]]:
-    """The requests for an act. A ``link`` command needs one per link; every other act needs just one."""
     if act.name != "link":
         return [_single_request(act)]
     return [
@@ -219,7 +214,6 @@ def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) 
         TraceError: there is nothing to export.
     """
     nodes = [node for cluster in header["topology"]["clusters"] for node in cluster["nodes"]]
-    # A node's "up" is not a flag but a state, such as "failed".
     down_nodes = {int(key) for key, node in state["nodes"].items() if node["up"] not in ("up", "unknown")}
     set_number = 1
     live_cell = _live_nodes_cell(nodes, down_nodes)

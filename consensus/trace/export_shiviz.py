@@ -104,7 +104,6 @@ def _message_key(event: TraceEvent) -> str:
 
 
 def _fallback_text(event: TraceEvent) -> str:
-    """Describe an event for which ``narrate`` has no sentence, by listing its kind and main fields."""
     parts = [event["k"]]
     parts += [f"{name} {event[name]}" for name in ("m", "name", "s", "tx") if name in event]
     return " ".join(parts)

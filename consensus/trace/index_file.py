@@ -23,7 +23,6 @@ T = TypeVar("T")
 SUFFIX: Final = ".index"
 CHECKSUM_BYTES: Final = 4
 VERSION: Final = 1
-"""Version of the format. An index of another version is ignored."""
 
 
 def _checksum(body: bytes) -> bytes:

@@ -70,7 +70,6 @@ class Recording:
     def events(
         self, first: int = 0, last: int | None = None, kinds: Collection[str] | None = None
     ) -> Iterator[TraceEvent]:
-        """The events with ``first <= q <= last``, limited to ``kinds`` if that is given."""
         for line in self.lines():
             is_keyframe = "state" in line
             if is_keyframe or line["q"] < first:
@@ -217,7 +216,6 @@ class Recording:
         return all_blocks[first_index:]
 
     def raw(self) -> Iterator[bytes]:
-        """The undecoded lines of all events and keyframes in order, without headers."""
         for path in self._paths:
             for line, raw in blocks.read(Block(path)):
                 if not line.v:  # only headers have a schema version

@@ -94,7 +94,6 @@ class Row:
         return [coordinator, *sorted(self._processing_clusters - {coordinator})]
 
     def to_json(self) -> dict[str, Any]:
-        """The complete row. ``parties`` is the number of accounts involved."""
         return {**self.json_fields, "parties": len(self.accounts), "clusters": self.clusters}
 
 
@@ -113,7 +112,6 @@ class Rows:
         self._rows: dict[str, Row] = {}
 
     def add_events(self, events: Iterable[TraceEvent]) -> None:
-        """Add events of :data:`KINDS`, in order."""
         rows = self._rows
         for event in events:
             row = rows.get(event["tx"])

@@ -19,8 +19,7 @@ from consensus.supervisor import process
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.process import Child
-from consensus.supervisor.supervised_process import SupervisedProcess
-from consensus.supervisor.supervisor import Supervisor
+from consensus.supervisor.supervisor import SupervisedProcess, Supervisor
 from tests.supervisor.conftest import ROOT, is_process_alive, small_topology
 from tests.waiting import until
 

@@ -19,7 +19,8 @@ from typing import Any
 
 import pytest
 
-from consensus.supervisor import control_socket, ports, supervised_process
+from consensus.supervisor import control_socket, ports
+from consensus.supervisor import supervisor as supervisor_module
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.supervisor import Site, Supervisor
@@ -127,7 +128,7 @@ async def test_pause_and_resume(make_bank: MakeBank) -> None:
 
 
 async def test_back_off_doubles_up_to_a_limit(make_bank: MakeBank, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(supervised_process, "BACKOFF_MAX_S", 1.0)
+    monkeypatch.setattr(supervisor_module, "BACKOFF_MAX_S", 1.0)
     messages: list[str] = []
     async with supervise(make_bank(mode="crash"), messages=messages):
         await until(lambda: sum("node-1" in line for line in messages) >= 4, "node 1 exits four times", 60)

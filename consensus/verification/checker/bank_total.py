@@ -1,8 +1,4 @@
-"""Checks that a history conserves money, and that its answers do not contradict each other.
-
-These checks do not depend on the order of the operations. An *audit* is an operation that sums all balances.
-A transfer's *legs* are its changes to the balances of single accounts.
-"""
+"""Checks that a history conserves money, and that its answers do not contradict each other."""
 
 from __future__ import annotations
 
@@ -15,7 +11,6 @@ INSUFFICIENT = "insufficient_funds"
 def check(history: History) -> list[Anomaly]:
     """Find wrong audit totals, contradictory answers, log positions used twice, and unjustified aborts."""
     anomalies: list[Anomaly] = []
-    # The genesis is the state of the accounts at the start of the history.
     initial_total = sum(account.balance for account in history.genesis.values())
     transfer_by_position: dict[tuple[int, int, int], Operation] = {}
     for operation in history.operations:

@@ -23,7 +23,7 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor import browser, capacity, choice, ports
 from consensus.supervisor.folder import DataFolder, FolderError, write_durably
 from consensus.supervisor.launcher import LocalBank, StartError
-from consensus.supervisor.progress import never_raising
+from consensus.supervisor.process import never_raising
 from consensus.supervisor.supervisor import Site, Supervisor, site_command, site_environment
 
 WORKER_PATH: Final = "/ws/worker/"
