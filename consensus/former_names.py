@@ -26,7 +26,7 @@ MODULES: Final = {
     "bankweb.lab.verdicts": "bankweb.lab.service",
     "bankweb.ledger.account_pages": "bankweb.account_pages",
     "bankweb.ledger.allowance": "bankweb.ledger.sending",
-    "bankweb.ledger.ambient_api": "bankweb.ledger.ambient",
+    "bankweb.ledger.ambient_api": "bankweb.ledger.transactions",
     "bankweb.ledger.audits": "bankweb.ledger.accounts",
     "bankweb.ledger.balance_chart": "bankweb.ledger.account_history",
     "bankweb.ledger.bodies": "bankweb.ledger.records",

@@ -19,21 +19,15 @@ from typing import Any, Final, NamedTuple
 
 from django.conf import settings
 from django.db import Error as DatabaseError
-from django.http import HttpRequest, HttpResponse
 
 from bankweb import store
 from bankweb.identity import action_log
-from bankweb.identity.action_log import actor_of
-from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Switch
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import Listener, connections
-from bankweb.rest.bodies import read_body
 from bankweb.rest.problems import Problem
-from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
 from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError
 from bankweb.tasks import finish
@@ -310,25 +304,3 @@ def _save_rows(rows: list[Any]) -> list[None]:
     for row in rows:
         row.save()
     return [None] * len(rows)
-
-
-# --- REST -----------------------------------------------------------------------------------------
-
-
-class AmbientTraffic(BankView):
-    @documented("Ambient traffic", schemas.Ambient)
-    async def get(self, request: HttpRequest) -> HttpResponse:
-        """The site itself sends ten transfers per second, so that pages always show activity."""
-        return answer(ambient().row())
-
-    @documented(
-        "Turn ambient traffic on or off",
-        schemas.Ambient,
-        body=schemas.AmbientSwitch,
-        errors=(503,),
-    )
-    async def post(self, request: HttpRequest) -> HttpResponse:
-        """The choice is stored, so it survives a restart of the site."""
-        switch = read_body(request, schemas.AmbientSwitch)
-        await ambient().switch(on=switch.on, actor=actor_of(request))
-        return answer(ambient().row())

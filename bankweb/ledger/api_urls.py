@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.ledger import accounts, ambient, bulk_views, transactions
+from bankweb.ledger import accounts, bulk_views, transactions
 
 urlpatterns = [
     path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
@@ -36,6 +36,6 @@ urlpatterns = [
         open_to_viewers(accounts.AccountReplicas.as_view()),
         name="api-account-replicas",
     ),
-    path("ambient/", open_to_viewers(ambient.AmbientTraffic.as_view()), name="api-ambient"),
+    path("ambient/", open_to_viewers(transactions.AmbientTraffic.as_view()), name="api-ambient"),
     path("audit/", open_to_viewers(accounts.Audit.as_view()), name="api-audit"),
 ]

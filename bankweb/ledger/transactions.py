@@ -1,4 +1,4 @@
-"""The REST views that run transactions, list them and look up their outcomes."""
+"""The REST views that run transactions, list them, look up their outcomes, and switch ambient traffic."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import batches, history, keys, requests, schemas, sending
+from bankweb.ledger.ambient import ambient
 from bankweb.ledger.history import look_up, look_up_by_key
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
 from bankweb.orchestration.bank import topology
+from bankweb.rest.bodies import read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, page_body
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_json
@@ -153,3 +155,22 @@ class TransactionSteps(BankView):
             "steps": collected_steps.steps,
         }
         return answer(body)
+
+
+class AmbientTraffic(BankView):
+    @documented("Ambient traffic", schemas.Ambient)
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """The site itself sends ten transfers per second, so that pages always show activity."""
+        return answer(ambient().row())
+
+    @documented(
+        "Turn ambient traffic on or off",
+        schemas.Ambient,
+        body=schemas.AmbientSwitch,
+        errors=(503,),
+    )
+    async def post(self, request: HttpRequest) -> HttpResponse:
+        """The choice is stored, so it survives a restart of the site."""
+        switch = read_body(request, schemas.AmbientSwitch)
+        await ambient().switch(on=switch.on, actor=actor_of(request))
+        return answer(ambient().row())
