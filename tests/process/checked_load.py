@@ -20,7 +20,7 @@ from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
 from consensus.verification.checker.history import collect
 from consensus.verification.checker.judge import judge
-from consensus.verification.nemesis.probe import Probe
+from consensus.verification.nemesis.outcome import Probe
 from consensus.verification.nemesis.recorder import Recorder
 
 CONCURRENT_TASKS = 8

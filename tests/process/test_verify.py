@@ -22,8 +22,7 @@ from consensus.cli.verify_command import build_verdict_document
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.nemesis import payers, run, schedule
 from consensus.verification.nemesis.faults import NODE_KINDS
-from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
-from consensus.verification.nemesis.probe import Gap
+from consensus.verification.nemesis.outcome import Gap, Outage, Outcome, Period, RestCounters
 from tests.process.served import ROOT
 from tests.process.small_bank import small_topology
 

@@ -48,12 +48,10 @@ SKEWS_MS: Final = (-5_000.0, -300.0, 300.0, 5_000.0)
 DISK_VARIANTS: Final = ("stall", "fail", "full")
 CALL_TIMEOUT_S: Final = 2.0
 VOTING_ROLES: Final = ("leader", "follower")
-"""Roles in which a node takes part in its cluster."""
 REJOIN_TIMEOUT_S: Final = 20.0
 """Timeout for a node to rejoin its cluster after its fault was reverted."""
 
 Undo = Callable[[], Awaitable[None]]
-"""An async function that reverts a fault."""
 
 
 class Injected(NamedTuple):
@@ -158,7 +156,6 @@ class Injector:
     async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         """Cut the node off in one or both directions, or make its links slow or lossy in both."""
         variant = self._random.choice(PARTITION_VARIANTS)
-        # `LinkFault.usual` builds a fault of typical strength.
         fault = LinkFault(cut=True) if variant in CUT_DESCRIPTIONS else LinkFault.usual(variant)
         affects_outgoing, affects_incoming = variant != "in", variant != "out"
         links: list[tuple[NodeId, NodeId]] = []

@@ -15,28 +15,29 @@ To make that possible, each client:
 from __future__ import annotations
 
 import asyncio
+import json
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from random import Random
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Self
 
+from consensus.client.rest import NoResponseError
 from consensus.client.results import REFUSED, UNKNOWN
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId
 from consensus.verification.nemesis.recorder import REST, Recorder
-from consensus.verification.nemesis.rest_client import NO_RESPONSE, Answer, RestClient
+from consensus.verification.nemesis.site import SiteProcess
 
 SINGLE_PAYMENT_PATH: Final = "/api/transactions/"
 BATCH_PATH: Final = "/api/transactions/batch/"
 BATCH_SIZE: Final = 5
-"""Payments in a batch."""
 PAYER_COUNT: Final = 8
 SHARED_ACCOUNTS: Final = 20
 """This many accounts at the start of each cluster's range are left to the clients that do not use REST."""
 AMOUNT_MAX: Final = 150
 PAUSE_S: Final = 0.05
-"""The pause between two requests of a client."""
 SHORT_TIMEOUT_S: Final = 4.0
 LONG_TIMEOUT_S: Final = 15.0
 """Half of the clients use this request timeout, which exceeds the site's database timeout."""
@@ -48,6 +49,72 @@ FINISH_TIMEOUT_S: Final = 60.0
 """How long after the last fault an answer may take to become final."""
 
 OK, ACCEPTED, CONFLICT, SERVER_ERROR, UNAVAILABLE = 200, 202, 409, 500, 503
+
+
+RETRY_AFTER_S: Final = 0.5
+NO_RESPONSE: Final = 0
+"""Stands in for the HTTP status of a request that got no valid response."""
+
+
+class Answer(NamedTuple):
+    """The result of an HTTP request.
+
+    ``status`` is ``NO_RESPONSE`` if no valid response arrived. ``location`` is the Location header. ``sent``
+    is true if the site may have received the request, and false if no connection could be made.
+    """
+
+    status: int
+    body: Any = None
+    location: str = ""
+    retry_after_s: float = RETRY_AFTER_S
+    sent: bool = True
+
+
+class RestClient:
+    """Sends requests to the Django site, up to ``concurrency`` at a time.
+
+    ``answers`` counts the responses by status, including ``NO_RESPONSE``.
+    """
+
+    def __init__(self, site: SiteProcess, concurrency: int) -> None:
+        self.answers: Counter[int] = Counter()
+        self._site = site
+        self._threads = ThreadPoolExecutor(concurrency, thread_name_prefix="rest")
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def post(self, path: str, body: Any, timeout_s: float, key: str = "") -> Answer:
+        headers = {"Idempotency-Key": key} if key else {}
+        return await self._request_in_thread("POST", path, body, headers, timeout_s)
+
+    async def get(self, path: str, timeout_s: float) -> Answer:
+        return await self._request_in_thread("GET", path, None, {}, timeout_s)
+
+    async def _request_in_thread(self, *arguments: Any) -> Answer:
+        answer = await asyncio.get_running_loop().run_in_executor(
+            self._threads, self._request_blocking, *arguments
+        )
+        self.answers[answer.status] += 1
+        return answer
+
+    def _request_blocking(
+        self, method: str, path: str, body: Any, headers: dict[str, str], timeout_s: float
+    ) -> Answer:
+        try:
+            response = self._site.api.send(
+                method, path.removeprefix("/api/"), body, headers, timeout_s=timeout_s
+            )
+            response_body = json.loads(response.data)
+        except NoResponseError as error:
+            return Answer(NO_RESPONSE, sent=error.was_connected)
+        except ValueError:
+            return Answer(NO_RESPONSE)
+        retry_after_s = float(response.headers.get("Retry-After") or RETRY_AFTER_S)
+        return Answer(response.status, response_body, response.headers.get("Location", ""), retry_after_s)
 
 
 class Request(NamedTuple):
@@ -252,6 +319,5 @@ class Payer:
 
 
 def _payment_results(request: Request, answer: Answer) -> Iterator[Any]:
-    """The outcome of each payment of an answered request."""
     results = answer.body["results"] if request.is_batch else [answer.body]
     yield from results

@@ -66,7 +66,6 @@ class Recorder:
         self._client = client
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> TxResult:
-        """Send a transfer with :meth:`BankClient.transfer`, and record the request and its answer."""
         tx_id = self._client.new_tx_id()
         self.record_transfer_request(str(tx_id), [(sender, -amount), (receiver, amount)])
         epoch = self._client.directory.epoch(sender)
@@ -120,7 +119,6 @@ class Recorder:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""
         self.operation_count += 1
         operation_id = f"read-{self.operation_count}"
-        # In the history, each operation is its own process, so its id also serves as the process name.
         self.events.append(Event(operation_id, "invoke", READ, operation_id, time.monotonic_ns()))
         result = await self._client.read(accounts)
         is_answered = result.outcome == "ok"
@@ -169,7 +167,6 @@ class Recorder:
             # A transaction that was looked up by its id alone has an outcome but no account versions.
             # An "ok" event needs versions, so record an "info" event whose reason says that it committed.
             event_type, reason = "info", ACKNOWLEDGED
-        # Keep only the first of the transaction's positions in the clusters' logs.
         positions = [
             Position(position["cluster"], position["slot"], position["index"])
             for position in body["positions"][:1]

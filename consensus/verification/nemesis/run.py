@@ -29,11 +29,15 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.backups import TORN
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.nemesis.faults import BACKUP, SITE_KINDS
-from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Outcome, Period, RestCounters
-from consensus.verification.nemesis.payers import PAYER_COUNT, SHARED_ACCOUNTS, Payer, create_payers
-from consensus.verification.nemesis.probe import Probe
+from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Outcome, Period, Probe, RestCounters
+from consensus.verification.nemesis.payers import (
+    PAYER_COUNT,
+    SHARED_ACCOUNTS,
+    Payer,
+    RestClient,
+    create_payers,
+)
 from consensus.verification.nemesis.recorder import Recorder
-from consensus.verification.nemesis.rest_client import RestClient
 from consensus.verification.nemesis.schedule import (
     LEADER_SHARE,
     NODE_FAULT_RANGE_S,

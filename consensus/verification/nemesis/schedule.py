@@ -34,8 +34,7 @@ from consensus.verification.nemesis.faults import (
     Injected,
     Injector,
 )
-from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Period
-from consensus.verification.nemesis.probe import Probe
+from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Period, Probe
 from consensus.verification.nemesis.site import SiteProcess
 
 NODE_FAULT_RANGE_S: Final = (0.4, 1.5)

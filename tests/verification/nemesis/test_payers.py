@@ -14,9 +14,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from consensus.protocol.topology_file import generate
-from consensus.verification.nemesis.payers import BATCH_SIZE, SHARED_ACCOUNTS, Payer, create_payers
+from consensus.verification.nemesis.payers import BATCH_SIZE, SHARED_ACCOUNTS, Answer, Payer, create_payers
 from consensus.verification.nemesis.recorder import Recorder
-from consensus.verification.nemesis.rest_client import Answer
 
 NEVER_SENT, NO_ANSWER = Answer(0, sent=False), Answer(0)
 UNAVAILABLE = Answer(503, {"code": "unavailable"}, retry_after_s=0)
