@@ -1,7 +1,7 @@
 """The form that starts a benchmark.
 
 It has a field for each parameter of the REST API. A field that is left empty gets its value from the chosen
-preset, which is a named set of parameter values.
+preset.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Stores and reads lessons. A lesson is a scenario (a scripted demonstration) that a user has written.
+"""Stores and reads lessons. A lesson is a scenario that a user has written.
 
 Each lesson is a YAML file in the subfolder ``lessons/`` of the data folder. Users upload the file on the
 lab's page, or copy it there by hand. A lesson's name is its file name without ``.yaml``.

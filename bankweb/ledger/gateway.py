@@ -146,7 +146,7 @@ class Gateway:
             return await client.submit(legs, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
-        """Run one transaction of the site's background ("ambient") traffic, under an id that says so."""
+        """Run one transaction of ambient traffic, under an id that says so."""
         client = await self.client()
         with _client_errors_as_problems():
             return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))

@@ -2,7 +2,7 @@
 
 The feed is sent in numbered batches of events, called frames (see :mod:`bankweb.observatory.live`). If the
 browser falls too far behind, its queued frames are dropped. The browser then gets a ``gap`` message and a
-keyframe, which is a snapshot of the whole displayed state.
+keyframe.
 """
 
 from __future__ import annotations

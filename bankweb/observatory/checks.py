@@ -82,8 +82,7 @@ class Replicas:
         compared_clusters: set[int] = set()
         mismatches: dict[int, str] = {}
         for cluster in topology().clusters:
-            # For each (incarnation, slot): the nodes that have each hash. Each reset starts a new
-            # incarnation.
+            # For each (incarnation, slot): the nodes that have each hash.
             hashes_by_slot: dict[tuple[int, int], dict[str, list[int]]] = {}
             for node in cluster.members:
                 status = connections().nodes[node].status

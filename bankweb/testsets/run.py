@@ -51,7 +51,7 @@ class Run:
         command_count: the number of commands in the file.
         next_index: index of the next set.
         commands_finished: the number of finished commands in the running set.
-        on_show: whether the run uses the live bank, which the site shows, instead of a temporary one.
+        on_show: whether the run uses the live bank instead of a temporary one.
         finished_sets: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
         html_by_index: cached HTML of finished sets, by index in ``finished_sets``.

@@ -13,7 +13,7 @@ from consensus.client.errors import UnreachableError
 
 BODY_BYTES_MAX: Final = 16 << 20
 SCENARIO_HEADER: Final = "Bank-Scenario"
-"""Header that a scenario (a scripted run against the bank) adds to its requests.
+"""Header that a scenario adds to its requests.
 
 It holds the scenario's title, percent-encoded. The site shows the title in its events.
 """

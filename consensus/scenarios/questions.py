@@ -200,7 +200,6 @@ class Questions:
             return NO_LEADER, "No node has the promises of a majority."
 
         def is_election_win(event: Event) -> bool:
-            # In a trace event, "k" is its kind and "n" is the node that reports it.
             return bool(event["k"] == "paxos.leader" and event["n"] == event["leader"] == leader)
 
         events = await self._observer.until(since_us, is_election_win, REPORT_TIMEOUT_S)

@@ -58,9 +58,6 @@ class Causes:
 
 
 def _event_key(event: dict[str, Any], ns: int) -> tuple[Any, ...]:
-    """The key of the event number ``ns`` at the node that reported ``event``.
-
-    The key includes the bank's incarnation (``inc``), which changes when the bank is reset.
-    """
+    """The key of the event number ``ns`` at the node that reported ``event``."""
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
     return str(reporter), str(event.get("inc")), ns

@@ -121,7 +121,7 @@ class Request(NamedTuple):
     """One HTTP request, with one payment or a batch of payments.
 
     ``key`` is the Idempotency-Key, or empty if there is none. ``payment_ids`` identify the payments in the
-    recorded history. A *leg* is a pair of an account and the change of its balance.
+    recorded history.
     """
 
     key: str
