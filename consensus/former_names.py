@@ -218,6 +218,8 @@ MODULES: Final = {
     "consensus.trace.heads": "consensus.trace.message_summary",
     "consensus.txn": "consensus.core.twophase",
     "consensus.types": "consensus.protocol.types",
+    "consensus.verification.nemesis.probe": "consensus.verification.nemesis.outcome",
+    "consensus.verification.nemesis.rest_client": "consensus.verification.nemesis.payers",
     "consensus.workload": "consensus.benchmark",
     "consensus.workload.audit": "consensus.supervisor.audit",
     "consensus.workload.crew": "consensus.benchmark.generator_pool",
