@@ -160,7 +160,6 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
 
 
 def _recorded_transactions(account: AccountId, recording_id: str) -> list[Row]:
-    """The transactions of an account in a recording, newest first."""
     path = recordings.find(recording_id)
     if path is None:
         return []

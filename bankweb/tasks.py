@@ -15,7 +15,6 @@ _tasks: set[asyncio.Task[Any]] = set()
 
 
 async def finish(work: Coroutine[Any, Any, T]) -> T:
-    """Run ``work`` to completion, even if the caller is cancelled, and return its result."""
     return await asyncio.shield(start(work))
 
 

@@ -166,7 +166,6 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 
 
 def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
-    """The bank to run on: ``private``, or ``shown`` for the live bank."""
     bank = body.get("bank") or PRIVATE
     if bank == SHOWN:
         if parameters.get("engine", PAXOS) != PAXOS:
@@ -200,7 +199,6 @@ def _throughput_and_p99(row: Any) -> tuple[float | None, float | None]:
 
 
 def detail(row: Benchmark) -> dict[str, Any]:
-    """The JSON form of a run, including its measurements over time (``course``) and its result."""
     row = benchmarks().current(row)
     return {**summary(row), "course": row.course, "result": row.result}
 

@@ -117,7 +117,6 @@ async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | No
 
 
 def _add_error(form: BenchmarkForm, problem: Problem) -> None:
-    """Show a REST error next to the field that it names."""
     field = problem.field if problem.field in form.fields else None
     form.add_error(field, problem.detail.removeprefix(f"{field}: "))
 
@@ -196,7 +195,6 @@ def _explain_outcome(row: dict[str, Any]) -> list[str]:
 
 @require_POST
 async def cancel(request: HttpRequest, benchmark: int) -> HttpResponse:
-    """``/benchmarks/<id>/cancel/``: cancels the run and redirects to its page."""
     try:
         await service().cancel(await records.find(benchmark), actor_of(request))
     except Problem as problem:
@@ -206,7 +204,6 @@ async def cancel(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_POST
 async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
-    """``/benchmarks/<id>/again/``: repeats the run and redirects to the new run's page."""
     try:
         row = await records.find(benchmark)
         body = {**row.parameters, "bank": row.bank, "name": row.name}

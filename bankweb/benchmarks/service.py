@@ -109,7 +109,6 @@ def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:
 
 
 def shell_command(parameters: dict[str, Any], bank: str) -> str:
-    """The command line that repeats the run in the project's folder."""
     return f"{project.command('bench')} {shlex.join(bench_arguments(parameters, bank))}"
 
 

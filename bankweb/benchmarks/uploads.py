@@ -173,7 +173,6 @@ def chosen_columns(form_data: Mapping[str, str]) -> dict[str, str]:
 
 
 def columns_parameter(column_by_field: Mapping[str, str]) -> dict[str, str]:
-    """The ``columns`` parameter for the chosen columns; empty if none was chosen."""
     text = ",".join(f"{name}={column}" for name, column in column_by_field.items())
     return {"columns": text} if text else {}
 

@@ -131,7 +131,6 @@ def _set_user(request: HttpRequest, person: Person) -> None:
 
 
 def _url_without_token(request: HttpRequest) -> str:
-    """The same URL on this site, without the token."""
     query = request.GET.copy()
     del query["token"]
     # A path that begins with two slashes would name another host.

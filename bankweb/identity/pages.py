@@ -96,7 +96,6 @@ async def tokens(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
-    """``/tokens/<digest>/revoke/``: revoke one of the user's tokens and redirect to the list of tokens."""
     _require_password_session(request, is_bank_token_user=actor_of(request) == settings.BANK_ACTOR)
     name = await sync_to_async(personal_tokens.revoke)(request.user, digest)
     if not name:

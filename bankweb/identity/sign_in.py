@@ -52,7 +52,6 @@ BANK_TOKEN_USER = BankTokenUser()
 
 
 async def holder_of(token: str) -> Person | None:
-    """The owner of a token from a request header; None if the token is not valid."""
     return (
         Person(BANK_TOKEN_USER, Role.ADMIN)
         if is_bank_token(token)
@@ -115,7 +114,6 @@ async def sign_out(request: HttpRequest) -> None:
 
 
 async def signed_in_person(request: HttpRequest) -> Person | None:
-    """The person who is signed in with the request's session, or None."""
     if settings.SESSION_COOKIE_NAME not in request.COOKIES:
         return None
     user = await aget_user(request)

@@ -16,7 +16,6 @@ def is_bank_token(text: str) -> bool:
 
 
 def from_header(header: str) -> str | None:
-    """The token in an ``Authorization`` header; None if the header does not start with ``Token``."""
     return header[len(_PREFIX) :].strip() if header.startswith(_PREFIX) else None
 
 

@@ -178,7 +178,6 @@ def _event_counts(run_json: dict[str, Any]) -> list[tuple[str, int, int]]:
 
 
 def _fault_summary(run_json: dict[str, Any]) -> list[tuple[str, int, float | None]]:
-    """For each kind of fault: its name, how often it was injected, and the longest cluster outage in ms."""
     if run_json["kind"] != VERIFY or run_json["result"] is None:
         return []
     injection_counts = run_json["result"]["faults_injected"]

@@ -134,14 +134,12 @@ def _source(row: Verdict) -> dict[str, Any]:
 
 
 def _playback_url(row: Verdict, at_us: int) -> str:
-    """The URL that opens the recording at ``at_us``; empty without a recording."""
     if not row.recording or recordings.find(row.recording) is None:
         return ""
     return f"{reverse('cluster')}?{urlencode({'recording': row.recording, 't': at_us})}#story"
 
 
 def _next_scenario(row: Verdict) -> dict[str, str]:
-    """The next scenario, and the bank it runs on."""
     built_in_scenarios = scenarios()
     current_scenario = built_in_scenarios.get(row.parameters["scenario"])
     name = current_scenario.next if current_scenario else FIRST_SCENARIO
@@ -152,7 +150,6 @@ def _next_scenario(row: Verdict) -> dict[str, str]:
 
 
 def _graded_answer(answer: dict[str, Any], guess_by_step: dict[int, str]) -> dict[str, Any]:
-    """A question's true answer, together with the visitor's ``guess`` and whether that was ``right``."""
     guess = guess_by_step.get(answer["step"], "") if answer["truth"] else ""
     labels = {choice["value"]: choice["label"] for choice in answer["choices"]}
     return {**answer, "guess": labels.get(guess, guess), "right": guess == answer["truth"]}

@@ -16,7 +16,6 @@ from consensus.simulation.stepping.failed_run import FailedRun
 
 
 def link(board: dict[str, str], moves: list[str], **more: str) -> str:
-    """The URL that shows the state after ``moves``."""
     moves_parameter = {"moves": ",".join(moves)} if moves else {}
     query = board | moves_parameter | more
     return f"{reverse('step')}?{urlencode(query, safe=',')}" if query else reverse("step")

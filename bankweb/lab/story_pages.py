@@ -151,7 +151,6 @@ async def add_lesson(request: HttpRequest) -> HttpResponse:
 
 @require_safe
 async def example(request: HttpRequest) -> HttpResponse:
-    """``/lab/lessons/example.yaml``: an example lesson as a file."""
     return attachment(await asyncio.to_thread(LESSON.read_bytes), "application/yaml", "my-lesson.yaml")
 
 

@@ -197,7 +197,6 @@ class Ambient(Listener):
                 self._jobs.start(self._transfer(*self._pick_accounts()))
 
     def _current_mode(self) -> tuple[str, str]:
-        """The mode that applies now, and the reason if that mode is a pause."""
         running_experiments = experiments().holders
         if running_experiments:
             return SILENT, ", ".join(experiment.title for experiment in running_experiments)

@@ -24,7 +24,6 @@ from bankweb.ledger.forms import BulkForm
 from bankweb.ledger.pages import render_transactions
 from bankweb.ledger.transactions import KEY
 from bankweb.rest.bodies import checked
-from bankweb.rest.fields import read_query
 from bankweb.rest.parsers import MEDIA_TYPE, decode, read_bytes
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
@@ -157,7 +156,6 @@ class BulkTransfers(BankView):
           `incomplete`, for example because a cluster is down: send it again to run the rest.
         * 409: it is incomplete, and the bank was reset or restored since.
         """
-        read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         if not key:
             raise invalid("Idempotency-Key", "is missing; only with it can an interrupted request continue")
@@ -180,7 +178,6 @@ class BulkDetail(BankView):
     @documented("The statuses of a bulk request", schemas.BulkResult, errors=(404, 503))
     async def get(self, request: HttpRequest, bulk_id: str) -> HttpResponse:
         """While it is `running`, `not_run` means not yet, and `unknown` means in flight."""
-        read_query(request)
         return answer(await bulks.describe(await bulks.find(bulk_id)))
 
 

@@ -111,7 +111,6 @@ def is_transfer(request: HttpRequest) -> bool:
 
 
 def resume_url(request: HttpRequest) -> str:
-    """The URL of the transfer form with the values in ``request``; "" if that is no transfer."""
     if not is_transfer(request):
         return ""
     values = {name: request.POST.get(name, "")[:_VALUE_LENGTH_MAX] for name in FIELDS}

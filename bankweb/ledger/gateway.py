@@ -246,7 +246,6 @@ def _client_errors_as_problems() -> Iterator[None]:
 
 
 def has_any_account_moved() -> bool:
-    """Whether any account has ever moved to another cluster, according to the nodes' latest reports."""
     return any(view.status.get("epoch") for view in connections().nodes.values())
 
 

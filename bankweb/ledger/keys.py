@@ -175,7 +175,6 @@ def _is_being_released(key: Key) -> bool:
 
 
 def _find_claim_in_memory(key: Key) -> StoredClaim | None:
-    """The claim of a key whose answer still waits to be stored."""
     match unstored().under_key(key.owner, key.text):
         case Ended(claim=StoredClaim() as claim) as record:
             answer = record.body if record.is_final else None

@@ -349,7 +349,6 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
 
 
 def _stored_batch_id(batch: BatchEnded) -> int | None:
-    """The primary key of this batch if it is already stored, else None."""
     if not batch.spans:
         return None
     session, first, _, _ = batch.spans[0]
@@ -423,7 +422,6 @@ def steps(tx: str) -> bytes | None:
 
 
 def page(before: int, limit: int, outcome: str = "") -> Sequence[Kept]:
-    """Stored transactions whose primary key is below ``before``, newest first."""
     rows = Kept.objects.filter(pk__lt=before).defer("steps")
     if outcome:
         rows = rows.filter(outcome=outcome)
@@ -443,7 +441,6 @@ def final_bodies(txs: Sequence[str]) -> dict[str, bytes]:
 
 
 def unresolved_rows(limit: int) -> Sequence[Kept]:
-    """Stored transactions whose outcome is ``unknown`` and whose legs are stored, newest first."""
     rows = Kept.objects.filter(outcome=UNKNOWN).exclude(legs="[]").defer("steps")
     return list(rows.order_by("-pk")[:limit])
 

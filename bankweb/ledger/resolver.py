@@ -107,6 +107,5 @@ async def resolve_inherited() -> None:
 
 
 async def close() -> None:
-    """Stop the resolver and cancel its requests."""
     await _jobs.close()
     outcome_resolver.cache_clear()

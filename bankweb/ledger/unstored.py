@@ -354,7 +354,6 @@ def _is_final(item: Item) -> bool:
 
 
 def _individual_records(item: Item) -> Sequence[Ended]:
-    """The transactions of ``item`` that are stored as individual rows."""
     match item:
         case Ended():
             return (item,)

@@ -295,7 +295,6 @@ class RecordingExport(BankView):
 async def _html_export_response(
     request: HttpRequest, recording: str, path: Path, start_us: int | None, end_us: int | None
 ) -> HttpResponse:
-    """The recording from ``start_us`` to ``end_us``, as one HTML file that plays without the site."""
     context = await context_with_clusters(recording)
     summary = context["recording"]
     start_us = summary["start"] if start_us is None else max(summary["start"], start_us)

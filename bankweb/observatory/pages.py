@@ -18,7 +18,6 @@ from bankweb.rest.problems import KINDS
 
 
 async def consensus_first(request: HttpRequest) -> HttpResponse:
-    """``/consensus/``: redirects to the consensus page of the first cluster."""
     return redirect("consensus", topology().clusters[0].id)
 
 

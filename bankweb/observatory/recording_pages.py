@@ -185,12 +185,10 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/?t=&q=&speed=``: plays a recording. Template ``recording.html``."""
     return render(request, "recording.html", await context_with_clusters(recording))
 
 
 async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/?recording=<id>&t=&q=``: the home page, showing a recording. Template ``cluster.html``."""
     return render(request, "cluster.html", await context_with_clusters(recording))
 
 

@@ -71,7 +71,6 @@ def folder() -> Path:
 
 
 def trim_runs() -> None:
-    """Delete the oldest automatic recordings, so that at most ``RUNS_MAX`` earlier runs remain."""
     run_folders = [path for path in folder().glob("live-*") if path.is_dir()]
     excess = max(0, len(run_folders) - RUNS_MAX)
     for path in sorted(run_folders, key=_last_write_time)[:excess]:
@@ -195,7 +194,6 @@ def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
 
 
 def has_transaction(path: Path, tx: str) -> bool:
-    """Whether a recording has an event of the transaction ``tx``."""
     return _read_rows(path, Recording(path)).get(tx) is not None
 
 
@@ -353,7 +351,6 @@ def _no_room_error(saved_files: list[Path]) -> FullError:
 
 
 def remove(name: str) -> bool:
-    """Delete a saved recording; False if there is none of that name."""
     path = find(name)
     if path is None or path.is_dir():
         return False
@@ -398,7 +395,6 @@ class AlwaysOn:
         return self._thread.is_alive()
 
     def begin(self, state: dict[str, Any]) -> None:
-        """Start the recording, with ``state`` as its first keyframe."""
         self._first_keyframe = state
         self._thread.start()
 

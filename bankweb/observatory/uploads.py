@@ -77,7 +77,6 @@ class Uploads:
         self._checks = Jobs("check of the upload")
 
     def rows(self) -> list[Upload]:
-        """The uploads that are in progress or finished recently, newest first."""
         now = time.monotonic()
         for upload in list(self._uploads.values()):
             if upload.ended_s is not None and now - upload.ended_s > LISTED_AFTER_END_S:

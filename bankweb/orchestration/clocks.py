@@ -39,7 +39,6 @@ class Reading(NamedTuple):
         return abs(self.offset_us) + self.within_us
 
     def document(self) -> dict[str, float]:
-        """The reading in milliseconds, as a JSON object for the REST API and the pages."""
         return {"offset_ms": self.offset_us / 1e3, "within_ms": self.within_us / 1e3}
 
 

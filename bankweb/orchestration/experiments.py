@@ -68,7 +68,6 @@ class Experiments:
         return [experiment for experiment, _ in self._waiting]
 
     def blocking_experiment(self, wanted: Experiment) -> Experiment | None:
-        """The running experiment that cannot share the bank with ``wanted``, or None."""
         return next((holder for holder in self.holders if not wanted.can_run_with(holder)), None)
 
     def reserve_or_refuse(self, wanted: Experiment) -> None:
@@ -190,7 +189,6 @@ class Experiments:
             await asyncio.sleep(2 * POLL_S)
 
     def row(self) -> dict[str, Any]:
-        """The running and waiting experiments, for REST and pages."""
         self.look_for_commands()
         return {
             "running": [experiment._asdict() for experiment in (*self.holders, *self.commands)],

@@ -28,7 +28,6 @@ _faulty_links: dict[tuple[NodeId, NodeId], FaultyLink] = {}
 
 
 def note_link(link: FaultyLink) -> None:
-    """Record the new state of a link, faulty or healed, after its source node has confirmed it."""
     if link.is_healthy:
         _faulty_links.pop((link.source, link.target), None)
     else:
@@ -36,7 +35,6 @@ def note_link(link: FaultyLink) -> None:
 
 
 def forget_links(node: NodeId | None = None) -> None:
-    """Delete the faults on the outgoing links of ``node``, or on all links."""
     for source, target in list(_faulty_links):
         if node is None or source == node:
             del _faulty_links[source, target]

@@ -90,7 +90,6 @@ class NodeView:
 
     @property
     def age_s(self) -> float | None:
-        """Seconds since the last report; None if there was none."""
         return time.monotonic() - self.reported_at if self.reported_at else None
 
 
@@ -138,7 +137,6 @@ class NodeConnections:
         return max(int(view.status.get("incarnation") or 0) for view in self.nodes.values())
 
     def is_up(self, node: NodeId) -> bool:
-        """Whether ``node`` is connected and has reported recently."""
         view = self.nodes[node]
         return view.connection is not None and not view.pulse.is_silent(
             self.silence_clock.seconds(), self._silent_s
@@ -146,7 +144,6 @@ class NodeConnections:
 
     @property
     def _silent_s(self) -> float:
-        """How long a node may be silent and still count as up."""
         return WATCHED_SILENT_S if self._report_hz > IDLE_HZ else SILENT_S
 
     async def _close_silent_connections(self) -> None:

@@ -17,7 +17,7 @@ from bankweb.redistribution.traffic import gatherer
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.bodies import members, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page, page_body
-from bankweb.rest.fields import Param, read_query, require_empty_body
+from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
@@ -53,7 +53,6 @@ class Redistributions(BankView):
 
         With `{"dry_run": false, "traffic": "auto", "background": true}` this is the button *Redistribute*.
         """
-        read_query(request)
         body = read_body(request, schemas.PlanOptions)
         options = {name: value for name, value in members(body).items() if value is not None}
         del options["dry_run"]
@@ -83,7 +82,6 @@ class RedistributionDetail(BankView):
     @documented("A redistribution", schemas.RedistributionDetail, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
         """Its initial, predicted and observed metrics, its progress and its moves."""
-        read_query(request)
         record = await records.find(redistribution)
         if record.status in (PLANNING, PLANNED):
             await gatherer().gather()  # fetch the latest traffic from the nodes
@@ -98,8 +96,6 @@ class RedistributionCommand(BankView):
         `apply` starts to move the accounts of the plan. `rollback` starts a new redistribution that moves
         them back.
         """
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         record = await records.find(redistribution)
         if command == "rollback":
             record = await redistributions().rollback(record, actor_of(request))
@@ -127,7 +123,6 @@ class RedistributionMove(BankView):
 
         The response also says how many cross-cluster transactions the move saves, and what its result was.
         """
-        read_query(request)
         return answer(await explain_move(await records.find(redistribution), account))
 
 
@@ -139,7 +134,6 @@ class RedistributionLevels(BankView):
         `snapshot` is the busiest part of the traffic graph, for drawing. `course` shows how the quality of
         the partition changed during the search.
         """
-        read_query(request)
         record = await records.find(redistribution)
         plan = records.unpacked(record.plan)
         events = records.unpacked(record.events) or []
@@ -157,7 +151,6 @@ class RedistributionPicture(BankView):
     @documented("The picture of a redistribution", schemas.StoredPicture, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
         """The accounts before the first move, their groups, and where the plan takes them."""
-        read_query(request)
         return answer(await pictures.of(await records.find(redistribution)))
 
 
@@ -173,7 +166,6 @@ class Map(BankView):
     @documented("The picture of the bank", schemas.Picture)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The accounts, their owners, and the groups found in the recent traffic."""
-        read_query(request)
         return answer(await pictures.live())
 
 
@@ -181,7 +173,6 @@ class MapNow(BankView):
     @documented("The traffic of the last seconds", schemas.TrafficNow)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Cheap enough to poll."""
-        read_query(request)
         return answer(await pictures.now())
 
 
@@ -189,7 +180,6 @@ class MapAccount(BankView):
     @documented("An account's partners", schemas.AccountPartners, errors=(404,))
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
         """Those with the most transactions in the last ten minutes."""
-        read_query(request)
         return answer(await pictures.account(account))
 
 
@@ -197,7 +187,6 @@ class TrafficFile(BankView):
     @documented("The traffic as an hMETIS file", {(200, "text/plain"): OpenApiTypes.STR}, errors=(409,))
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Vertex n is account n. A fifth of the transactions is held back, to judge partitions."""
-        read_query(request)
         headers = {"Content-Disposition": 'attachment; filename="traffic.hgr"'}
         return HttpResponse(await exchange.traffic_file(), "text/plain; charset=ascii", headers=headers)
 
@@ -218,7 +207,6 @@ class AccessStats(BankView):
 
         Older transactions and reads have less weight.
         """
-        read_query(request)
         await gatherer().gather()
         return answer({**await gatherer().stats(), "history": await gatherer().history()})
 
@@ -227,7 +215,6 @@ class Automatic(BankView):
     @documented("The automatic trigger", schemas.Trigger)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The settings of the trigger that starts redistributions, and its decision on the latest traffic."""
-        read_query(request)
         return answer(trigger_document(await records.trigger()))
 
     @documented(
@@ -237,7 +224,6 @@ class Automatic(BankView):
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Omitted settings do not change."""
-        read_query(request)
         changes = members(read_body(request, schemas.TriggerSettings))
         settings = await records.trigger()
         for name, value in changes.items():

@@ -18,7 +18,7 @@ from bankweb.redistribution.forms import PARAMETER_RANGES
 from bankweb.redistribution.models import Partition
 from bankweb.redistribution.partitions import records
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
-from bankweb.rest.fields import Param, read_query, require_empty_body
+from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
@@ -70,14 +70,11 @@ class PartitionDetail(BankView):
     @documented("A partition", schemas.Partition, errors=(404,))
     async def get(self, request: HttpRequest, partition: int) -> HttpResponse:
         """The progress of a partition, and its costs."""
-        read_query(request)
         return answer(document(await records.find(partition)))
 
     @documented("Cancel a partition", schemas.Partition, errors=(404,))
     async def delete(self, request: HttpRequest, partition: int) -> HttpResponse:
         """Stops a running job or removes a waiting one from the queue. A finished job does not change."""
-        read_query(request)
-        require_empty_body(request, read_bytes(request))
         row = await records.find(partition)
         row = await partitions.partitions().cancel(row, actor_of(request))
         return answer(document(row))
@@ -87,7 +84,6 @@ class PartitionDownload(BankView):
     @documented("The parts as a file", {(200, "text/plain"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, partition: int) -> HttpResponse:
         """The format of hMETIS and KaHyPar: a line per vertex with the number of its part, from 0."""
-        read_query(request)
         row = await records.find(partition)
         response = HttpResponse(await partitions.parts(row), "text/plain; charset=ascii")
         response["Content-Disposition"] = content_disposition_header(

@@ -73,12 +73,10 @@ class OneOf:
 
 
 def about(text: str) -> Meta:
-    """The description of a member in the OpenAPI document."""
     return Meta(description=text)
 
 
 def example(value: Any) -> Meta:
-    """An example of a member in the OpenAPI document."""
     return Meta(extra_json_schema={"example": value})
 
 
@@ -97,7 +95,6 @@ def page_of(item: type[Body]) -> Any:
 
 
 def read_body(request: HttpRequest, kind: type[BodyType]) -> BodyType:
-    """Read and check the JSON body of ``request``."""
     return checked(read_json(request), kind)
 
 
@@ -151,7 +148,6 @@ def _member_type(type_info: inspect.Type, name: str) -> inspect.Type:
 
 
 def _unwrap_type(type_info: inspect.Type) -> inspect.Type:
-    """Strip the metadata from a type, and the null from an optional type."""
     if isinstance(type_info, inspect.Metadata):
         return _unwrap_type(type_info.type)
     if isinstance(type_info, inspect.UnionType):

@@ -68,7 +68,6 @@ class Processes(Generic[Row]):
         return None
 
     def log_entry(self, row: Row) -> tuple[str, dict[str, Any]]:
-        """Command and arguments of the run's entry in the action log."""
         return self.word, row.parameters
 
     def command(self, row: Row) -> list[str]:

@@ -165,7 +165,6 @@ class Records(Generic[Row]):
         return await store.read(lambda: list(query[:limit]))
 
     async def find_many(self, keys: list[int]) -> list[Row]:
-        """The existing runs with ids in ``keys``, in that order."""
         run_ids = [run_id for run_id in keys if run_id <= ID_MAX]
         row_by_id = await store.read(lambda: {row.pk: row for row in self._manager.filter(pk__in=run_ids)})
         return [row_by_id[run_id] for run_id in run_ids if run_id in row_by_id]

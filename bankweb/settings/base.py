@@ -40,7 +40,6 @@ BASE_DIR = project.folder()
 
 
 def _secret(file_name: str, env_variable: str) -> str:
-    """A secret of the bank: from the environment, else from its file, which is created on first use."""
     return os.environ.get(env_variable, "") or DataFolder(BANK_DATA).secret(file_name)
 
 

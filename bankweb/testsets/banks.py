@@ -75,7 +75,6 @@ class PrivateBank:
         return msgspec.structs.replace(report, recording=recording)
 
     async def close(self) -> None:
-        """Stop the nodes and delete their folder."""
         await self._exit_stack.aclose()
 
 

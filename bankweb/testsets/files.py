@@ -92,7 +92,6 @@ def _folder() -> Path:
 
 @cache
 def shipped() -> list[ShippedFile]:
-    """The files in ``testcases/``; the course's file comes first."""
     files = []
     for path in sorted(_folder().glob("*.csv"), key=lambda path: (path.name != COURSE_FILE, path.name)):
         sets = parse(path.read_bytes())

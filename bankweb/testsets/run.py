@@ -147,7 +147,6 @@ class Run:
     def from_stored(
         cls, kept: StoredRun, sets: list[TestSet], ended: list[StoredResult], topology: Topology
     ) -> Run:
-        """Restore a stored run, ready to run its next set on a bank with this ``topology``."""
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
         run.finished_sets = [

@@ -148,7 +148,6 @@ class Runs:
         self._sets.start(self._run_next_set(run), key=run.id, on_failure=partial(self._fail_set, run))
 
     def skip(self, run: Run) -> int:
-        """Skip the next set; returns its number."""
         test_set = self._require_next_set(run)
         self._finish_set(run, FinishedSet(test_set, None, run.topology))
         return test_set.number
@@ -171,7 +170,6 @@ class Runs:
         run.state, run.commands_finished = "ready", 0
 
     async def release(self, run: Run) -> None:
-        """Stop the run's private bank, or release the live bank."""
         if run.busy:
             raise Problem("conflict", "a set of this run is in progress")
         await self._stop_bank(run)

@@ -93,13 +93,11 @@ def store_new_run(run: StoredRun, sets: list[TestSet]) -> None:
 
 
 def store_result(number: int, ended: StoredResult) -> None:
-    """Append the result of a finished set to the file of run ``number``."""
     if _path(number).exists():
         _append(_path(number), _split_into_records(ended))
 
 
 def _split_into_records(result: StoredResult) -> Iterator[Record]:
-    """Yield the command results in chunks, and then the result itself without them."""
     if result.report is not None:
         rows = result.report.commands
         for start in range(0, len(rows), ROWS_PER_RECORD):

@@ -94,7 +94,6 @@ class Actions:
 
     @property
     def living(self) -> list[NodeId]:
-        """Nodes whose process this scenario has not killed."""
         return [node for node in self._bank.topology.nodes if node not in self.dead]
 
     # --- transactions ------------------------------------------------------------------

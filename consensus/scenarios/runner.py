@@ -340,7 +340,6 @@ async def check_bank(bank: TargetBank, admin: AdminClient, killed: Iterable[Node
 
 
 async def _is_idle(admin: AdminClient) -> bool:
-    """Whether every node answers, every cluster has a leader, and no account is locked."""
     topology = admin.topology
     statuses = await admin.statuses()
     if len(statuses) < len(topology.nodes) or len(leaders_in(statuses)) < len(topology.clusters):

@@ -207,7 +207,6 @@ class Question(Strict, frozen=True):
 
     @property
     def kind_and_value(self) -> tuple[str, Any]:
-        """The kind of question, such as ``leader``, and the value of the field with that name."""
         set_fields = [(name, value) for name in _QUESTION_KINDS if (value := getattr(self, name)) is not None]
         if len(set_fields) != 1:
             raise ScenarioError(

@@ -107,7 +107,6 @@ class ForkServer:
         return Forked(pid_or_error)
 
     def _stop_unresponsive(self, error: OSError) -> OSError:
-        """Stop a server that does not respond. Return the error to raise, which quotes the server's log."""
         self.close()
         log_tail = f"the end of {self._server.log_path}:\n{self._server.tail()}"
         return OSError(error.errno, f"no response from the fork server ({error}); {log_tail}")

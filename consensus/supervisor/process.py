@@ -266,7 +266,6 @@ class StartupProgress:
         self._log_bytes_at_last_progress = 0
 
     def idle_s(self) -> float:
-        """Check the process for new progress, and return the seconds since it last made any."""
         self.cpu_time_s = max(self.cpu_time_s, _read_cpu_time_s(self._child))
         log_bytes = self._child.logged_bytes()
         has_used_cpu = self.cpu_time_s - self._cpu_s_at_last_progress >= PROGRESS_CPU_MIN_S

@@ -210,7 +210,6 @@ def site_command(host: str, port: int) -> list[str]:
 
 
 def site_environment(folder: DataFolder, inherited: Mapping[str, str]) -> dict[str, str]:
-    """The environment of the site of the bank in ``folder``, from which the site reads its secrets."""
     return {
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
         **inherited,

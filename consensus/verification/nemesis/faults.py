@@ -109,7 +109,6 @@ class Injector:
             await asyncio.sleep(0.05)
 
     async def _try_call(self, node: NodeId, command: str, **arguments: Any) -> Any:
-        """Send an admin command to a node. Returns None if the call fails."""
         try:
             return await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
         except (TimeoutError, ConnectionError, OperatorError):

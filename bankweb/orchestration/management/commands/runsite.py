@@ -95,7 +95,6 @@ def _check_deployment() -> None:
 
 
 def _tls_endpoint(tls_folder: Path, host: str, port: int) -> str:
-    """Twisted's endpoint string for a TLS port."""
     from twisted.internet.endpoints import quoteStringArgument
 
     parameters = {
