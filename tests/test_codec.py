@@ -14,7 +14,6 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from consensus.protocol import codec
 from consensus.protocol.codec import (
     FRAME_BYTES_MAX,
     LAMPORT_MAX,
@@ -30,7 +29,7 @@ from consensus.protocol.codec import (
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import ClientReply, ClientRequest, WhoLeads
 from consensus.protocol.messages.control import ControlMessage, Hello, Role, Welcome
-from consensus.protocol.messages.entries import Batch, Entry, OpenSession
+from consensus.protocol.messages.entries import Batch, Entry
 from consensus.protocol.messages.migration import TRACE_NAMES as MIGRATION_NAMES
 from consensus.protocol.messages.migration import MigrationMessage
 from consensus.protocol.messages.paxos import TRACE_NAMES as PAXOS_NAMES
@@ -39,7 +38,6 @@ from consensus.protocol.messages.records import Record
 from consensus.protocol.messages.rows import Row, decode_rows, encode_rows
 from consensus.protocol.messages.txn import TRACE_NAMES as TXN_NAMES
 from consensus.protocol.messages.txn import TxnMessage
-from consensus.protocol.types import Ballot
 
 PROTOCOL_DOCS = Path(__file__).parents[1] / "docs" / "protocol"
 MESSAGE_UNION_BY_MODULE = {
@@ -156,11 +154,6 @@ def test_omitted_trailing_fields_get_their_defaults() -> None:
     # 120 is the tag of Hello. Only the first four fields follow it, so the name is left out.
     encoded_without_name = msgspec.msgpack.encode([120, *msgspec.to_builtins(hello)[1:5]])
     assert decode_frame(frame(0, [encoded_without_name], 1)) == (0, [Hello(1, Role.PEER, 2, 3)])
-
-
-def test_to_plain_returns_json_like_values() -> None:
-    assert codec.to_plain(OpenSession(b"\x01" * 16))[0] == 1  # the tag comes first
-    assert codec.to_plain(Batch(Ballot(1, 2), 5, [])) == [(1, 2), 5, []]
 
 
 # --- invalid bytes -------------------------------------------------------------------

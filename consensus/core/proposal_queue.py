@@ -21,6 +21,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
+import msgspec
+
 from consensus.protocol import codec
 from consensus.protocol.messages.entries import (
     Audit,
@@ -63,14 +65,13 @@ def resolve_numbers_max(batch_bytes: int) -> int:
     return max(1, (integers_max - 3) // 3)
 
 
-class Group:
-    __slots__ = ("arrived_us", "items", "session", "settled_below")
+class Group(msgspec.Struct):
+    """Consecutive transactions of one session in the queue."""
 
-    def __init__(self, session: SessionId, settled_below: int, items: list[Item], arrived_us: int) -> None:
-        self.session = session
-        self.settled_below = settled_below
-        self.items = items
-        self.arrived_us = arrived_us
+    session: SessionId
+    settled_below: int
+    items: list[Item]
+    arrived_us: int
 
 
 class Room:

@@ -30,7 +30,7 @@ from consensus.core.bank.twophase_state import Unfinished
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.messages.client import Status, reason_name
-from consensus.protocol.messages.migration import STEP_NAMES, is_traced_batch
+from consensus.protocol.messages.migration import STEP_NAMES
 from consensus.protocol.messages.txn import VoteRow
 from consensus.protocol.types import KEPT_PREFIX, AccountId, Ballot, ClusterId, SessionId, Slot, TxId
 
@@ -96,6 +96,11 @@ def in_sample(session: SessionId, number: int, every: int) -> bool:
     # The mask skips the low bits (the position within a run), and selects the run's number modulo ``every``.
     mask = (every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
     return not (crc32(session) + number) & mask
+
+
+def is_traced_batch(number: int) -> bool:
+    """Whether a migration's slots and messages are traced even in heavy traffic."""
+    return number % 8 == 1
 
 
 class Tracer:

@@ -76,7 +76,8 @@ class Peers:
         self._counters = counters
         self._started_at_ms = time.time_ns() // 1_000_000
         self._connection_count = 0
-        self._wires: dict[NodeId, Wire] = {}
+        self.wires: dict[NodeId, Wire] = {}
+        """The open connections. The dict is updated in place, so callers may keep a reference to it."""
         self._connection_names: dict[NodeId, str] = {}
         nodes = list(others)
         min_s, max_s = BACK_OFF_S
@@ -93,39 +94,28 @@ class Peers:
 
     @property
     def connections(self) -> dict[NodeId, tuple[str, Wire]]:
-        return {node: (self._connection_names[node], wire) for node, wire in self._wires.items()}
-
-    @property
-    def wires(self) -> dict[NodeId, Wire]:
-        """The open connections. The dict is updated in place, so callers may keep a reference to it."""
-        return self._wires
+        return {node: (self._connection_names[node], wire) for node, wire in self.wires.items()}
 
     def send(self, to: NodeId, message: bytes) -> None:
-        wire = self._wires.get(to)
+        wire = self.wires.get(to)
         if wire is not None:
             wire.send(message)
 
-    def send_urgent(self, to: NodeId, message: bytes) -> None:
-        """Like :meth:`send`, but overtake any messages that are queued for a slow receiver."""
-        wire = self._wires.get(to)
-        if wire is not None:
-            wire.send_urgent(message)
-
     def set_incarnation(self, incarnation: int) -> None:
         """Drop the unsent messages of the old incarnation, and stamp future frames with the new one."""
-        for wire in self._wires.values():
+        for wire in self.wires.values():
             wire.discard()
             wire.incarnation = incarnation
 
     def discard(self) -> None:
-        for wire in self._wires.values():
+        for wire in self.wires.values():
             wire.discard()
 
     def move(self, place: Place) -> None:
         self._dialers[place.node].move(place.host, place.port)
 
     def check_alive(self) -> None:
-        for wire in list(self._wires.values()):
+        for wire in list(self.wires.values()):
             wire.check_alive()
 
     def _make_dialer(self, node: Node, secret: str, queue_bytes_max: int) -> Reconnecting:
@@ -149,12 +139,12 @@ class Peers:
             wire.flush()  # a hello must be alone in its frame
             wire.clock = self._owner.clock
             wire.on_dirty = self._owner.wire_dirty
-            self._wires[node.id] = wire
+            self.wires[node.id] = wire
             self._connection_names[node.id] = name
             self._owner.peer_connected(node.id, name, wire)
 
         def on_down(wire: Wire) -> None:
-            self._wires.pop(node.id, None)
+            self.wires.pop(node.id, None)
             if wire.close_code == OVERLOADED:
                 self._counters["connections_overloaded"] += 1
             elif wire.close_code == REPLACED:

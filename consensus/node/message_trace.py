@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus.core.tracing import is_traced_batch
 from consensus.node.sampling import kept_ids_in
 from consensus.protocol import codec
 from consensus.protocol.messages import migration, paxos, txn
@@ -197,7 +198,7 @@ class MessageTrace:
 
     def _record_for_batches(self, event_kind: str, message: Message, fields: dict[str, Any]) -> None:
         for number, own_fields in batch_fields(message).items():
-            is_traced = self._slot_trace.light_traffic or migration.is_traced_batch(number)
+            is_traced = self._slot_trace.light_traffic or is_traced_batch(number)
             self._record_event(event_kind, 1 if is_traced else 2, {**fields, **own_fields})
 
     def _record_at_level_2(self, event_kind: str, fields: dict[str, Any]) -> None:
@@ -210,21 +211,13 @@ class MessageTrace:
         """Trace a message to node ``to`` that a simulated link fault has dropped."""
         if self.level < 0:
             return
-        if message[1] in ELECTION_TAGS:
+        tag = message[1]
+        fields = {"mid": "", "to": to, "m": _NAME_BY_TAG.get(tag), "bytes": len(message), "why": why}
+        if tag in ELECTION_TAGS:
             self._election_trace.lost(to, message, why)
-            return
-        if message[1] in _TWO_PHASE_BY_TAG and KEPT_PREFIX in message:
-            fields = {"mid": "", "to": to, "m": _NAME_BY_TAG[message[1]], "bytes": len(message), "why": why}
+        elif tag in _TWO_PHASE_BY_TAG and KEPT_PREFIX in message:
             self._record_for_kept_txs("msg.drop", kept_ids_in(_two_phase_decoder.decode(message)), fields)
-            return
-        if message[1] in _MOVE_TAGS:
-            fields = {"mid": "", "to": to, "m": _NAME_BY_TAG[message[1]], "bytes": len(message), "why": why}
+        elif tag in _MOVE_TAGS:
             self._record_for_batches("msg.drop", _move_decoder.decode(message), fields)
-            return
-        was_recorded = self._slot_trace.lost(to, message, why)
-        if not was_recorded and self.level >= 2:
-            name = _NAME_BY_TAG.get(message[1])
-            if name is not None:
-                self._record_event(
-                    "msg.drop", 2, {"mid": "", "to": to, "m": name, "bytes": len(message), "why": why}
-                )
+        elif not self._slot_trace.lost(to, message, why) and self.level >= 2 and tag in _NAME_BY_TAG:
+            self._record_event("msg.drop", 2, fields)

@@ -290,9 +290,7 @@ class CommandHandler:
         try:
             args = msgspec.convert(command.args, args_type)
             body = self._run_and_fit_reply(handler, args, wire)
-        except msgspec.ValidationError as error:
-            return _refusal(command, str(error))
-        except CommandError as error:
+        except (msgspec.ValidationError, CommandError) as error:
             return _refusal(command, str(error))
         except Exception:
             _log.exception("the command %s failed", command.name)

@@ -11,7 +11,6 @@ are built by concatenating the encoded messages.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 import msgspec
 
@@ -97,8 +96,3 @@ def decode_batch(value: bytes) -> Batch:
         return _batch_decoder.decode(value)
     except _DECODE_ERRORS as error:
         raise CodecError(f"not a batch: {error}") from error
-
-
-def to_plain(message: Message) -> Any:
-    """A message as JSON-like data, for logs and pages."""
-    return msgspec.to_builtins(message)

@@ -64,9 +64,7 @@ def load(path: str | Path) -> Topology:
         topology = parse(decode_file(data))
     except OSError as error:
         raise TopologyError(f"{path}: cannot be read: {error.strerror or error}") from error
-    except NoTextError as error:
-        raise TopologyError(f"{path}: {error}") from error
-    except TopologyError as error:
+    except (NoTextError, TopologyError) as error:
         raise TopologyError(f"{path}: {error}") from error
     if not topology.tls:
         return topology

@@ -49,7 +49,7 @@ async def test_dialled_peer_accepts_the_hello_and_receives_messages() -> None:
     async with listening_node() as node, dialling(node.port) as (owner, peers, _):
         await owner.wait_for_events("connected")
         peers.send(1, NACK)
-        peers.send_urgent(1, NACK)
+        peers.wires[1].send_urgent(NACK)
         assert await node.owner.wait_for_events("peer frame") == [
             ("peer frame", 2, 3, [Nack(Ballot(1, 1))] * 2)
         ]
@@ -62,7 +62,6 @@ async def test_dialled_peer_accepts_the_hello_and_receives_messages() -> None:
 async def test_message_for_an_unconnected_or_unknown_peer_is_dropped() -> None:
     async with dialling(1) as (_, peers, _):
         peers.send(1, NACK)
-        peers.send_urgent(1, NACK)
         peers.send(7, NACK)
         assert peers.wires == {}
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from consensus.core.bank.audit import AccountCut, AuditReport, report
 from consensus.core.bank.bulk import apply_bulk
 from consensus.core.bank.migration_rules import MigrationRules, MoveEntry, MoveResult
-from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
+from consensus.core.bank.rules import check_balances_and_conditions, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
 from consensus.core.bank.twophase import CrossPrepared, Decided, PartDecided, PartPrepared, TwoPhase
@@ -45,6 +45,7 @@ from consensus.protocol.types import (
     SessionId,
     Slot,
     TxId,
+    payer_of,
 )
 
 HASH_EVERY_SLOTS = 1_000
@@ -165,7 +166,7 @@ class Machine:
         legs = item.legs
         if not well_formed(legs, item.conditions):
             return Outcome(Status.INVALID, slot, index, ballot, ())
-        payer = first_debited(legs)
+        payer = payer_of(legs)
         state = self.state
         accounts = state.accounts
         leg_accounts: list[Account] = []

@@ -9,16 +9,6 @@ from consensus.core.bank.state import Account
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Condition, Item
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, LEGS_MIN, AccountId, ClusterId
-from consensus.protocol.types import payer_of as first_debited
-
-__all__ = [
-    "check_balances_and_conditions",
-    "coordinator_of",
-    "first_debited",
-    "has_no_effect",
-    "is_within_size_limit",
-    "well_formed",
-]
 
 ITEM_INTEGERS_MAX: Final = 5 * LEGS_MAX
 """The most integers that a well-formed transaction can have.

@@ -210,7 +210,7 @@ class BankState:
                 raise StateError(f"a full state has no deletions, but {row.table}[{row.key!r}] is a deletion")
             try:
                 _check_column_types(row)
-                _RESTORE_BY_TABLE[row.table](state, meta, row)
+                _restore_row(state, meta, row)
             except (KeyError, TypeError, ValueError, OverflowError, msgspec.DecodeError) as error:
                 raise StateError(f"row {row.table}[{row.key!r}] is damaged: {error}") from error
         try:
@@ -338,34 +338,22 @@ def _check_column_types(row: Row) -> None:
             raise ValueError(f"{value} does not fit its column")
 
 
-def _restore_meta(state: BankState, meta: dict[str, object], row: Row) -> None:
+def _restore_row(state: BankState, meta: dict[str, object], row: Row) -> None:
     assert row.values is not None
-    meta[row.key] = row.values[0]
-
-
-def _restore_account(state: BankState, meta: dict[str, object], row: Row) -> None:
-    assert row.values is not None
-    balance, version, epoch = row.values
-    state.accounts[row.key] = Account(row.key, balance, version, epoch)
-
-
-def _restore_session(state: BankState, meta: dict[str, object], row: Row) -> None:
-    assert row.values is not None
-    state.sessions[row.key] = Session.of_columns(row.key, *row.values)
-
-
-def _restore_view(state: BankState, meta: dict[str, object], row: Row) -> None:
-    assert row.values is not None
-    slot, body = row.values
-    state.views.append(View(row.key, slot, _view_decoder.decode(body)))
-
-
-def _restore_cross(state: BankState, meta: dict[str, object], row: Row) -> None:
-    restore_cross(state.cross, row)
-
-
-def _restore_move(state: BankState, meta: dict[str, object], row: Row) -> None:
-    restore_migration_row(state.moves, row)
+    if row.table == "accounts":
+        state.accounts[row.key] = Account(row.key, *row.values)
+    elif row.table == "sessions":
+        state.sessions[row.key] = Session.of_columns(row.key, *row.values)
+    elif row.table == "views":
+        slot, body = row.values
+        state.views.append(View(row.key, slot, _view_decoder.decode(body)))
+    elif row.table in CROSS_TABLES:
+        restore_cross(state.cross, row)
+    elif row.table in MOVE_TABLES:
+        restore_migration_row(state.moves, row)
+    else:
+        assert row.table == "meta"
+        meta[row.key] = row.values[0]
 
 
 _PYTHON_TYPES: Final[dict[str, type]] = {"INTEGER": int, "BLOB": bytes, "TEXT": str}
@@ -378,11 +366,3 @@ def _python_type(declaration: str) -> type:
 
 
 _COLUMN_TYPES = {table: tuple(map(_python_type, columns)) for table, columns in TABLES.items()}
-_RESTORE_BY_TABLE = {
-    **dict.fromkeys(CROSS_TABLES, _restore_cross),
-    **dict.fromkeys(MOVE_TABLES, _restore_move),
-    "meta": _restore_meta,
-    "accounts": _restore_account,
-    "sessions": _restore_session,
-    "views": _restore_view,
-}

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import NamedTuple
 
-from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
+from consensus.core.bank.rules import check_balances_and_conditions, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
 from consensus.core.bank.twophase_state import FinishedTx, Prepared, Unfinished, clusters_other_than
@@ -45,6 +45,7 @@ from consensus.protocol.types import (
     SessionId,
     Slot,
     TxId,
+    payer_of,
 )
 
 # --- what an applied entry tells the leader ----------------------------------------------
@@ -178,7 +179,7 @@ class TwoPhase:
                 else:
                     status = check_balances_and_conditions(state.accounts, leg_accounts, legs, conditions)
             if status:
-                payer = 0 if status == Status.INVALID else first_debited(item.legs)
+                payer = 0 if status == Status.INVALID else payer_of(item.legs)
                 leg_values = self._leg_values(item, leg_accounts)
                 outcome = Outcome(status, slot, index, ballot, leg_values, payer=payer)
                 session.outcomes[item.number] = outcome
@@ -253,7 +254,7 @@ class TwoPhase:
                     statuses = prepared.statuses if is_commit else bytes([NOT_RUN]) * len(prepared.statuses)
                     outcome = Outcome(row.status, slot, index, ballot, legs, row.parts, 0, statuses)
                 else:
-                    payer = first_debited(prepared.all_legs)
+                    payer = payer_of(prepared.all_legs)
                     outcome = Outcome(row.status, slot, index, ballot, row.legs, row.parts, payer)
                 session.outcomes[row.number] = outcome
                 answer.numbers.append(row.number)

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
+
 from consensus.core.bank.migration_rules import BatchEnded, BatchStarted, accounts_to_send, sessions_to_send
 from consensus.core.bank.migration_state import Part, Phase
 from consensus.core.bank.state import BankState
@@ -47,33 +49,19 @@ NODE_ID_LIMIT: Final = 1 << 16
 """With these two upper bounds, each ballot gets a separate range of chunk numbers."""
 
 
-class OutgoingBatch:
-    __slots__ = (
-        "chunk_index",
-        "chunks",
-        "deadline_us",
-        "deciding",
-        "destination",
-        "is_reserved",
-        "phase",
-        "sent_us",
-        "sessions_copied_slot",
-    )
-
-    def __init__(self, destination: ClusterId, phase: int, deadline_us: int) -> None:
-        self.destination = destination
-        self.phase = phase
-        self.deadline_us = deadline_us
-        self.deciding = False
-        """Whether a flip or rollback has been proposed."""
-        self.is_reserved = False
-        self.chunks: list[Chunk] = []
-        self.sessions_copied_slot = 0
-        """The slot at which the sessions in ``chunks`` were copied."""
-        self.chunk_index = 0
-        """The index in ``chunks`` of the next chunk that the destination has to apply."""
-        self.sent_us = 0
-        """When the last message about this batch was sent."""
+class OutgoingBatch(msgspec.Struct):
+    destination: ClusterId
+    phase: int
+    deadline_us: int
+    deciding: bool = False
+    """Whether a flip or rollback has been proposed."""
+    is_reserved: bool = False
+    chunks: list[Chunk] = []
+    sessions_copied_slot: Slot = 0
+    """The slot at which the sessions in ``chunks`` were copied."""
+    chunk_index: int = 0
+    """The next chunk that the destination has to apply."""
+    sent_us: int = 0
 
 
 class Source:

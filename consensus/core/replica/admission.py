@@ -10,14 +10,10 @@ from collections.abc import Mapping
 from itertools import zip_longest
 from typing import Final
 
+import msgspec
+
 from consensus.core.bank.machine import NO_NUMBER, Applied
-from consensus.core.bank.rules import (
-    coordinator_of,
-    first_debited,
-    has_no_effect,
-    is_within_size_limit,
-    well_formed,
-)
+from consensus.core.bank.rules import coordinator_of, has_no_effect, is_within_size_limit, well_formed
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context
 from consensus.core.lock_queues import Age, Waiter, Waiting
@@ -47,6 +43,7 @@ from consensus.protocol.types import (
     NodeId,
     SessionId,
     TxId,
+    payer_of,
 )
 
 RETRY_MS: Final = {Refusal.OVERLOADED: 20, Refusal.MIGRATING: 5, Refusal.WRONG_OWNER: 5}
@@ -59,19 +56,14 @@ RESOLVE_MAX = 1_000
 """Maximum transactions in one Resolve entry, and in one reply to it."""
 
 
-class ItemWait:
-    """A client transaction (``item``) that may have to wait for locks.
+class ItemWait(msgspec.Struct):
+    """A client transaction that may have to wait for locks."""
 
-    ``cross`` is the same transaction in its cross-cluster form, or None if it touches only this cluster.
-    """
-
-    __slots__ = ("arrived_us", "cross", "item", "settled_below")
-
-    def __init__(self, item: Item, cross: CrossItem | None, settled_below: int, arrived_us: int) -> None:
-        self.item = item
-        self.cross = cross
-        self.settled_below = settled_below
-        self.arrived_us = arrived_us
+    item: Item
+    cross: CrossItem | None
+    """The same transaction in its cross-cluster form; None if it touches only this cluster."""
+    settled_below: int
+    arrived_us: int
 
 
 def _is_local(local_accounts: Mapping[AccountId, object], item: Item) -> bool:
@@ -276,7 +268,7 @@ class Admission:
     def _abort_lock_wait(self, tx: TxId, item: Item) -> None:
         self.ctx.counters["locks_timed_out"] += 1
         session, number = tx
-        if self.queue.add_control(Abort(session, number, Status.LOCK_TIMEOUT, first_debited(item.legs))):
+        if self.queue.add_control(Abort(session, number, Status.LOCK_TIMEOUT, payer_of(item.legs))):
             return
         self._open_by_session.get(session, set()).discard(number)
         connection = self._connection_by_session.get(session)

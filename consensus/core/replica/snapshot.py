@@ -53,18 +53,7 @@ class Snapshot:
             self._drop()
 
     def chunk(self, index: int, now_us: int) -> StateChunk | None:
-        """Return chunk ``index`` of the captured state, or None if that chunk is not available.
-
-        Chunks must be read in order. Only the latest chunk can be read again.
-        """
-        stream = self._stream
-        if stream is None:
-            return None
-        stream.used_us = now_us
-        last_chunk = stream.chunk
-        if last_chunk is None or last_chunk.index == index - 1:
-            return stream.next_chunk(index)
-        return last_chunk if last_chunk.index == index else None
+        return None if self._stream is None else self._stream.request(index, now_us)
 
     def _drop(self) -> None:
         if self._stream is not None:

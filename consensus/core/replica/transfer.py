@@ -37,6 +37,14 @@ class OutgoingTransfer:
         self._stream = bytearray()
         self._all_rows_encoded = False
 
+    def request(self, index: int, now_us: int) -> StateChunk | None:
+        """Chunk ``index``, if it is the next one or the latest one."""
+        self.used_us = now_us
+        latest = self.chunk
+        if latest is None or latest.index == index - 1:
+            return self.next_chunk(index)
+        return latest if latest.index == index else None
+
     def next_chunk(self, index: int) -> StateChunk:
         stream = self._stream
         while len(stream) < CHUNK_STREAM_BYTES and not self._all_rows_encoded:
@@ -186,13 +194,7 @@ class Transfer:
             if len(self._outgoing) >= OUTGOING_TRANSFERS_MAX:
                 return
             sending = self._outgoing[sender] = OutgoingTransfer(state.capture(everything=True), now)
-        if sending is None or (message.slot and message.slot != sending.capture.slot):
-            self.ctx.send((sender,), StateChunk(0, message.index, False, b""))
-            return
-        sending.used_us = now
-        chunk = sending.chunk
-        if chunk is None or chunk.index == message.index - 1:
-            chunk = sending.next_chunk(message.index)
-        elif chunk.index != message.index:
-            chunk = StateChunk(0, message.index, False, b"")
-        self.ctx.send((sender,), chunk)
+        chunk = None
+        if sending is not None and message.slot in (0, sending.capture.slot):
+            chunk = sending.request(message.index, now)
+        self.ctx.send((sender,), chunk or StateChunk(0, message.index, False, b""))

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
+import msgspec
+
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import decision_row, prepare_rows_by_participant
 from consensus.core.bank.twophase_state import Prepared, Unfinished, clusters_other_than
@@ -59,15 +61,12 @@ class OpenTx:
         self.deadline_us = deadline_us
 
 
-class Unacked:
-    """A decision (``row``), and the participants that have not acknowledged it yet (``waiting``)."""
+class Unacked(msgspec.Struct):
+    """A decision, and the participants that have not acknowledged it yet."""
 
-    __slots__ = ("row", "sent_us", "waiting")
-
-    def __init__(self, row: DecisionRow, waiting: set[ClusterId], now_us: int) -> None:
-        self.row = row
-        self.waiting = waiting
-        self.sent_us = now_us
+    row: DecisionRow
+    waiting: set[ClusterId]
+    sent_us: int
 
 
 class Coordinator:

@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
+
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import PartDecided, PartPrepared, no_vote, same_part, yes_vote
 from consensus.core.context import Context, Groups
@@ -39,14 +41,11 @@ from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 ROWS_MAX: Final = 512
 
 
-class PartWait:
+class PartWait(msgspec.Struct):
     """A coordinator's prepare request at this participant."""
 
-    __slots__ = ("coordinator", "row")
-
-    def __init__(self, coordinator: ClusterId, row: PrepareRow) -> None:
-        self.coordinator = coordinator
-        self.row = row
+    coordinator: ClusterId
+    row: PrepareRow
 
 
 class Participant:

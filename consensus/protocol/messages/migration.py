@@ -148,11 +148,6 @@ STEP_NAMES: dict[int, str] = {
 """The name of each step in the trace."""
 
 
-def is_traced_batch(number: int) -> bool:
-    """Whether a batch's slots and messages are traced even in heavy traffic."""
-    return number % 8 == 1
-
-
 MigrationMessage = (
     MoveReserve | MoveInstall | MoveFlip | MoveActivate | MoveReply | MoveRollback | MoveResolve | MapNews
 )
