@@ -46,8 +46,7 @@ from consensus.client.results import (
     refusal_name,
 )
 from consensus.client.routing import Directory
-from consensus.client.session import OnDone, Pending, Session, Unsettled
-from consensus.client.sessions import Sessions
+from consensus.client.session import OnDone, Pending, Session, Sessions, Unsettled
 from consensus.protocol.messages.client import (
     Leads,
     Level,

@@ -16,8 +16,7 @@ from consensus.client.cluster_channel import ClusterChannel
 from consensus.client.resolves import Resolves
 from consensus.client.results import IN_DOUBT
 from consensus.client.routing import Directory
-from consensus.client.session import Session
-from consensus.client.sessions import Sessions
+from consensus.client.session import Session, Sessions
 from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId

@@ -13,11 +13,9 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
-from consensus.net.close_codes import OVERLOADED, REPLACED
-from consensus.net.lamport import LamportClock
 from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import client_context
-from consensus.net.wire import Wire
+from consensus.net.wire import OVERLOADED, REPLACED, LamportClock, Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Hello, Place, Role, Welcome
 from consensus.protocol.topology import Node

@@ -10,9 +10,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from consensus.net.close_codes import GOING_AWAY, NORMAL, REPLACED, SETTINGS_DIFFER, UNKNOWN_VERSION
 from consensus.net.dial import DialError, dial
-from consensus.net.wire import QUEUE_BYTES_MAX, Wire
+from consensus.net.wire import (
+    GOING_AWAY,
+    NORMAL,
+    QUEUE_BYTES_MAX,
+    REPLACED,
+    SETTINGS_DIFFER,
+    UNKNOWN_VERSION,
+    Wire,
+)
 from consensus.protocol.messages.control import Role
 
 DIAL_TIMEOUT_S: Final = 1.0

@@ -21,7 +21,9 @@ from websockets.http11 import Request, Response
 from websockets.server import ServerProtocol
 
 from consensus.net import descriptors
-from consensus.net.close_codes import (
+from consensus.net.dial import ROLE_HEADER
+from consensus.net.tls import CertificateError, ServerCertificate
+from consensus.net.wire import (
     GOING_AWAY,
     MALFORMED,
     NORMAL,
@@ -30,11 +32,9 @@ from consensus.net.close_codes import (
     SETTINGS_DIFFER,
     TOO_LARGE,
     UNKNOWN_VERSION,
+    LamportClock,
+    Wire,
 )
-from consensus.net.dial import ROLE_HEADER
-from consensus.net.lamport import LamportClock
-from consensus.net.tls import CertificateError, ServerCertificate
-from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import ClientRequest
 from consensus.protocol.messages.control import (

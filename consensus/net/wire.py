@@ -24,10 +24,22 @@ from websockets.protocol import OPEN, State
 from websockets.server import ServerProtocol
 
 from consensus.net import framing, sockets
-from consensus.net.close_codes import MALFORMED, NORMAL, OVERLOADED
 from consensus.net.framing import Masker
-from consensus.net.lamport import LamportClock
 from consensus.protocol import codec
+
+# Close codes. RFC 6455 defines those below 4000; the others are specific to this project.
+NORMAL: Final = 1000
+GOING_AWAY: Final = 1001
+TOO_LARGE: Final = 1009
+MALFORMED: Final = 4400
+UNKNOWN_VERSION: Final = 4401
+"""The first message has an unsupported protocol version or role, or names a node that is not a peer."""
+SETTINGS_DIFFER: Final = 4402
+"""The two nodes disagree on a setting that must be the same throughout their cluster."""
+REPLACED: Final = 4403
+"""The connecting node was replaced: a process with a higher generation number now has its node id."""
+OVERLOADED: Final = 4408
+"""The queue of unsent messages is full, because the other end reads too slowly."""
 
 QUEUE_BYTES_MAX: Final = 8 << 20  # a connection with more unsent bytes is closed
 REASON_BYTES_MAX: Final = 100
@@ -54,6 +66,23 @@ OnRequest = Callable[["Wire", Request], Response]
 """Called on the listening side to answer the HTTP request that opens the websocket handshake."""
 
 _log = logging.getLogger(__name__)
+
+
+class LamportClock:
+    """The logical clock of a node (Lamport, Time, Clocks, and the Ordering of Events, 1978)."""
+
+    __slots__ = ("now",)
+
+    def __init__(self) -> None:
+        self.now = 0
+
+    def tick(self) -> int:
+        self.now += 1
+        return self.now
+
+    def advance(self, sent: int) -> None:
+        if sent > self.now:
+            self.now = sent
 
 
 class Wire(asyncio.Protocol):

@@ -22,11 +22,10 @@ from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Disconnected, Event, Freeze, Receive, ReplyTo, Requests, Thaw, Wake
 from consensus.net.control import Control
-from consensus.net.lamport import LamportClock
 from consensus.net.peers import Peers
 from consensus.net.reconnect import Target
 from consensus.net.server import Server
-from consensus.net.wire import ALIVE_CHECK_S, Wire
+from consensus.net.wire import ALIVE_CHECK_S, LamportClock, Wire
 from consensus.node import reachability
 from consensus.node.access_stats import AccessRecords, Heat
 from consensus.node.clock import read_us

@@ -15,8 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from consensus.core.step_io import Event
-from consensus.net.lamport import LamportClock
-from consensus.net.wire import Wire
+from consensus.net.wire import LamportClock, Wire
 from consensus.node.access_stats import Heat
 from consensus.node.message_trace import MessageTrace
 from consensus.node.reply_trace import ReplyTrace

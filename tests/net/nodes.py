@@ -11,9 +11,8 @@ from typing import Any
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed
 
-from consensus.net.lamport import LamportClock
 from consensus.net.server import Server
-from consensus.net.wire import Wire
+from consensus.net.wire import LamportClock, Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Place, Role
 from consensus.protocol.topology import Cluster, Node, Topology

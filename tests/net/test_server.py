@@ -6,7 +6,7 @@ bank). Nodes 2 and 3 are in the same cluster, and node 4 is in another one.
 A "peer frame" or "client frame" event is the tuple (kind, sender, incarnation, messages). The sender is a
 peer's node id, or the number of a client's connection.
 
-The close codes from 4400 up are defined in ``consensus.net.close_codes``: 4400 is MALFORMED, 4401
+The close codes from 4400 up are defined in ``consensus.net.wire``: 4400 is MALFORMED, 4401
 UNKNOWN_VERSION, 4402 SETTINGS_DIFFER and 4408 OVERLOADED. The lower codes are standard websocket codes.
 """
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from consensus.core.step_io import Event
-from consensus.net.lamport import LamportClock
+from consensus.net.wire import LamportClock
 from consensus.node.access_stats import AccessRecords, Heat
 from consensus.node.reply_trace import SAMPLES_MIN
 from consensus.node.sampling import CLASS_PER_S

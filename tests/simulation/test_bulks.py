@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from consensus.core.replica import log_format
+from consensus.core.replica.inspect import document
 from consensus.core.step_io import Requests
 from consensus.protocol import codec
 from consensus.protocol.messages.bulk import ACCOUNTS_MAX, BULK_MAX, NOT_RUN, Bulk, SubmitBulk
@@ -157,7 +157,7 @@ def test_a_bulk_that_exceeds_a_limit_is_cut(batch_bytes: int, columns: tuple[lis
 
 
 def test_the_log_shows_the_transfers_of_a_bulk() -> None:
-    shown = log_format.document(Bulk(SESSION, 0, 0, 1, 0).with_transfers([9, 4], [4, 7], [1, 2]))
+    shown = document(Bulk(SESSION, 0, 0, 1, 0).with_transfers([9, 4], [4, 7], [1, 2]))
     assert (shown["senders"], shown["receivers"], shown["amounts"]) == ([9, 4], [4, 7], [1, 2])
 
 

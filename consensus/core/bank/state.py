@@ -8,14 +8,14 @@ continues to change.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
+from hashlib import blake2b
 from itertools import chain, islice, takewhile
 from struct import Struct as Packing
 from typing import Final
 
 import msgspec
 
-from consensus.core.bank.hashing import LEAF_BITS, StateHash
 from consensus.core.bank.migration_state import (
     MOVE_TABLES,
     MigrationState,
@@ -40,6 +40,9 @@ from consensus.protocol.types import AccountId, SessionId, Slot
 VIEWS_MAX: Final = 1_000
 META: Final = ("slot", "accounts_total", "epoch", "views_total", "audit")
 """The attributes of :class:`BankState` that are stored as rows of the table "meta"."""
+LEAF_BITS: Final = 6
+"""Accounts whose ids differ only in this many low bits are hashed together."""
+_SUM_MASK: Final = (1 << 128) - 1
 _ACCOUNT_LAYOUT = Packing("<4q")  # id, balance, version, epoch
 _encode = msgspec.msgpack.Encoder().encode
 _view_decoder = msgspec.msgpack.Decoder(NewView)
@@ -62,6 +65,32 @@ class View(msgspec.Struct, frozen=True):
     number: int
     slot: Slot
     body: NewView
+
+
+class StateHash:
+    """A hash whose update costs only as much as has changed.
+
+    Each named *part* of the state has a digest, and the hash is the digest of their sum modulo 2**128. This
+    is AdHash (Bellare and Micciancio, A New Paradigm for Collision-Free Hashing, 1997). It detects diverged
+    replicas and damaged checkpoints, but does not resist a deliberate collision.
+    """
+
+    def __init__(self) -> None:
+        self._digest_by_part: dict[Hashable, int] = {}
+        self._sum = 0
+
+    def put(self, part: Hashable, content: bytes | None) -> None:
+        """Set the content of the part named ``part``, in its canonical encoding. None removes the part."""
+        digest_by_part = self._digest_by_part
+        if content is None:
+            self._sum = (self._sum - digest_by_part.pop(part, 0)) & _SUM_MASK
+            return
+        digest = int.from_bytes(blake2b(content, digest_size=16).digest(), "big")
+        self._sum = (self._sum + digest - digest_by_part.get(part, 0)) & _SUM_MASK
+        digest_by_part[part] = digest
+
+    def digest(self) -> bytes:
+        return blake2b(self._sum.to_bytes(16, "big"), digest_size=16).digest()
 
 
 class BankState:

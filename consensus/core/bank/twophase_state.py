@@ -18,13 +18,12 @@ The code calls this state ``cross``. In checkpoints and state transfers it has f
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from heapq import heapify, heappop, heappush
-from typing import Final, NamedTuple
+from typing import Final, Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from consensus.core.bank.changes import Changes
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot, TxId
 
@@ -98,6 +97,46 @@ class FinishedTx(msgspec.Struct, frozen=True, array_like=True, gc=False):
     coordinator: ClusterId
     attempt_slot: Slot
     commit: bool
+
+
+K = TypeVar("K", bound=Hashable)
+
+
+class Changes(Generic[K]):
+    """Changed keys of one table since the last :meth:`take`.
+
+    A transaction has rows here for a few milliseconds, but the state hash and the checkpoints are updated
+    only every thousand slots or more. A row that is added and deleted in between is not reported.
+
+    ``added`` holds the keys of new rows. ``changed`` holds the keys of rows that already existed at the last
+    :meth:`take` and have been updated or deleted since. No key is in both sets.
+    """
+
+    __slots__ = ("added", "changed")
+
+    def __init__(self) -> None:
+        self.added: set[K] = set()
+        self.changed: set[K] = set()
+
+    def put(self, key: K) -> None:
+        if key not in self.changed:  # a row that was deleted and is added again stays in `changed`
+            self.added.add(key)
+
+    def update(self, key: K) -> None:
+        if key not in self.added:
+            self.changed.add(key)
+
+    def drop(self, key: K) -> None:
+        if key in self.added:
+            self.added.remove(key)
+        else:
+            self.changed.add(key)
+
+    def take(self) -> set[K]:
+        keys = self.added | self.changed
+        self.added.clear()
+        self.changed.clear()
+        return keys
 
 
 class Changed(NamedTuple):

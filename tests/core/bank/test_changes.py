@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from consensus.core.bank.changes import Changes
+from consensus.core.bank.twophase_state import Changes
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -6,8 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from consensus.core.bank.hashing import StateHash
-from consensus.core.bank.state import BankState
+from consensus.core.bank.state import BankState, StateHash
 from tests.core.bank.batches import apply, copy_of, cross_prepare_entry, make_machine, pay, rows_of, transact
 
 # A StateHash combines the hashes of parts, each of which has a key and a content.

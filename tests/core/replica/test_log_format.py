@@ -6,7 +6,7 @@ import typing
 
 import msgspec
 
-from consensus.core.replica.log_format import KINDS, document
+from consensus.core.replica.inspect import KINDS, document
 from consensus.protocol.messages import entries, txn
 from consensus.protocol.types import Ballot
 
