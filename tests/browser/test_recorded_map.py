@@ -5,6 +5,7 @@ This holds both for a recording and for a live page whose view is paused.
 
 from __future__ import annotations
 
+import gzip
 import json
 import re
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from pathlib import Path
 from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
+from tests.browser.bank import ROOT
 from tests.browser.conftest import Visitor
 from tests.browser.map import expect_dots
 from tests.browser.test_recordings import wait_for_replay
@@ -41,6 +43,16 @@ ACCOUNT_COLOUR_JS = """(canvas, account) => {
   return [...copy.getImageData(0, 0, 1, 1).data].join();
 }"""
 """Returns the colour at the centre of an account's cell on a map of 120 accounts."""
+SCRIPT_BYTES_MAX = 200_000
+"""The budget of a page. A recording with its map has more script than any other."""
+
+
+def script_bytes(page: Page) -> int:
+    """The gzipped size of the scripts that the page has loaded."""
+    urls = page.evaluate("performance.getEntriesByType('resource').map(({ name }) => name)")
+    names = {name for url in urls for name in re.findall(r"/(static/.*\.js)$", url)}
+    assert "static/js/map/map.js" in names
+    return sum(len(gzip.compress((ROOT / name).read_bytes(), 6)) for name in names)
 
 
 def write_recording(file: Path) -> Path:
@@ -96,6 +108,7 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     assert colour_of(7) not in (c1_colour, c2_colour), "a moving account is hatched"
     page.get_by_role("button", name="Map of the accounts").click()
     expect_dots(page, [1] * 60 + [2] * 39 + [1] + [2] * 20)
+    assert script_bytes(page) <= SCRIPT_BYTES_MAX
     step_forward.click()
     expect_dots(page, [1] * 6 + [2, 2] + [1] * 52 + [2] * 39 + [1] + [2] * 20)
     expect_map(away=3, moving=0, c1=59, c2=61)

@@ -7,14 +7,14 @@ import { BankStage } from "../parts/bankstage.js";
 import { startDrawers } from "../parts/drawer.js";
 import { feedRows, playButton } from "../parts/feed.js";
 import { fallbackText } from "../parts/frame.js";
-import { showJudgedSet } from "../parts/judgedset.js";
 import { startNodes } from "../parts/nodes.js";
 import { RecordedList } from "../parts/recordedlist.js";
 import { RecordedMap, startMomentMap } from "../parts/recordedmap.js";
-import { RecordedMessages } from "../parts/recordedmessages.js";
 import { toast } from "../parts/toasts.js";
 
 const FEED_ROWS = 40;
+
+const showError = (error) => toast(`The recording cannot be read: ${error.message}`, "bad");
 
 /** List the most recent notable events, chosen in the same way as for the feed of the Cluster page. */
 function showFeed(view, narrate, startTime) {
@@ -48,7 +48,15 @@ export function start(shell) {
   // A recording saved as a single HTML file has no list of transactions, because no server is there to provide it.
   const txList = find("[data-steps]") && new RecordedList(shell, document.body.dataset.replay.replace(/^\/api\//, ""));
   const diagramPanel = find("[data-panel=spacetime]");
-  const messages = diagramPanel && new RecordedMessages(diagramPanel);
+  // Only recordings of other programs load the diagram and the judge's beats.
+  let messages = null;
+  if (diagramPanel) {
+    import("../parts/recordedmessages.js").then(({ RecordedMessages }) => {
+      messages = new RecordedMessages(diagramPanel);
+      lastDrawn.state = null;
+      store.wake();
+    }).catch(showError);
+  }
   // A recording of an external program has a message diagram instead of a map of accounts.
   const accountMap = diagramPanel ? null : new RecordedMap();
   let isJudgedSetDue = Boolean(find("[data-answer]"));
@@ -70,7 +78,7 @@ export function start(shell) {
     }
     if (isJudgedSetDue && "replayReady" in document.body.dataset) {
       isJudgedSetDue = false;
-      showJudgedSet(shell).catch((error) => toast(`The recording cannot be read: ${error.message}`, "bad"));
+      import("../parts/judgedset.js").then(({ showJudgedSet }) => showJudgedSet(shell)).catch(showError);
     }
     if (momentLink) attribute(momentLink, "href", moves.link());
     if (moves.marks.version !== lastDrawn.marksVersion) showTally(moves.marks);
