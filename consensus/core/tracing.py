@@ -60,14 +60,7 @@ _ENTRY_NAMES: Final[dict[type, str]] = {
 }
 """Names of entries in the trace; an entry that is not listed here is named ``move``."""
 _PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
-_BATCH_ENTRIES: Final = (
-    entries.MoveReserve,
-    entries.MoveInstall,
-    entries.MoveFlip,
-    entries.MoveActivate,
-    entries.MoveRollback,
-    entries.MoveDrop,
-)
+_BATCH_ENTRIES: Final = (entries.MoveReserve, entries.MoveInstall, entries.MoveFlip, entries.MoveActivate)
 
 
 class TxReference(Protocol):
@@ -332,8 +325,8 @@ class Tracer:
 
 
 def _is_traced_move(entry: entries.Entry) -> bool:
-    # A batch has no number before its MovePrepare is applied, so all of those are traced.
-    return isinstance(entry, entries.MovePrepare) or (
+    # A batch has no number before its MovePrepare is applied, so all of those are traced. Rollbacks are rare.
+    return isinstance(entry, (entries.MovePrepare, entries.MoveRollback, entries.MoveDrop)) or (
         isinstance(entry, _BATCH_ENTRIES) and is_traced_batch(entry.number)
     )
 

@@ -198,7 +198,8 @@ class MessageTrace:
 
     def _record_for_batches(self, event_kind: str, message: Message, fields: dict[str, Any]) -> None:
         for number, own_fields in batch_fields(message).items():
-            is_traced = self._slot_trace.light_traffic or is_traced_batch(number)
+            is_rollback = isinstance(message, migration.MoveRollback) or own_fields.get("step") == "dropped"
+            is_traced = is_rollback or self._slot_trace.light_traffic or is_traced_batch(number)
             self._record_event(event_kind, 1 if is_traced else 2, {**fields, **own_fields})
 
     def _record_at_level_2(self, event_kind: str, fields: dict[str, Any]) -> None:

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from consensus.core.context import Context
-from consensus.core.tracing import SAMPLE_RUN, in_sample
+from consensus.core.tracing import SAMPLE_RUN, Tracer, in_sample
 from consensus.protocol.messages.client import Submit
-from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.entries import Batch, Item, MoveDrop, MoveFlip, MoveRollback
 from consensus.protocol.types import KEPT_PREFIX, TxId
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
@@ -138,6 +138,14 @@ def test_leader_flags_accepts_that_hold_sampled_or_kept_transactions() -> None:
     assert (traced_flags(untraced, ALICE), traced_flags(untraced, KEPT_SESSION)) == ({False}, {True}), (
         "other nodes may be tracing"
     )
+
+
+def test_every_rollback_is_traced_but_only_some_flips() -> None:
+    tracer = Tracer(1, print)
+    tracer.level = 1
+    steps = (MoveFlip(1), MoveFlip(2), MoveRollback(2), MoveDrop(2, 2, 0))
+    traced = [tracer.includes_proposal(Batch((1, 1), 0, [step])) for step in steps]
+    assert traced == [True, False, True, True]
 
 
 def test_former_leader_does_not_report_its_predecessor_as_silent():
