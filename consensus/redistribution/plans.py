@@ -38,6 +38,11 @@ INTERPRETED_TRANSACTIONS_MAX: Final = 100
 """Up to this many transactions, plain Python finishes sooner than the compiled code would load."""
 QUICK_TRANSACTIONS_MAX: Final = 1_000_000
 """Up to this many, the quick method finishes sooner than the partitioner would compile."""
+IDLE_ACCOUNTS_MAX: Final = 10_000
+"""If more accounts than this are idle, and they are the majority, the quick method plans: it leaves them out.
+
+The partitioner cannot merge vertices without nets, so they make it slow and its plans worse.
+"""
 _PLANNING: Final = "consensus.redistribution.partitioner.planning"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
 ROUNDS_MAX: Final = 64
@@ -125,7 +130,6 @@ _warming_processes: set[asyncio.subprocess.Process] = set()
 
 
 async def is_warm() -> bool:
-    """Whether the partitioner is compiled already."""
     return await asyncio.to_thread(cache.is_warm)
 
 
@@ -181,7 +185,7 @@ async def make_plan(
     options: dict[str, Any],
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Make a plan. Unless the option ``quick`` decides, the quick method plans while nothing is compiled.
+    """Make a plan. The option ``quick`` chooses the method; without it, the one that is sooner done plans.
 
     Args:
         sample: the transactions that the plan is based on.
@@ -200,7 +204,10 @@ async def make_plan(
     from consensus.redistribution.partitioner.request import request_of
 
     if "quick" not in options:
-        options = {**options, "quick": sample.count <= QUICK_TRANSACTIONS_MAX and not await is_warm()}
+        idle = int((sample.uses() + sample.reads == 0).sum())
+        is_mostly_idle = idle > max(IDLE_ACCOUNTS_MAX, sample.vertices / 2)
+        is_cold = sample.count <= QUICK_TRANSACTIONS_MAX and not await is_warm()
+        options = {**options, "quick": is_mostly_idle or is_cold}
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
     if not request.quick:
         _kill_warming()
@@ -308,7 +315,6 @@ def _with_bank_ids(plan: dict[str, Any], clusters: list[ClusterId]) -> dict[str,
     for row in plan["snapshot"]["vertices"]:
         vertex, block = row[:2]
         row[:2] = vertex + 1, clusters[block]
-    # An account's *partners* are the accounts that it shares transactions with.
     for partner_rows in plan["partners"]:
         for row in partner_rows:
             vertex, shared_transactions, block = row

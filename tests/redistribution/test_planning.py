@@ -11,11 +11,14 @@ import sys
 from dataclasses import replace
 from functools import cache
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import numpy as np
 import pytest
 
+from consensus.protocol.topology_file import generate
+from consensus.redistribution import plans
 from consensus.redistribution.partitioner import planning
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import request_of
@@ -59,6 +62,17 @@ def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
     assert (plan_document["id"], plan_document["status"]) == (expected.id, "planned")
     assert plan_document["moves"] == [list(move) for move in expected.moves]
     assert plan_document["predicted"]["cross_shard_pct"] < 10 < plan_document["before"]["cross_shard_pct"]
+
+
+@pytest.mark.parametrize(("accounts", "is_quick"), [(9_000, False), (1_000_000, True)])
+async def test_bank_of_mostly_idle_accounts_gets_the_quick_method(
+    monkeypatch: pytest.MonkeyPatch, accounts: int, is_quick: bool
+) -> None:
+    run = AsyncMock(return_value=({"moves": [], "snapshot": {"vertices": []}, "partners": []}, []))
+    monkeypatch.setattr(plans, "_run_partitioner", run)
+    monkeypatch.setattr(plans, "is_warm", AsyncMock(return_value=True))
+    await plans.make_plan(Sample.of(accounts, [[1, 2]]), plans.Placement(generate(accounts=accounts)), {})
+    assert run.call_args.args[1].quick is is_quick
 
 
 def test_snapshot_is_limited_in_size_and_includes_moved_accounts(monkeypatch: Any) -> None:
