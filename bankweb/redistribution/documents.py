@@ -71,11 +71,7 @@ def _state_and_step(
 
 
 def detail(row: Redistribution) -> dict[str, Any]:
-    """A single redistribution, with the keys of :func:`summary` and three more.
-
-    ``moves`` has rows of account, source cluster and target cluster. ``table`` has the predicted metrics
-    after the first n moves, for several n. ``series`` has the measurements over time.
-    """
+    """A single redistribution, with the keys of :func:`summary` and three more."""
     plan = records.unpacked(row.plan)
     return {
         **summary(row),

@@ -27,8 +27,6 @@ class PlanForm(forms.Form):
 
 
 class UploadForm(forms.Form):
-    """A partition of the bank's accounts that another program has made."""
-
     file = forms.FileField(label="Your partition", widget=LimitedFileInput)
 
 
@@ -65,7 +63,6 @@ class PartitionForm(forms.Form):
     seed = _integer_field("Seed", "seed")
 
     def numbers(self) -> dict[str, int]:
-        """A value for each name in :data:`PARAMETER_RANGES`."""
         form_values = self.cleaned_data
         return {
             name: default if form_values[name] is None else form_values[name]

@@ -26,7 +26,6 @@ class Redistribution(models.Model):
     undoes = models.CharField(max_length=32, default="")
     """For a rollback: the key of the redistribution that it undoes."""
     actor = models.CharField(max_length=150)
-    """Who asked for it."""
     created = models.DateTimeField()
     started = models.DateTimeField(null=True)
     ended = models.DateTimeField(null=True)
@@ -43,7 +42,6 @@ class Redistribution(models.Model):
     total = models.IntegerField(default=0)
     """The number of moves in the plan."""
     moved = models.IntegerField(default=0)
-    """The number of accounts that have moved."""
     plan = models.BinaryField(null=True)
     """The plan as JSON, compressed with zlib.
 
@@ -115,7 +113,7 @@ class Reset(models.Model):
     """The last reset of the bank that the site has noticed. There is one row."""
 
     incarnation = models.IntegerField(primary_key=True)
-    """The number of the incarnation that the reset started. An incarnation lasts until the next reset."""
+    """The number of the incarnation that the reset started."""
     at = models.DateTimeField()
 
     def __str__(self) -> str:
@@ -128,7 +126,6 @@ class Partition(Run):
     ``parameters`` has these keys:
 
     * ``parts``, ``imbalance_pct`` and ``seed``: the options of the run.
-    * ``vertices``, ``nets`` and ``pins``: the size of the hypergraph. A net is a hyperedge, and a pin is one
-      vertex of one net.
+    * ``vertices``, ``nets`` and ``pins``: the size of the hypergraph.
     * ``file``: the name of the stored upload in the site's data folder.
     """

@@ -217,15 +217,7 @@ async def redistribution(request: HttpRequest, redistribution: str) -> HttpRespo
 
 
 async def _account_context(row: Redistribution, account_text: str) -> dict[str, Any]:
-    """The template context that explains why the plan does or does not move the account in ``account_text``.
-
-    Context:
-        why: :func:`bankweb.redistribution.reasons.explain_move`, or None. Its extra key ``halfway_us`` is a
-            time at which the account was in transit.
-        stays: :func:`bankweb.redistribution.reasons.explain_staying`, or None.
-        why_error: an error message, or "".
-        first_moved: the first account that the plan moves, or "".
-    """
+    """Why the plan moves an account or not. At ``halfway_us`` the account was in transit."""
     plan = records.unpacked(row.plan)
     accounts_in_plan = [move[0] for move in plan["moves"]] if plan else []
     context = {

@@ -1,8 +1,4 @@
-"""The pages that partition an uploaded hypergraph. Forms and links work without scripts.
-
-A *partition* here is one such job, not a network partition. It divides the vertices into *parts*, which the
-templates call *blocks*. A *net* is a hyperedge, and a *pin* is one vertex of one net.
-"""
+"""The pages that partition an uploaded hypergraph. Forms and links work without scripts."""
 
 from __future__ import annotations
 
@@ -41,17 +37,7 @@ EXAMPLE: Final = b"""% two groups of four, and one net that joins them
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def start(request: HttpRequest) -> HttpResponse:
-    """``/partitions/``: the form for uploading a hypergraph. The template is ``partition.html``.
-
-    A POST queues the job and redirects to its page. With ``do=example``, it partitions :data:`EXAMPLE`
-    instead of an upload.
-
-    Context:
-        form: :class:`PartitionForm`.
-        rows: the newest partitions, as model instances.
-        example: the text of the example.
-        text_max, vertices_max: the limits on a file's size and on its number of vertices.
-    """
+    """``/partitions/``: the form for uploading a hypergraph. The template is ``partition.html``."""
     form = PartitionForm()
     if request.method == "POST":
         is_example = request.POST.get("do") == "example"
@@ -73,13 +59,7 @@ async def start(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def result(request: HttpRequest, partition: int) -> HttpResponse:
-    """``/partitions/<id>/``: the progress or the result of a job.
-
-    A POST partitions the same file again with different parameters.
-
-    The template is ``partition.html``, or ``partials/partition_state.html`` for an htmx request. For the
-    context, see :func:`start` and :func:`_result_context`.
-    """
+    """``/partitions/<id>/``: the progress or the result of a job."""
     row = await _get_or_404(partition)
     form = RepartitionForm(initial=row.parameters)
     if request.method == "POST":
@@ -122,19 +102,6 @@ async def _render_page(request: HttpRequest, form: PartitionForm, row: Partition
 
 
 async def _result_context(row: Partition) -> dict[str, Any]:
-    """The templates' context for a partition.
-
-    Context:
-        row: the partition.
-        over: whether it has finished.
-        compiling: whether the partitioner has to be compiled first.
-        blocks: for each part, its number, its vertex count, its weight, and that weight in percent of the
-            mean.
-        uneven: by how many percent the heaviest part exceeds the mean.
-        too_uneven: whether that is more than the requested imbalance.
-        picture: see :func:`bankweb.redistribution.partition_picture.picture`, or None.
-        shell: the equivalent shell command.
-    """
     job_result = row.result or {}
     weights = job_result.get("sizes", [])
     vertex_counts = job_result.get("vertices", weights)

@@ -1,8 +1,4 @@
-"""Draws a small hypergraph whose vertices have been divided into parts.
-
-Each vertex is a dot, and the dots of one part form a disc. Each *net* (hyperedge) is drawn as lines from its
-first vertex to its other vertices. A *pin* is one vertex of one net.
-"""
+"""Draws a small hypergraph whose vertices have been divided into parts."""
 
 from __future__ import annotations
 
@@ -25,7 +21,6 @@ GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))
 
 
 def is_small(vertices: int, pins: int) -> bool:
-    """Whether a picture with this many dots and lines is readable."""
     return vertices <= VERTICES_MAX and pins <= PINS_MAX
 
 

@@ -24,7 +24,6 @@ from bankweb.runs.records import DONE, Records
 from consensus import project
 
 KEPT_MAX: Final = 50
-"""Maximum number of partitions in the database."""
 FOLDER: Final = "partitions"
 TEXT_BYTES_MAX: Final = 32 << 20
 """Maximum file size after decompression."""
@@ -34,16 +33,11 @@ ORPHAN_AGE_S: Final = 3_600.0
 NICE: Final = "10"
 """The nice value of the partitioner's process, so that the bank gets the CPU first."""
 SMALL_PINS: Final = 500
-"""Up to this many pins, plain Python is faster than loading the code that Numba has compiled.
-
-A pin is one vertex of one net (hyperedge).
-"""
+"""Up to this many pins, plain Python is faster than loading the code that Numba has compiled."""
 records: Final = Records(Partition, "partition", kept_max=KEPT_MAX)
 
 
 class Partitions(Processes[Partition]):
-    """The queue of partitions."""
-
     noun = word = "partition"  # what a job is called in messages (noun) and in the action log (word)
 
     def __init__(self) -> None:
@@ -110,7 +104,6 @@ def parts_name(row: Partition) -> str:
 
 
 def path(file: str) -> Path:
-    """Path of a stored file."""
     return Path(settings.BANK_DATA) / FOLDER / file
 
 
@@ -177,5 +170,4 @@ def _remove_old_files_except(names_in_use: set[str]) -> None:
 
 @cache
 def partitions() -> Partitions:
-    """The process-wide queue of partitioning jobs."""
     return Partitions()

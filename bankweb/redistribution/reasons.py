@@ -21,9 +21,6 @@ FRESH_S: Final = 2.0
 async def explain_move(row: Redistribution, account: AccountId) -> dict[str, Any]:
     """Explain why the plan of ``row`` moves ``account``.
 
-    This is the response of ``redistributions/{id}/moves/{account}/``. :class:`.schemas.MoveReason` describes
-    its keys.
-
     Raises:
         Problem: the plan does not move that account (404).
     """

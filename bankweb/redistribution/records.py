@@ -45,7 +45,6 @@ def packed(document: Any) -> bytes:
 
 
 def unpacked(data: bytes | memoryview | None) -> Any:
-    """The reverse of :func:`packed`. Returns None if ``data`` is None."""
     return None if data is None else msgspec.json.decode(inflated(data))
 
 
@@ -105,7 +104,6 @@ def _update_unless_ended(changes: list[tuple[int, dict[str, Any]]]) -> list[None
 
 
 async def newest_automatic() -> Redistribution | None:
-    """The last redistribution that the automatic trigger started, or None."""
     query = Redistribution.objects.filter(origin="automatic").order_by("-id")
     return await store.read(lambda: query.defer(*LARGE_FIELDS).first())
 
@@ -164,7 +162,6 @@ def _save_parts(keyed_batches: list[tuple[int, mover.MoveBatch]]) -> list[None]:
 
 
 async def last_reset() -> Reset | None:
-    """The last reset of the bank that the site has recorded."""
     return await store.read(Reset.objects.order_by("-incarnation").first)
 
 
@@ -182,12 +179,10 @@ def _save_resets(rows: list[Reset]) -> list[None]:
 
 
 async def trigger() -> Trigger:
-    """The trigger's settings."""
     return await store.read(lambda: Trigger.objects.filter(pk=1).first()) or Trigger(pk=1)
 
 
 async def save_trigger(settings: Trigger, *log_entries: ActionLogEntry) -> None:
-    """Store the trigger's settings."""
     await store.writer().write_together((_save_trigger, settings), *log_entries)
 
 

@@ -1,4 +1,4 @@
-"""Finds a placement of accounts for a fixed list of transactions, such as a test set (a scripted CSV file).
+"""Finds a placement of accounts for a fixed list of transactions, such as a test set.
 
 The regular planner (:mod:`consensus.redistribution.partitioner.planner`) predicts future traffic from a
 sample, and refuses a sample that is too small. Here the list is the whole traffic, so even a very short
@@ -88,7 +88,6 @@ def _find_moves(sample: Sample, current_blocks: Ids, k: int, seed: int) -> list[
 def _best_placement(
     graph: Hypergraph, home_blocks: Ids, locked: Flags, limit: Ints, k: int, seed: int
 ) -> Ids:
-    """Return the best block for each vertex."""
     result = partition(
         graph, k, limit, seed, current=home_blocks, price=MOVE_PRICE, locked=locked, effort=QUICK
     )  # fmt: skip

@@ -25,7 +25,6 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 
 ACCOUNTS_MAX: Final = 64
-"""Maximum number of accounts in a batch."""
 START_SIZE: Final = 16
 """The size of the first batches. :class:`Throttle` adjusts it afterwards."""
 CONCURRENT_BATCHES_MAX: Final = 4
@@ -59,8 +58,6 @@ class BankResetError(OperatorError):
 
 
 class AccountMove(NamedTuple):
-    """One account's move."""
-
     account: AccountId
     source: ClusterId
     target: ClusterId

@@ -107,7 +107,6 @@ async def _gather_traffic(admin: AdminClient) -> Traffic:
 async def _plan_from_traffic(
     admin: AdminClient, placement: Placement, max_moves: int | None
 ) -> dict[str, Any]:
-    """Make a plan from the transactions that the nodes have recorded."""
     sample = (await _gather_traffic(admin)).window(time.time() * 1_000, HALF_LIFE_S)
     options = {} if max_moves is None else {"max_moves": max_moves}
     plan, _events = await make_plan(sample, placement, options)
