@@ -77,7 +77,6 @@ def _explanation_url(redistribution: Redistribution, account: AccountId) -> str:
 
 
 def _find_move(redistribution: Redistribution, account: AccountId) -> list[int] | None:
-    """The move of ``account`` in the redistribution's plan, or None if the plan has no such move."""
     if redistribution.plan is None:
         return None
     plan_json = records.inflated(redistribution.plan)
@@ -109,10 +108,14 @@ def _reason_text(
 ) -> str:
     if redistribution.undoes:
         return f"An earlier move was undone, returning it to cluster {target}."
+    effect = (
+        f"After the move, {tx_saved:,} fewer transactions cross clusters."
+        if tx_saved > 0
+        else "The move saves nothing by itself: it goes ahead of its partners, or evens out the clusters."
+    )
     return (
         f"{tx_with_target:,} of its transactions were with accounts of cluster {target},"
-        f" {tx_with_source:,} with those of cluster {source}, where it was."
-        f" After the move, {tx_saved:,} fewer transactions cross clusters."
+        f" {tx_with_source:,} with those of cluster {source}, where it was. {effect}"
     )
 
 

@@ -18,6 +18,8 @@ DEVIATION_FACTOR: Final = 1.3
 """An explanation is given if the throughput differs from the prediction by more than this factor."""
 SHARE_TOLERANCE_PCT: Final = 3.0
 """The cross-cluster share matches the prediction if it is within this many percentage points."""
+STEADY_TOLERANCE: Final = 0.05
+"""A throughput that has changed by less than this share has stayed the same."""
 BUSIER_FACTOR: Final = 1.5
 """The machine has become busier if its load average per CPU has risen by this factor, and by more than 1."""
 
@@ -67,14 +69,7 @@ def why_not_as_predicted(
     observed: dict[str, Any] | None,
     not_moved: int,
 ) -> list[str]:
-    """Sentences that explain why the observed throughput is far from the prediction; empty if it is close.
-
-    Args:
-        before: the metrics and :func:`conditions` measured before the plan.
-        predicted: the metrics that the plan predicts.
-        observed: the metrics and :func:`conditions` measured after the moves.
-        not_moved: the number of accounts of the plan that did not move.
-    """
+    """Sentences that explain why the observed throughput is far from the prediction; empty if it is close."""
     if not before or not predicted or not observed:
         return []
     predicted_tps, observed_tps = predicted.get("throughput_tps"), observed.get("throughput_tps")
@@ -88,7 +83,10 @@ def why_not_as_predicted(
     )
     sentences = [first_sentence]
     sentences += _explain_load(before.get("load"), observed.get("load"))
-    if observed_tps < predicted_tps:
+    before_tps = before.get("throughput_tps")
+    if before_tps and abs(observed_tps / before_tps - 1) < STEADY_TOLERANCE:
+        sentences.append("It is the throughput from before the plan, as with a load that has a fixed rate.")
+    elif observed_tps < predicted_tps:
         sentences += _explain_cpu_usage(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
     observed_pct, predicted_pct = observed["cross_shard_pct"], predicted["cross_shard_pct"]
     if not_moved:
@@ -101,7 +99,7 @@ def why_not_as_predicted(
     elif not not_moved:
         sentences.append(
             f"{observed_pct:.1f} % of the transactions cross clusters, not {predicted_pct:.1f} % as"
-            " predicted: accounts have changed their trading partners since the plan was made."
+            " predicted: accounts may have changed their trading partners since the plan was made."
         )
     return sentences
 

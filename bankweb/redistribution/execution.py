@@ -20,12 +20,13 @@ from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.planning import trace
 from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED
-from bankweb.redistribution.traffic import ask, gatherer, loads, now_ms
+from bankweb.redistribution.traffic import ask, gatherer, loads, now_ms, without_ambient
 from bankweb.runs.jobs import CRASHED
 from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
 
 SAMPLE_S: Final = 1.0
 SERIES_MAX: Final = 600
+TIES_AFTER_MAX: Final = 500
 VERIFY_S: Final = 5.0
 """The time after the last move over which the observed figures are measured."""
 LEAD_IN_S: Final = 2.0
@@ -105,13 +106,13 @@ class Execution:
         if mover.given_up:
             examples = ", ".join(f"{account} ({why})" for account, why in list(mover.given_up.items())[:5])
             reason = f"left where they are: {len(mover.given_up)}, among them {examples}"
-        await self._end(ABORTED if final_state == ABORTED else DONE, reason, self._observed(finished_ms))
+        await self._end(ABORTED if final_state == ABORTED else DONE, reason, **self._measured(finished_ms))
 
-    async def _end(self, status: str, reason: str, observed: dict[str, Any] | None = None) -> None:
+    async def _end(self, status: str, reason: str, **measured: Any) -> None:
         await self.load.stop()
         row, moved = self.row, len(self.mover.moved)
         values = {"status": status, "reason": reason, "moved": moved, "ended": records.now()}
-        await write_until_stored(partial(records.change, row, **values, observed=observed, series=row.series))
+        await write_until_stored(partial(records.change, row, **values, **measured, series=row.series))
         if status == DONE:
             trace("mig.done", row, moved=moved)
         else:
@@ -141,16 +142,23 @@ class Execution:
             await write_until_stored(partial(records.change, row, moved=moved, series=series))
             await asyncio.sleep(SAMPLE_S)
 
-    def _observed(self, finished_ms: float) -> dict[str, Any] | None:
-        """The figures since the last move, even if the nodes were slow to report; None without traffic."""
+    def _measured(self, finished_ms: float) -> dict[str, Any]:
+        """The row's fields for the traffic since the last move, even if the nodes were slow to report."""
         from consensus.redistribution.partitioner.traffic import Sample  # it needs NumPy
 
         traffic = gatherer()
         if self._transfers is not None:
-            return traffic.figures_of(Sample.of(traffic.placement.accounts, self._transfers))
+            return {"observed": traffic.figures_of(Sample.of(traffic.placement.accounts, self._transfers))}
         span_s = max(VERIFY_S, (now_ms() - finished_ms) / 1_000)
-        figures = traffic.figures(span_s)
-        return figures and {**figures, "throughput_tps": watch().tps(span_s), **conditions(self.load)}
+        sample = without_ambient(traffic.traffic.since(now_ms(), span_s))
+        if not sample.count:
+            return {}
+        rate = {"throughput_tps": watch().tps(span_s), **conditions(self.load)}
+        # The plan fits the ties that it was made from better than any others, so they would flatter it.
+        picture = self.row.picture and records.packed(
+            {**records.unpacked(self.row.picture), "ties_after": traffic.ties_of(sample, TIES_AFTER_MAX)}
+        )
+        return {"observed": traffic.figures_of(sample) | rate, "picture": picture}
 
 
 def recent_measurements() -> list[list[Any]]:

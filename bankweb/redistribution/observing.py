@@ -10,7 +10,7 @@ from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.redistribution.own_load import TRANSFERS_PER_TRADER, OwnLoad
-from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms
+from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms, without_ambient
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
@@ -69,10 +69,8 @@ async def outlook_now(seed: int = 0) -> tuple[Outlook, Sample]:
     until_ms = traffic.answered_ms or now_ms()
     load_duration_s = (until_ms - loads().flowing_ms) / 1_000
     span_s = min(RATE_SPAN_S, max(POLL_S, load_duration_s))
-    _cross_cluster_pct, transactions = traffic.cross_shard_share(
-        span_s, until_s=(now_ms() - until_ms) / 1_000
-    )
-    return outlook(sample, rate=transactions / span_s), sample
+    recent = without_ambient(traffic.traffic.since(until_ms, span_s))
+    return outlook(sample, rate=recent.count / span_s), sample
 
 
 async def outlook_unless_load_starting(seed: int = 0) -> tuple[Outlook, Sample]:
@@ -136,7 +134,7 @@ class Observing:
         if not load.is_running:
             is_soon = estimate.eta_s is not None and estimate.eta_s <= PATIENCE_S
             is_young = current_load() is not None and now_ms() - loads().flowing_ms < 2_000 * RATE_SPAN_S
-            if estimate.enough and estimate.rate and current_load() is not None:
+            if estimate.enough and estimate.rate:
                 self.outlook = _outlook_for_a_good_plan(estimate)
             if is_soon or is_young or is_load_starting():
                 return False

@@ -123,8 +123,6 @@ async def batches(row: Redistribution, after: int = 0) -> dict[str, Any]:
 async def now() -> dict[str, Any]:
     import numpy as np
 
-    from consensus.redistribution.partitioner.groups import pairs_of
-
     traffic, service = gatherer(), redistributions()
     await traffic.gather()
     placement = traffic.placement
@@ -133,9 +131,6 @@ async def now() -> dict[str, Any]:
         sample = traffic.traffic.since(now_ms(), span_s)
         if sample.count >= SPAN_TRANSACTIONS_MIN:
             break
-    pairs = np.column_stack(pairs_of(traffic.traffic.since(now_ms(), SPANS_S[0])))
-    pairs = pairs[np.random.default_rng().permutation(len(pairs))[:TIES_NOW_MAX]]
-    owners = np.array(placement.clusters)[placement.blocks[pairs]]
     stage = service.planning or service.resting or service.execution
     if stage is not None and stage.load.is_running:
         source = "own"
@@ -148,7 +143,7 @@ async def now() -> dict[str, Any]:
     few = None if source in ("own", "load") else traffic.few_transfers()
     crossing = 0 if few is None else int(few.crosses(placement.blocks).sum())
     return {
-        "ties": np.column_stack((pairs + 1, owners)).tolist(),
+        "ties": traffic.ties_of(traffic.traffic.since(now_ms(), SPANS_S[0]), TIES_NOW_MAX),
         "cross_shard_pct": round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
         "transactions": sample.count,
         "span_s": span_s,

@@ -13,7 +13,7 @@ from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import Observing, current_load
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.records import ABORTED, PLANNED, REFUSED
-from bankweb.redistribution.traffic import coverage_of, gatherer, loads, now_ms
+from bankweb.redistribution.traffic import coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
 from consensus.redistribution.plans import PlanError, adopt, make_plan, partition_exactly
 
@@ -119,7 +119,8 @@ class Planning:
 
         placement = gatherer().placement
         span_s = min(THROUGHPUT_SPAN_S, max(1.0, (now_ms() - loads().flowing_ms) / 1_000))
-        current_tps = 0.0 if self._traffic == FEW else watch().tps(span_s)
+        is_flowing = without_ambient(gatherer().traffic.since(now_ms(), span_s)).count > 0
+        current_tps = watch().tps(span_s) if is_flowing and self._traffic != FEW else 0.0
         current_conditions = conditions(self.load)
         picture = await asyncio.to_thread(
             Picture, sample, placement.blocks, placement.clusters, is_few=self._traffic == FEW

@@ -203,6 +203,9 @@ class StoredPicture(Picture):
         list[Document],
         about("Each run of a `method`: its `levels`, and its `cuts` as [level, percent] after each FM pass."),
     ]
+    ties_after: Annotated[
+        list[list[int]], about("Random ones of the transactions that were `observed`, as in `/api/map/now/`.")
+    ] = field(default_factory=list)
 
 
 class MoveBatch(Body):

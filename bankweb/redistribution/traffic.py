@@ -34,9 +34,7 @@ FRESH_S: Final = 0.5
 """By default, collected traffic is reused for this long."""
 ASK_DEADLINE_S: Final = 2.0
 HOT_ACCOUNTS_MAX: Final = 20
-"""The number of most accessed accounts that the statistics list."""
 HISTORY_BUCKETS: Final = 30
-"""The number of time intervals in :meth:`Gatherer.history`."""
 HISTORY_BUCKET_S: Final = 2.0
 HISTORY_BINS: Final = 90
 """The maximum number of account ranges in :meth:`Gatherer.history`."""
@@ -142,6 +140,18 @@ class Gatherer:
         """Metrics of the last ``span_s`` seconds, in the format that plans use; None without traffic."""
         sample = self.traffic.since(now_ms(), span_s)
         return self.figures_of(sample) if sample.count else None
+
+    def ties_of(self, sample: Sample, most: int) -> list[list[int]]:
+        """Transactions of ``sample`` drawn at random: two accounts, and the clusters that own them now."""
+        import numpy as np
+
+        from consensus.redistribution.partitioner.groups import pairs_of
+
+        pairs = np.column_stack(pairs_of(sample))
+        pairs = pairs[np.random.default_rng().permutation(len(pairs))[:most]]
+        owners = np.array(self.placement.clusters)[self.placement.blocks[pairs]]
+        ties: list[list[int]] = np.column_stack((pairs + 1, owners)).tolist()
+        return ties
 
     def figures_of(self, sample: Sample) -> dict[str, Any]:
         return sample.figures(self.placement.blocks, len(self.placement.clusters))

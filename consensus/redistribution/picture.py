@@ -152,4 +152,5 @@ def taken_back(
         "cross_shard_pct": before and before["cross_shard_pct"],
         "verdict": TOGETHER if picture["verdict"] == SCATTERED else picture["verdict"],
         "search": [],
+        "ties_after": [],
     }

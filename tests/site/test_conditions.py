@@ -45,6 +45,7 @@ def test_each_cause_is_named_with_its_figures() -> None:
         cross_shard_pct=40.0
     )
     assert "12 accounts of the plan did not move" in explanation(not_moved=12)
+    assert "fixed rate" in explanation(throughput_tps=285.0) and "fixed rate" not in explanation()
 
 
 def test_plans_of_earlier_releases_are_explained_without_conditions() -> None:

@@ -224,6 +224,26 @@ async def test_a_stall_of_the_own_load_does_not_end_the_wait(
     await waiting
 
 
+async def test_one_click_waits_for_a_good_window_from_any_program(site: Site, traffic: FakeTraffic) -> None:
+    traffic.outlook = ENOUGH._replace(rate=1_000.0)
+    plan_request = asyncio.create_task(site.post("/api/redistributions/", {"traffic": "auto"}))
+    await until(lambda: plan_request.done() or traffic.poll_count > 2)
+    (row,) = (await site.get("/api/redistributions/")).json["results"]
+    assert (row["observing"]["needed"], row["own_traffic"]) == (9_750, False)
+    traffic.outlook = ENOUGH  # the program has ended
+    assert (await plan_request).json["status"] == "refused"
+
+
+async def test_ambient_transfers_promise_no_traffic_for_a_plan(site: Site) -> None:
+    from bankweb.ledger.ambient import ambient, ranges
+
+    first, second = ranges()
+    ambient().sent = 1
+    transfers = [[first.first, second.first]] * 300
+    gatherer().traffic.add(1, traffic_report(transfers, observing.now_ms()))
+    assert (await outlook_now())[0].rate == 0
+
+
 async def test_request_without_wait_s_does_not_poll_the_traffic(site: Site, traffic: FakeTraffic) -> None:
     assert (await site.post("/api/redistributions/", {})).json["status"] == "refused"
     assert traffic.poll_count == 0

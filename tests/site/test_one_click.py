@@ -10,7 +10,13 @@ import pytest
 
 from bankweb.orchestration.experiments import experiments
 from tests.site.fakes import Site, until
-from tests.site.test_redistributions import OTHER_EXPERIMENT, restart_service, traffic_report
+from tests.site.test_redistributions import (
+    OTHER_EXPERIMENT,
+    PLAN_KEY,
+    restart_service,
+    store_plan,
+    traffic_report,
+)
 
 URL = "/api/redistributions/"
 CLICK = {"dry_run": False, "traffic": "auto", "background": True, "quick": True}
@@ -105,6 +111,9 @@ async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: S
     for batch in (await site.get(f"{URL}{done['id']}/batches/")).json["batches"]:
         for dot in batch["dots"]:
             owners[dot] = batch["to"]
+    assert picture["ties_after"] and all(
+        (owners[a - 1], owners[b - 1]) == (of_a, of_b) for a, b, of_a, of_b in picture["ties_after"]
+    )
     live = (await site.get("/api/map/")).json
     assert owners == picture["targets"] == live["owners"] and live["verdict"] == "together"
 
@@ -119,6 +128,7 @@ async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: S
     back_picture = (await site.get(f"{URL}{back['id']}/picture/")).json
     assert (back_picture["owners"], back_picture["targets"]) == (owners, [1] * 30 + [2] * 30)
     assert (back_picture["groups"], back_picture["ties"]) == (picture["groups"], picture["ties"])
+    assert back_picture["ties_after"] == []
 
 
 async def test_load_runs_only_while_it_is_needed(site: Site, nodes: Nodes) -> None:
@@ -184,6 +194,23 @@ async def test_enough_traffic_needs_no_load_but_ambient_transfers_are_not_enough
     assert (await site.post(URL, {})).json["cause"] == "too_little"
     nodes.record_groups()
     assert not (await site.post(URL, {"traffic": "auto"})).json["own_traffic"]
+
+
+async def test_ambient_transfers_do_not_measure_a_plan(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.ledger.ambient import ambient, ranges
+    from bankweb.redistribution.traffic import gatherer, now_ms
+
+    first, second = ranges()
+    ambient().sent = 1
+    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.0)
+    await store_plan(range(1, 3))
+    after_the_moves = traffic_report([[first.first, second.first]], now_ms() + 600_000)
+    gatherer().traffic.add(1, after_the_moves)
+    await site.post(f"{URL}{PLAN_KEY}/apply/")
+    done = await settled(site, PLAN_KEY)
+    assert (done["status"], done["observed"]) == ("done", None)
 
 
 async def test_nothing_compiles_beside_a_redistribution(

@@ -371,7 +371,7 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory.live import live_feed
-    from bankweb.redistribution import service
+    from bankweb.redistribution import service, traffic
 
     moves = [[account, 1, 2, 1, 0, 1, 1] for account in range(1, 31)]
     # "hg" stands for the hypergraph that the partitioner works on, and "mig" for migration.
@@ -393,6 +393,9 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
 
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_plan)
     monkeypatch.setattr("bankweb.redistribution.latency.LatencyWatch.tps", lambda *_: 100.0)
+    idle = (await site.post("/api/redistributions/", {"dry_run": True})).json
+    assert idle["before"]["throughput_tps"] is None, "only the traffic that a plan is for has a throughput"
+    traffic.gatherer().traffic.add(1, traffic_report([[1, 2]], traffic.now_ms() + 600_000))
     body = (await site.post("/api/redistributions/", {"dry_run": True})).json
     assert body["before"]["throughput_tps"] == 100.0
     # A cross-cluster transaction costs 3.7 local ones (``CROSS_CLUSTER_COST``), which is 2.7 extra.
@@ -402,12 +405,14 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
     state = live_feed().state
     assert state["hg"]["plan"] == body["id"]
     assert (state["hg"]["moved"], state["hg"]["trial"], state["hg"]["is"]) == (100, False, "quality")
-    migration_events = [event for event in state["feed"] if event["k"].startswith("mig")]
+    migration_events = [
+        event for event in state["feed"] if event.get("plan") == body["id"] and "mig" in event["k"]
+    ]
     assert [(event["k"], event.get("moves")) for event in migration_events] == [("mig.plan", 30)]
     leader.finishes_parts = True
     await site.post(f"/api/redistributions/{body['id']}/apply/")
     await until(lambda: service.redistributions().execution is None)
-    assert live_feed().state["plans"][0]["state"] == "done"
+    assert live_feed().state["plans"][-1]["state"] == "done"
     result = (await site.get(f"/api/redistributions/{body['id']}/")).json
     times_s = [point[0] for point in result["series"][:10]]  # the series starts 10 s before the first move
     assert times_s == [float(-seconds_ago) for seconds_ago in range(10, 0, -1)]
@@ -422,7 +427,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     from bankweb.redistribution.traffic import gatherer
 
     # Each move has: account, source, target, saved, here, there, load.
-    moves = [[11, 1, 2, 9, 3, 12, 30], [12, 1, 2, 7, 1, 8, 10], [13, 1, 2, 5, 0, 5, 5]]
+    moves = [[11, 1, 2, 9, 3, 12, 30], [12, 1, 2, 7, 1, 8, 10], [13, 1, 2, -5, 5, 0, 5]]
     plan = {
         "moves": moves,
         "table": [],
@@ -461,6 +466,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert (move["source"], move["target"], move["phase"]) == (1, 2, "done")
     assert move["text"].startswith("12 of its transactions were with accounts of cluster 2, 3 with")
     assert move["url"] == f"/redistributions/{PLAN_KEY}/?account=11#why"
+    assert "-5" not in (await moves_of(13))[0]["text"], "a move that costs saves nothing"
     assert await moves_of(14) == []
     await site.sign_in()
     overview_page = (await site.get("/redistributions/", token=None)).text

@@ -4,9 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { OWNERS_MAX } from "../../static/js/fold/moves.js";
-import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter } from "../../static/js/map/dots.js";
+import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter, tiesAfter } from "../../static/js/map/dots.js";
 import { layoutOf, territories } from "../../static/js/map/layout.js";
 import { bestSearch, columnsOf } from "../../static/js/map/search.js";
+import { Sightings } from "../../static/js/map/sightings.js";
 import { beatsOf, figuresOf, originalOf } from "../../static/js/map/story.js";
 
 const BOXES = [{ width: 1240, height: 510, unit: 15 }, { width: 374, height: 540, unit: 12 }];
@@ -92,6 +93,45 @@ test("a figure is measured, or marked as predicted", () => {
   assert.deepEqual(valuesOf({ observed: { ...RUN.observed, load: "b" } }, "result"), ["67 %", "7 %", false, "2,000"]);
 });
 
+test("a plan that only evens out the load says so, and shows the load", () => {
+  const [before, predicted, observed] = [[66.5, 13.8], [66.7, 3], [67.4, 4.2]].map(([across, load]) => ({ cross_shard_pct: across, load_imbalance_pct: load }));
+  const run = { before, predicted, observed };
+  const sayLoad = (some) => beatsOf({ ...TALE, run: { ...RUN, ...some } }).filter(({ caption }) => caption.includes("the load")).map(({ kind }) => kind);
+  assert.deepEqual(sayLoad(run), ["plan", "result"]);
+  assert.deepEqual(sayLoad({ ...run, predicted: { ...predicted, cross_shard_pct: 9 } }), []);
+  assert.deepEqual(valuesOf(run, "plan").slice(3), ["+14 %", "+3 %"]);
+  assert.deepEqual(valuesOf(run, "result").slice(3), ["+14 %", "+4 %"]);
+});
+
+test("the ties of a result cross exactly where the measured transfers did, also without dots of their own", () => {
+  const picture = { ...PICTURE, dots: PICTURE.dots.map((account) => 2 * account), ties_after: [[3, 5, 1, 2], [7, 151, 3, 3]] };
+  assert.deepEqual(tiesAfter(picture, BATCHES).map((ends) => ends.map((dot) => PICTURE.targets[dot])), [[1, 2], [3, 3]]);
+  assert.equal(tiesAfter(PICTURE, BATCHES), undefined);
+});
+
+test("groups are said to be whole only if they are", () => {
+  const captionWith = (strays) => beatsOf({ ...TALE, batches: BATCHES.slice(strays) }).at(-1).caption;
+  assert.deepEqual([0, 4, 30].map((strays) => /^(Each group|The groups|\d+ accounts)/.exec(captionWith(strays))[1].slice(0, 3)), ["Eac", "The", `${BATCHES.length} `]);
+});
+
+test("the batch to follow is a recorded one, better one that turned a transfer away, best one that met a fault", () => {
+  const sightings = new Sightings();
+  const bestAfter = (batch, states, meanwhile = []) => {
+    const move = { cl: 1, to: 2, plan: "p", batch, accounts: [batch], ts: 10 * batch };
+    const applied = states.map((name) => ({ k: "paxos.applied", batches: { [`1.${batch}`]: name } }));
+    sightings.note([...applied.slice(0, 1), { k: "mig.start", ...move }, ...meanwhile, ...applied.slice(1), { k: "mig.done", ...move, ts: move.ts + 5 }], { nodes: { 4: { cluster: 2 }, 7: { cluster: 3 } } });
+    return sightings.bestOf("p")?.batch;
+  };
+  const whole = ["frozen", "copied", "flipped", "active"];
+  const refusal = (from) => [{ k: "tx.submit", tx: `t${from}`, from, to: 99 }, { k: "tx.reply", tx: `t${from}`, why: "migrating" }];
+  assert.equal(bestAfter(1, []), undefined);
+  assert.equal(bestAfter(2, whole), 2);
+  assert.equal(bestAfter(3, whole, [...refusal(2), { k: "node.down", n: 7, ts: 32 }, { k: "node.down", n: 4, ts: 37 }]), 2);
+  assert.equal(bestAfter(4, whole, refusal(4)), 4);
+  assert.equal(bestAfter(5, ["frozen", "rolled back"], [{ k: "node.down", n: 4, ts: 52 }]), 5);
+  assert.equal(sightings.bestOf("another"), null);
+});
+
 test("only batches that have flipped change an owner", () => {
   assert.deepEqual(ownersAfter(PICTURE, flippedBy(BATCHES)), PICTURE.targets);
   assert.deepEqual(ownersAfter(PICTURE, flippedBy(BATCHES, 9_999)), PICTURE.owners);
@@ -111,6 +151,7 @@ test("a million accounts have a sample of dots, and more moves than the state ho
   assert.ok(picture.dots.length <= 20_000 && picture.dots.length * picture.per_dot >= 1_000_000);
   assert.deepEqual([picture.owners.slice(0, 2), picture.sizes], [[2, 1], [499_999, 500_001]]);
   assert.equal(picture.owners[dotOf(picture, picture.owners, 2, 2)], 2);
+  assert.equal(layoutOf("traffic", { ...picture, per_dot: 1 }, BOXES[0]).seat(0, 2).alpha, 1, "without traffic, no dot is pale");
   const owners = Object.fromEntries(Array.from({ length: OWNERS_MAX }, (_, index) => [index + 1, [2, 1]]));
   assert.deepEqual(ownersIn({ clusters, owners }, { dots: [1, 400_000] }, [1, 2]), [2, 2]);
 });

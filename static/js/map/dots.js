@@ -63,6 +63,9 @@ export function dotOf(picture, owners, account, cluster) {
   return next < 0 ? Math.max(0, owners.lastIndexOf(cluster)) : next;
 }
 
+/** Ties as the site measures them, `[account, account, cluster, cluster]`, as pairs of dots. */
+export const tiesBetween = (picture, owners, measured) => measured.map(([a, b, ofA, ofB]) => [dotOf(picture, owners, a, ofA), dotOf(picture, owners, b, ofB)]);
+
 export const flippedAt = (batch) => batch.began_us + 1_000 * batch.took_ms;
 
 /** The batches that had flipped at the time `until`. */
@@ -73,6 +76,9 @@ export function ownersAfter(picture, flipped) {
   for (const { dots, to } of flipped) for (const dot of dots) owners[dot] = to;
   return owners;
 }
+
+/** The transfers that measured a plan, or undefined. Those that it was made from cross less often. */
+export const tiesAfter = (picture, batches) => (picture.ties_after?.length ? tiesBetween(picture, ownersAfter(picture, flippedBy(batches)), picture.ties_after) : undefined);
 
 /** The number of accounts in each cluster. */
 export function sizesAfter({ clusters, sizes }, flipped) {

@@ -142,7 +142,7 @@ function spreadHubs(hubs, dots, circle, seats) {
 function trafficLayout(picture, box, hubs, owners) {
   const { lands, bend, radius } = landsOf(picture, box);
   const seats = [];
-  const isBehind = (dot) => (picture.verdict === "few" || picture.per_idle_dot > picture.per_dot) && picture.loads[dot] === 0;
+  const isBehind = (dot) => (picture.verdict === "few" || (picture.transactions > 0 && picture.per_idle_dot > picture.per_dot)) && picture.loads[dot] === 0;
   const byOwner = groupBy(shuffled(picture, [...picture.dots.keys()]), (dot) => owners[dot]);
   const most = Math.max(...[...byOwner.values()].map((dots) => dots.length));
   for (const [cluster, all] of byOwner) {

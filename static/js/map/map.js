@@ -7,7 +7,7 @@ import { attribute, find, make, show, text } from "../dom.js";
 import { count } from "../format.js";
 import { BeatPlayer } from "../stage/player.js";
 import { AccountCard } from "./card.js";
-import { crossing, flippedAt, flippedBy, ownersAfter, sizesAfter } from "./dots.js";
+import { crossing, flippedAt, flippedBy, ownersAfter, sizesAfter, tiesAfter } from "./dots.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./picture.js";
 import { beatsOf, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
@@ -33,7 +33,7 @@ export class MapView {
 
   /** @param {import("./picture.js").Scene & {state: string, sizes: number[]}} scene `sizes` count if dots are a sample */
   show(scene, { share = null, rate = null, meters = [] } = {}) {
-    const { picture, owners } = scene;
+    const { picture, owners, ties = picture.ties } = scene;
     attribute(this.root, "data-state", scene.state);
     attribute(this.root, "data-layout", scene.layout);
     const isWhole = picture.dots.length === picture.accounts;
@@ -46,8 +46,8 @@ export class MapView {
     this.picture.show(scene);
     this.card.update();
     const owned = picture.clusters.map((cluster, index) => `cluster ${cluster} owns ${count(sizes[index])}`).join(", ");
-    const ties = picture.ties.length ? ` Of ${count(picture.ties.length)} transfers, ${count(crossing(picture.ties, owners))} cross clusters.` : "";
-    attribute(this.picture.surface, "aria-label", `Map of ${count(picture.accounts)} accounts: ${owned}.${ties} Arrow keys choose an account, Enter zooms.`);
+    const crossed = ties.length ? ` Of ${count(ties.length)} transfers, ${count(crossing(ties, owners))} cross clusters.` : "";
+    attribute(this.picture.surface, "aria-label", `Map of ${count(picture.accounts)} accounts: ${owned}.${crossed} Arrow keys choose an account, Enter zooms.`);
   }
 
   #showFigure(element, figure, meter) {
@@ -135,6 +135,7 @@ export class BankMap {
     if (tale.picture !== this.tale?.picture) this.original = originalOf(tale);
     if (tale.picture !== this.tale?.picture || tale.batches !== this.tale.batches) this.flipped = null;
     this.tale = tale;
+    this.tiesAfter = tiesAfter(tale.picture, tale.batches ?? []);
     const beats = beatsOf(tale);
     const later = isOver(tale.run) ? [] : Object.keys(PHASES).slice(Object.keys(PHASES).indexOf(beats.at(-1).kind) + 1);
     if (this.ahead.children.length !== later.length) this.ahead.replaceChildren(...later.map((state) => make("span", {}, PHASES[state])));
@@ -196,7 +197,7 @@ export class BankMap {
     const sizes = (isPresent && now?.sizes) || sizesAfter(picture, flipped.batches);
     const { layout } = this.player.beats[this.player.index];
     const seating = layout === "plan" ? this.original ?? picture : picture;
-    this.view.show({ picture, seating, state, layout, owners, frozen, sizes }, figuresOf(tale, state, owners, time));
+    this.view.show({ picture, seating, state, layout, owners, frozen, sizes, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
     text(this.facts, factsOf(tale, state, flipped.batches.reduce((sum, batch) => sum + batch.count, 0)));
   }
 }

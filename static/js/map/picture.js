@@ -6,6 +6,7 @@
  * @property {"traffic" | "groups" | "plan" | "result"} layout
  * @property {number[]} owners
  * @property {number[]} [frozen] the dots of batches that are under way
+ * @property {number[][]} [ties] in place of the picture's
  * @property {object} [seating] the picture to lay out, if it is another: a take-back leaves the homes of its original
  */
 
@@ -28,6 +29,8 @@ const TIES_MAX = 420;
 const TRAILS_MAX = 160;
 /** A dot of this radius shows its number. */
 const NUMBERED_PX = 9;
+/** So many accounts of a few transfers keep their numbers even where there is little room. */
+const NUMBERED_MAX = 24;
 const DIMMED = 0.45;
 /** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
 const TIES_FRAME_MS = 30;
@@ -67,6 +70,7 @@ export class MapPicture extends EventTarget {
     this.scene = scene;
     if (!this.box) return this.#refresh();
     if (scene.picture !== before?.picture) this.#takePicture(before?.picture);
+    else if (scene.ties !== before.ties) this.resetTies();
     if (scene.picture !== before?.picture || scene.layout !== before.layout) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
     else if (scene.owners !== before.owners) this.#fly();
     return this.#wake();
@@ -80,9 +84,9 @@ export class MapPicture extends EventTarget {
     this.#wake();
   }
 
-  /** Go back to the picture's own ties. */
+  /** Go back to the scene's own ties. */
   resetTies() {
-    this.ties = this.scene.picture.ties.slice(0, TIES_MAX).map((ends) => ({ ends, born: -Infinity }));
+    this.ties = (this.scene.ties ?? this.scene.picture.ties).slice(0, TIES_MAX).map((ends) => ({ ends, born: -Infinity }));
   }
 
   /** Let a dot and its partners stand out; with `zooms`, fill the picture with its group. Null shows everything again. */
@@ -131,6 +135,8 @@ export class MapPicture extends EventTarget {
     });
     const hubs = hubsOf(picture);
     this.hubSizes = new Map(hubs.map((dot) => [dot, Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]])]));
+    const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : []);
+    this.numbered = trading.size <= NUMBERED_MAX ? trading : new Set();
     if (picture.ties.length || picture.dots.length !== before?.dots.length || picture.per_dot > 1) this.resetTies();
     this.focus = null;
   }
@@ -286,6 +292,7 @@ export class MapPicture extends EventTarget {
   }
 
   #radius(dot, radius) {
+    if (this.numbered.has(dot)) return Math.max(radius, NUMBERED_PX + 1.5);
     return this.hubSizes.has(dot) ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * this.hubSizes.get(dot))) : radius;
   }
 
@@ -336,9 +343,9 @@ export class MapPicture extends EventTarget {
     const { paint, focus, box } = this;
     const least = (NUMBERED_PX * this.camera.r) / box.width;
     const isLit = (dot) => dot === focus?.dot || focus?.partners.includes(dot);
-    const areAllAlike = !focus && this.hubSizes.size === 0;
+    const areAllAlike = !focus && this.hubSizes.size === 0 && this.numbered.size === 0;
     this.marks.forEach((mark, dot) => {
-      if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !isLit(dot))))) return;
+      if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
       const at = this.onScreen(mark);
       at.r = Math.max(this.#radius(dot, at.r), isLit(dot) ? 4.5 : 0);
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;

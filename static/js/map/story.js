@@ -18,8 +18,10 @@ const LASTS_MS = { traffic: 2_400, groups: 3_400, plan: 3_000, result: 3_000 };
 /** Moves that are over play again in their real time, within these bounds. */
 const REPLAY_MS = { least: 1_200, most: 9_000 };
 const LANDING_MS = 1_700;
-/** Groups are whole if this share of their accounts is in their group's main cluster. */
-const WHOLE = 0.93;
+/** Groups are whole, or nearly, if these shares of their accounts are in their group's main cluster. */
+const AT_HOME = { whole: 0.99, nearly: 0.9 };
+/** A plan that saves fewer percentage points than these across clusters was accepted for another reason. */
+const SAVED_MIN = 3;
 const REFUSALS = {
   too_little: "Nothing moves: there were too few transfers to learn from.",
   no_groups: "Nothing moves: where everybody pays everybody, no placement is better than another.",
@@ -33,7 +35,14 @@ const unbroken = (words) => words.replaceAll(" ", "\u00a0");
 const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
 export const isOver = (run) => run?.step === "over";
 
-function areGroupsWhole({ groups }, owners) {
+/** Whether the plan moves accounts only to even out the load of the clusters. */
+function isForBalance({ before, predicted, method }) {
+  if (!before || !predicted || ["uploaded", "rollback", "exact"].includes(method)) return false;
+  return before.cross_shard_pct - predicted.cross_shard_pct < SAVED_MIN && before.load_imbalance_pct - predicted.load_imbalance_pct >= SAVED_MIN;
+}
+
+/** The first of `words` if the groups are whole, the second if they nearly are, or else the third. */
+function byWholeness({ groups }, owners, words) {
   const tallies = new Map();
   groups.forEach((group, dot) => {
     if (group < 0) return;
@@ -41,11 +50,13 @@ function areGroupsWhole({ groups }, owners) {
     tallies.get(group).set(owners[dot], (tallies.get(group).get(owners[dot]) ?? 0) + 1);
   });
   const atHome = [...tallies.values()].reduce((sum, tally) => sum + Math.max(...tally.values()), 0);
-  return tallies.size > 0 && atHome >= WHOLE * groups.filter((group) => group >= 0).length;
+  const share = atHome / groups.filter((group) => group >= 0).length;
+  return words[share >= AT_HOME.whole ? 0 : share >= AT_HOME.nearly ? 1 : 2];
 }
 
 function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
   if (!transactions) return `A dot stands for ${accounts(idle)}`;
+  if (each === 1) return `A pale dot stands for ${count(idle)} idle accounts`;
   return `A dot stands for ${accounts(each)}${idle > each ? `, a pale one for ${count(idle)}` : ""}`;
 }
 
@@ -67,7 +78,7 @@ function groupsCaption({ picture }) {
     return picture.verdict === "hubs" ? "There are no groups. A few hubs trade with everybody." : "There are no groups. Everybody pays everybody alike.";
   }
   const groups = picture.group_count === 1 ? "one group" : `${count(picture.group_count)} groups`;
-  const where = areGroupsWhole(picture, picture.owners) ? "Each lives in one cluster." : "Their members are scattered over the clusters.";
+  const where = byWholeness(picture, picture.owners, ["Each lives in one cluster.", "Nearly all members live together.", "Their members are scattered over the clusters."]);
   return `Sorted by who pays whom, the accounts form ${groups}. ${where}`;
 }
 
@@ -75,7 +86,8 @@ function planCaption({ picture, run }) {
   const { total } = run.progress;
   const waiting = `${accounts(total)} wait${total === 1 ? "s" : ""} at the rim to leave.`;
   if (run.method === "uploaded") return `Under your partition, ${waiting}`;
-  return areGroupsWhole(picture, picture.targets) ? `The plan gives each group one home. ${waiting}` : `The plan is made. ${waiting}`;
+  if (isForBalance(run)) return `No plan saves transfers across clusters. This one evens out the load: ${waiting}`;
+  return `The plan ${byWholeness(picture, picture.targets, ["gives each group one home", "brings the groups together", "is made"])}. ${waiting}`;
 }
 
 function moveCaption({ run }) {
@@ -92,7 +104,8 @@ function resultCaption({ picture, run, batches }) {
   const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
-  return areGroupsWhole(picture, ownersAfter(picture, flippedBy(batches))) ? `Each group now lives in one cluster${change}` : `${accounts(moved)} moved${change}`;
+  if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;
+  return byWholeness(picture, ownersAfter(picture, flippedBy(batches)), ["Each group now lives in one cluster", "The groups have come together", `${accounts(moved)} moved`]) + change;
 }
 
 /** The real times (µs) of the first and the last batch, and how long they take to play again. */
@@ -176,6 +189,10 @@ export function figuresOf(tale, state, owners, time) {
     figures.meters.push({ was: shares[0], value: run.ours.cross_shard_pct });
     return figures;
   }
+  if (isCompared && run.progress.total > 0 && isForBalance(run)) {
+    const values = [run.before, after].map(({ load_imbalance_pct: above }) => `+${percent(above)}`);
+    return { ...figures, rate: { values, label: "load on the busiest cluster", isPredicted } };
+  }
   // Throughputs under different loads cannot be compared.
   const rates = state === "result"
     ? [run.before?.load === run.observed?.load && run.before?.throughput_tps, run.observed?.throughput_tps] : [measured.throughput_tps];
@@ -193,5 +210,6 @@ export function factsOf({ picture, run, now }, state, moved) {
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started && `${count(run.progress.moved)} moved${run.own_traffic ? ", under its own load" : ""}`,
   };
-  return [facts[state](), picture.dots.length < picture.accounts && state !== "traffic" && scaleOf(picture)].filter(Boolean).join(" · ");
+  const isScaleSaid = state === "traffic" && !(run?.own_traffic && run.step === "observing");
+  return [facts[state](), picture.dots.length < picture.accounts && !isScaleSaid && scaleOf(picture)].filter(Boolean).join(" · ");
 }

@@ -6,8 +6,9 @@
 import { queryParameter, writeToUrl } from "../address.js";
 import { attribute, find, findAll, make, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { dotOf, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture } from "../map/dots.js";
+import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, tiesBetween } from "../map/dots.js";
 import { BankMap } from "../map/map.js";
+import { Sightings } from "../map/sightings.js";
 import { isOver } from "../map/story.js";
 import { post, read, repeat } from "../rest.js";
 import { followWordOfMove, isTracedMove } from "../stage/address.js";
@@ -53,6 +54,8 @@ export class LiveMap extends EventTarget {
     actions.save = () => this.#save().catch((error) => toast(`Not saved: ${error.message}`, "bad"));
     actions.again = () => this.map.open(this.tale, { state: this.map.player.beats[0].kind, plays: true });
     this.form.addEventListener("submit", (event) => this.#onCommand(event));
+    this.sightings = new Sightings();
+    store.onEvents((events) => this.sightings.note(events, store.head));
     store.subscribe(() => this.#onView());
     repeat(() => this.#poll(), POLL_MS, (error) => text(this.map.player.parts.note, `The map is not up to date: ${error.message}`));
   }
@@ -71,6 +74,8 @@ export class LiveMap extends EventTarget {
     const tale = { ...this.tale, run, batches, now: isOver(run) ? null : now };
     if (isOver(run) && run.started) tale.series = (await read(`redistributions/${this.key}/`)).series;
     tale.picture = await this.#readPicture(tale) || this.tale.picture;
+    // The picture stays the same object, so that nothing is laid out again.
+    if (isOver(run) && run.observed && !isOver(before)) tale.picture.ties_after = (await read(`redistributions/${this.key}/picture/`)).ties_after;
     Object.assign(this, { tale, hasPolled: true });
     if (tale.picture) this.#show(run && !before);
     if (hasStepped) this.dispatchEvent(new Event("step"));
@@ -143,7 +148,7 @@ export class LiveMap extends EventTarget {
     this.seenTies = new Set(now.ties.map(String));
     const { owners } = this.map.present ?? picture;
     const fresh = now.ties.filter((tie) => !seen?.has(String(tie))).slice(0, NEW_TIES_MAX);
-    this.map.view.picture.addTies(fresh.map(([a, b, ofA, ofB]) => [dotOf(picture, owners, a, ofA), dotOf(picture, owners, b, ofB)]), 1.3 * POLL_MS);
+    this.map.view.picture.addTies(tiesBetween(picture, owners, fresh), 1.3 * POLL_MS);
   }
 
   #onView() {
@@ -183,7 +188,9 @@ export class LiveMap extends EventTarget {
   #showButtons() {
     const { run, now } = this.tale;
     const names = buttonsFor(run, now);
-    const followed = run && ["move", "result"].includes(this.map.state) && (this.#stageAddress(isTracedMove) || this.#stageAddress(() => true));
+    const seen = this.sightings.bestOf(this.key);
+    const followed = run && ["move", "result"].includes(this.map.state)
+      && (seen ? `/?follow=${followWordOfMove(seen)}` : this.#stageAddress(isTracedMove) || this.#stageAddress(() => true));
     if (followed) names.push("follow");
     if (this.map.state === "groups") names.push("by-hand");
     for (const button of findAll("[data-command]", this.root)) {

@@ -4,7 +4,7 @@
  */
 
 import { find, make, text } from "../dom.js";
-import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, sizesAfter } from "../map/dots.js";
+import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, sizesAfter, tiesAfter } from "../map/dots.js";
 import { overlay } from "../map/map.js";
 import { beatsOf, figuresOf, originalOf } from "../map/story.js";
 import { followWordOfMove } from "../stage/address.js";
@@ -22,7 +22,7 @@ function stateIn(view, run) {
 export class MomentMap {
   constructor(root, store, tales) {
     this.store = store;
-    this.tales = tales.map((tale) => ({ ...tale, beats: beatsOf(tale), original: originalOf(tale) }));
+    this.tales = tales.map((tale) => ({ ...tale, beats: beatsOf(tale), original: originalOf(tale), ties: tiesAfter(tale.picture, tale.batches) }));
     this.view = overlay(root, { links: (account) => this.#linksOf(account) });
     this.caption = make("p", { class: "stage-caption", "data-caption": "", "aria-live": "polite" });
     find("[data-caption]", root).after(this.caption);
@@ -47,7 +47,8 @@ export class MomentMap {
     Object.assign(this, { inputs, state: beat.kind, drawnAt: view.ts });
     const seating = beat.layout === "plan" ? tale.original ?? picture : picture;
     const figures = beat.caption ? figuresOf(tale, beat.kind, this.present.owners, view.ts) : {};
-    this.view.show({ picture, seating, state: beat.kind, layout: beat.layout, ...this.present }, figures);
+    const ties = ["move", "result"].includes(beat.kind) ? tale.ties : undefined;
+    this.view.show({ picture, seating, ties, state: beat.kind, layout: beat.layout, ...this.present }, figures);
     text(this.caption, beat.caption ?? (this.present.frozen.length ? "A batch is on its way: its accounts are frozen." : "A dot's colour is the cluster that owns it at this moment."));
   }
 }
