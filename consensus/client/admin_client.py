@@ -192,8 +192,7 @@ class AdminClient:
     ) -> int:
         """Reset the bank: remove all faults, and give every account its initial balance.
 
-        Each reset starts a new numbered *incarnation* of the bank. The method returns that number once every
-        node has switched to it and each cluster has a leader.
+        Returns the new incarnation once every node has switched to it and each cluster has a leader.
 
         Args:
             timeout_s: the time limit for the whole reset.

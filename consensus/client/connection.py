@@ -27,10 +27,7 @@ class LinkOwner(Protocol):
     """Receives the events of a :class:`NodeLink`."""
 
     incarnation: int
-    """A counter that the bank increases each time it is reset.
-
-    The link stamps this value on outgoing frames. Nodes always accept the value 0.
-    """
+    """The link stamps this value on outgoing frames. Nodes always accept the value 0."""
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         """Called when the node has accepted the ``Hello`` message."""

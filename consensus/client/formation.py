@@ -10,8 +10,7 @@ together in three steps:
    node may vote if it has the record from step 2. Without the record it must have lost its disk, so it joins
    as a non-voting learner.
 
-A cluster that is added to a bank is formed in the same way, and joins the bank's current incarnation (the
-period since its last reset).
+A cluster that is added to a bank is formed in the same way, and joins the bank's current incarnation.
 
 Formation can be interrupted at any point and repeated. A node that has restarted since step 1 refuses step 2,
 because it may have lost its disk in between. To let the node detect a restart, the command of step 2 names

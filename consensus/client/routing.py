@@ -36,7 +36,7 @@ class Directory(ShardMap):
         self._cluster_tuples[cluster] = (cluster,)
 
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
-        """The clusters that a transaction touches. ``legs`` is flat: (account, delta, account, delta, …).
+        """The clusters that a transaction touches.
 
         The clusters of debited accounts come first, then the others, each group in leg order. The first
         cluster coordinates the transaction.

@@ -68,7 +68,7 @@ class Control:
     """Keeps the connection to the site open.
 
     Args:
-        place: this node's generation number and address, if it replaces an earlier node with the same id.
+        place: this node's life and address, if it replaces an earlier node with the same id.
     """
 
     def __init__(

@@ -37,7 +37,7 @@ UNKNOWN_VERSION: Final = 4401
 SETTINGS_DIFFER: Final = 4402
 """The two nodes disagree on a setting that must be the same throughout their cluster."""
 REPLACED: Final = 4403
-"""The connecting node was replaced: a process with a higher generation number now has its node id."""
+"""The connecting node was replaced: a process with a higher life now has its node id."""
 OVERLOADED: Final = 4408
 """The queue of unsent messages is full, because the other end reads too slowly."""
 
@@ -118,7 +118,7 @@ class Wire(asyncio.Protocol):
         """Called with any undecodable frame. Without this callback, such a frame closes the connection."""
         self.allowed: frozenset[type] | None = None
         self.life = 0
-        """The generation number of the node at the other end; it increases when that node is replaced."""
+        """The life of the node at the other end."""
         self.takes_pongs = False
         """Whether the other end accepts idle messages inside pongs."""
         self.sent = 0

@@ -1,8 +1,7 @@
 """A node: a replica, its engine, and the connections to peers, clients, operators and Django sites.
 
-Everything runs on one event loop, and a *turn* is one iteration of that loop. At the end of a turn, the
-replica processes all messages of that turn in one step. Then the connections are flushed, and the journal
-starts to write. So a turn costs one frame per connection and one disk sync.
+Everything runs on one event loop. A turn of the loop costs one step of the replica, one frame per connection
+and one disk sync (:meth:`Node.end_turn`).
 """
 
 from __future__ import annotations

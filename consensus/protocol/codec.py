@@ -1,8 +1,7 @@
 """Encodes and decodes frames and batches. Invalid input always raises :class:`CodecError`.
 
-A *frame* is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``incarnation`` is a
-number that increases with each reset of the bank. ``lamport`` is the sender's logical clock (Lamport 1978).
-A sender that has no such clock leaves it out.
+A *frame* is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``lamport`` is the
+sender's logical clock; a sender that has none leaves it out.
 
 Each message is encoded only once, even if it is sent to several peers or has to wait for a disk sync. Frames
 are built by concatenating the encoded messages.

@@ -18,9 +18,9 @@ EXTRA_HINTS: Final = 200
 class ShardMap:
     """The owner of each account, according to one node, client or resharding planner.
 
-    Until an account moves, it belongs to the cluster whose range contains it. An account's *epoch* counts its
-    moves. A *claim* (account, cluster, epoch) says which cluster owns the account in that epoch. The claim
-    with the higher epoch wins, so claims may arrive in any order.
+    Until an account moves, it belongs to the cluster whose range contains it. A *claim* (account,
+    cluster, epoch) says which cluster owns the account in that epoch. The claim with the higher epoch wins,
+    so claims may arrive in any order.
 
     Attributes:
         epochs: epoch of each account that is known to have moved; read-only outside this class.

@@ -10,7 +10,7 @@ ClusterId = int
 AccountId = int
 Slot = int
 Position = int
-"""A position in the journal (the write-ahead log): the number of records that this process has appended.
+"""A position in the journal: the number of records that this process has appended.
 
 A message that depends on a record is sent only after the journal has been synced up to that position.
 """

@@ -4,8 +4,7 @@ Other programs may open the file with ``sqlite3`` while the node runs (see :mod:
 SQLite's setting ``synchronous=FULL`` makes the commit durable. The node's connection is open only while a
 checkpoint is written. Closing it merges SQLite's write-ahead log into the file.
 
-A checkpoint is written from a *capture*: a snapshot of the replica's state at one slot. The event loop reads
-the capture's rows in pieces, and a thread writes each piece to the file.
+The event loop reads a capture's rows in pieces, and a thread writes each piece to the file.
 """
 
 from __future__ import annotations

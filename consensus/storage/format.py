@@ -13,7 +13,7 @@ A segment file is filled with zeros when it is created. It holds a header, follo
 All integers are little-endian. Both checksums of a record are seeded with the CRC of the segment's header.
 So bytes from another segment are never read as a record, even if that segment had the same number.
 
-Recovery must distinguish a *torn* tail (the last write did not finish) from damage. It relies on three facts:
+Recovery must distinguish a torn tail from damage. It relies on three facts:
 
 * Only one write is in progress at a time.
 * The disk writes each sector of 512 bytes completely or not at all, though in any order. If the last write

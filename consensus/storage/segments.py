@@ -9,7 +9,7 @@ Records are appended to the last segment, and the earlier ones are *closed*. The
 * ``*.damaged``: segments that recovery has set aside because of damage.
 
 A segment gets its final name only when the previous one is closed and synced. So only the last segment can be
-*torn*, that is, end with an unfinished write. And a gap in the numbers means that a file was lost.
+torn, and a gap in the numbers means that a file was lost.
 """
 
 from __future__ import annotations

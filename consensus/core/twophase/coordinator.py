@@ -379,11 +379,7 @@ def _pairs(flat_values: tuple[int, ...]) -> list[tuple[int, int]]:
 
 
 def _values_before_prepare(legs: tuple[int, ...], values_after: tuple[int, ...]) -> list[tuple[int, int]]:
-    """The (version, balance) of each leg's account before the prepare.
-
-    Both arguments are flat tuples: ``legs`` is (account, delta, …), and ``values_after`` is
-    (version, balance, …) after a commit. A leg whose delta is 0 does not raise the version.
-    """
+    """The (version, balance) of each leg's account. A leg whose delta is 0 has not raised the version."""
     deltas = legs[1::2]
     pairs = zip(deltas, _pairs(values_after), strict=True)
     return [(version - (delta != 0), balance - delta) for delta, (version, balance) in pairs]

@@ -1,7 +1,6 @@
 """Messages between a client and a node (tags 80–119).
 
-Accounts can move from one cluster to another. An account's *epoch* counts its moves. A cluster has an epoch
-too, which counts the batches of accounts that have left or joined it.
+A cluster's *epoch* counts the batches of accounts that have left or joined it.
 """
 
 from __future__ import annotations

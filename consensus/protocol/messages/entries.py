@@ -70,7 +70,7 @@ class ViewSlot(Message):
 
 
 class NewView(Message, tag=4):
-    """The first entry of a new leader's term (its *view*). It lists the slots that the leader proposed again.
+    """The first entry of a new leader's term. It lists the slots that the leader proposed again.
 
     ``watermark`` is the slot up to which the leader's log was known to be chosen, and ``checkpoint`` is the
     slot of its checkpoint. The entry is stored so that the site and the shell's ``printview`` command can
@@ -180,10 +180,7 @@ class Audit(Message, tag=12):
     number: int
 
 
-# The entries below migrate a *batch* of accounts between two clusters. Such a batch is unrelated to the class
-# ``Batch``. The destination cluster reserves the batch and installs a copy. The source cluster then *flips*
-# the batch, which hands over ownership, and the destination activates it.
-#
+# The entries below migrate a batch of accounts, which is unrelated to the class ``Batch``.
 # ``number`` is the number that the source gave the batch. The source has finished all its batches with
 # numbers lower than ``below``.
 

@@ -26,10 +26,7 @@ class MovedAccount(Message):
 
 
 class MovedSession(Message):
-    """The results of one client's transactions that migrate with a batch.
-
-    A transaction's result (its *outcome*) migrates with the paying account, so that a retry by the client
-    finds the outcome at the new owner.
+    """A client's outcomes. They migrate with their payers, so that a retry finds them at the new owner.
 
     * ``outcomes``: encoded as in the ``sessions`` table of a checkpoint.
     """

@@ -178,7 +178,7 @@ class StateChunk(Message, tag=15):
 
 
 class LearnerQuery(Message, tag=16):
-    """A *learner*, a node that has lost its disk, asks the other members which ballots they promised."""
+    """A learner asks the other members which ballots they promised."""
 
     nonce: int
 
@@ -188,8 +188,7 @@ class LearnerReply(Message, tag=17):
 
     * ``learner``: whether the sender has lost its disk too. If so, its answer does not count.
     * ``round``: the sender's last heartbeat round if it leads in the ballot ``promised``; otherwise 0.
-    * ``lives``: the generation number of each member whose machine was replaced, by node id. The learner may
-      have lost these numbers with its disk.
+    * ``lives``: those of the replaced members, which the learner may have lost with its disk.
     """
 
     nonce: int

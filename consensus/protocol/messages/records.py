@@ -1,4 +1,4 @@
-"""The records of a node's *journal*, the write-ahead log that the node replays after a crash."""
+"""The records of a node's journal."""
 
 from __future__ import annotations
 
@@ -9,13 +9,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 
 class SegmentHead(Message, tag=1):
-    """The first record of each journal file (*segment*).
-
-    It repeats the state from older segments that is still needed after they are deleted.
-
-    * ``learner``: as in :class:`LearnerMark`.
-    * ``lives``: the generation number of each member that was replaced, as in :class:`MemberLife`.
-    """
+    """The first record of each segment. It repeats what is still needed after older ones are deleted."""
 
     incarnation: int
     promised: Ballot
@@ -66,10 +60,7 @@ class LearnerMark(Message, tag=6):
 
 
 class MemberLife(Message, tag=7):
-    """The machine of member ``node`` was replaced, and the replacement has the generation number ``life``.
-
-    Messages from earlier generations of that member are ignored.
-    """
+    """Member ``node`` was replaced. Messages from its earlier lives are ignored."""
 
     node: NodeId
     life: int
