@@ -87,6 +87,7 @@ test("a tale has only the states that it has come to", () => {
 
 test("a figure is measured, or marked as predicted", () => {
   assert.deepEqual(valuesOf({}, "plan"), ["67 %", "9 %", true, "1,000"]);
+  assert.deepEqual(valuesOf({ ours: { cross_shard_pct: 8.64, moves: 5 } }, "plan"), ["67 %", "9.0 %", true, "8.6 %"]);
   assert.deepEqual(valuesOf({}, "move", 6e6), ["37 %", false, "1,500"]);
   assert.deepEqual(valuesOf({}, "result"), ["67 %", "7 %", false, "1,000", "2,000"]);
   assert.deepEqual(valuesOf({ observed: null }, "result"), ["67 %", "9 %", true]);
@@ -127,6 +128,7 @@ test("the batch to follow is a recorded one, better one that turned a transfer a
   assert.equal(bestAfter(1, []), undefined);
   assert.equal(bestAfter(2, whole), 2);
   assert.equal(bestAfter(3, whole, [...refusal(2), { k: "node.down", n: 7, ts: 32 }, { k: "node.down", n: 4, ts: 37 }]), 2);
+  assert.equal(bestAfter(9, ["frozen", "flipped", "active"], refusal(9)), 2);
   assert.equal(bestAfter(4, whole, refusal(4)), 4);
   assert.equal(bestAfter(5, ["frozen", "rolled back"], [{ k: "node.down", n: 4, ts: 52 }]), 5);
   assert.equal(sightings.bestOf("another"), null);

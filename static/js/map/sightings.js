@@ -4,13 +4,14 @@
  */
 
 const FAULTS = new Set(["node.down", "node.fail", "node.pause"]);
+const LATER_STATES = ["copied", "flipped", "active"];
 /** A fault this long before a batch begins can still roll it back. */
 const OUTAGE_US = 2e6;
 /** So many batches, and so many requests, are remembered. */
 const REMEMBERED_MAX = 500;
 
 /** A fault in the middle beats all rounds being recorded, which beats a transfer that is turned away. */
-const worthOf = ({ states, isHit, isMet }) => (states.has("frozen") ? 1 + 8 * isHit + 4 * (states.has("active") && states.has("flipped")) + 2 * isMet : 0);
+const worthOf = ({ states, isHit, isMet }) => (states.has("frozen") ? 1 + 8 * isHit + 4 * LATER_STATES.every((name) => states.has(name)) + 2 * isMet : 0);
 
 export class Sightings {
   /** By "<incarnation> <source>.<number>". */

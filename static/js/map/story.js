@@ -86,7 +86,7 @@ function planCaption({ picture, run }) {
   const { total } = run.progress;
   const waiting = `${accounts(total)} wait${total === 1 ? "s" : ""} at the rim to leave.`;
   if (run.method === "uploaded") return `Under your partition, ${waiting}`;
-  if (isForBalance(run)) return `No plan saves transfers across clusters. This one evens out the load: ${waiting}`;
+  if (isForBalance(run)) return `This plan only evens out the load. ${waiting}`;
   return `The plan ${byWholeness(picture, picture.targets, ["gives each group one home", "brings the groups together", "is made"])}. ${waiting}`;
 }
 
@@ -184,7 +184,10 @@ export function figuresOf(tale, state, owners, time) {
     figures.meters = [{ was: shares[0], value: shares.at(-1) }];
   }
   if (run?.ours && state === "plan") {
-    figures.rate = { values: [percent(run.ours.cross_shard_pct)], label: `with our plan, which moves ${accounts(run.ours.moves)}`, isPredicted: true };
+    // Two good partitions differ by less than a percentage point.
+    const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);
+    figures.share.values[1] = yours;
+    figures.rate = { values: [ours], label: `with our plan, which moves ${accounts(run.ours.moves)}`, isPredicted: true };
     figures.share.label = "would cross clusters with yours";
     figures.meters.push({ was: shares[0], value: run.ours.cross_shard_pct });
     return figures;
