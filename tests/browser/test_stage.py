@@ -203,7 +203,12 @@ def test_arrow_keys_reach_nodes_links_slots_and_clusters(visit: Visit) -> None:
     page = visit().open_live_page()
     send_transfer(page, "854", "855")
     expect(page.locator("[data-picture] svg [tabindex='0']")).to_have_count(1)
-    page.locator("[data-picture] svg [tabindex='0']").focus()
+    page.get_by_label("From account").focus()
+    page.keyboard.press("Shift+Tab")
+    expect(page.locator("[data-pick=node]:focus")).to_have_count(1)
+    page.keyboard.press("Shift+Tab")
+    expect(page.locator("[data-picture] :focus")).to_have_count(0)
+    page.keyboard.press("Tab")
     reached = set()
     for key in ["ArrowLeft"] * 2 + ["ArrowUp"] * 3 + ["ArrowRight"] + ["ArrowDown"] * 6:
         page.keyboard.press(key)

@@ -90,6 +90,7 @@ class Board {
     for (const [kind, things] of [["message", now.scene.messages], ["node", now.scene.clusters.flatMap(({ nodes }) => nodes)]]) {
       for (const thing of things) if (`${kind} ${thing.id}` === now.pointed) thing.tone = "pointed";
     }
+    for (const pill of now.end === "broken" ? now.scene.messages : []) pill.isOld = !pill.tone;
     attribute(this.root, "data-end", now.end || null);
     this.stage.show(now.scene, caption, { travels: isNext, note });
     this.#showTries();

@@ -176,7 +176,7 @@ export function wayOf(layout, from, to) {
   const end = layout.nodes.get(to);
   if (from === "client") {
     const { x, y, width, height } = layout.client;
-    const isBelow = !end.isTop && end.x > x + 20 && end.x < x + width - 20;
+    const isBelow = !end.isTop && end.x > end.panel.x + 115 && end.x > x + 20 && end.x < x + width - 20;
     if (isBelow && !layout.isPhone) return straight({ x: end.x, y: y + height }, rim(end, { x: end.x, y }));
     if (!layout.isPhone && (end.panel.x > x + width || end.panel.x + end.panel.width < x)) {
       const bend = { x: end.x - Math.sign(end.x - x) * 30, y: y + height / 2 };
@@ -199,11 +199,12 @@ export function wayOf(layout, from, to) {
   };
   const high = arc(layout.apex, [0.22, 0.78]);
   if (!layout.avoids || (start.isTop && end.isTop)) return high;
-  // From a node that is lower in its ring, a flatter arc may be the one that passes the cards and the other nodes.
+  // From a node that is lower in its ring, a flatter or steeper arc may be the one that passes the cards and the other nodes.
   const flatter = [0.3, 0.5, 0.65, 0.8, 1, 1.2].map((share) => arc(layout.apex + share * ((start.y + end.y) / 2 - layout.apex), [0.3, 0.7]));
   const cost = (way) => Array.from({ length: 29 }, (_, index) => overlap({ ...pointOn(way, (index + 1) / 30), width: index === 14 ? 90 : 14, height: 20 }, layout.obstacles))
     .reduce((a, b) => a + b);
-  return [high, ...flatter].map((way) => [way, cost(way)]).reduce((best, other) => (other[1] < best[1] ? other : best))[0];
+  const steeper = [[-0.04, 0.6], [0.4, 1.04]].map((shares) => arc(layout.apex, shares));
+  return [high, ...flatter, ...steeper].map((way) => [way, cost(way)]).reduce((best, other) => (other[1] < best[1] ? other : best))[0];
 }
 
 const between = (a, b, share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share });

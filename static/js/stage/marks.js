@@ -211,11 +211,11 @@ function noteOf(node, layout) {
   const { x, y, r, isTop, isHigh, panel, cluster } = layout.nodes.get(node.id);
   if (!node.note || !panel.isOpen || (isTop && layout.lane > 0 && node.note.startsWith("leader"))) return null;
   const font = r > 40 ? 16 : 14;
-  const text = panel.width < 620 ? node.note.replace(", ballot", "") : node.note;
+  const text = panel.width < 620 || isHigh ? node.note.replace(", ballot", "") : node.note;
   const width = widthOf(text, font) + 8;
   const isAbove = isTop || (isHigh && !panel.hasCornerCard);
-  // A note above a side of the ring keeps clear of the links to the top.
-  const outward = isAbove && !isTop ? Math.sign(x - layout.nodes.get(cluster.nodes[0].id).x) * Math.max(0, width / 2 - r) : 0;
+  // A note at a side of the ring keeps clear of the links to the neighbours.
+  const outward = isHigh && !isTop ? Math.sign(x - layout.nodes.get(cluster.nodes[0].id).x) * Math.max(0, width / 2 - r) : 0;
   return {
     text, font, width, height: font + 2, x: Math.max(panel.x + width / 2 + 2, Math.min(panel.x + panel.width - width / 2 - 2, x + outward)),
     y: y + (isAbove ? -1 : 1) * (r * 1.2 + 7 + font / 2),
@@ -296,7 +296,8 @@ function placeMessages(scene, layout) {
       const label = (isCrowded && (scene.waits || home.panel.width < 700) && message.short) || message.label;
       const font = home.r > 40 || message.look === "twopc" ? 16 : 14;
       const width = widthOf(label, font) + (scene.waits ? 44 : 22);
-      const isDot = !scene.waits && (message.isOld ? isCrowded || home.panel.width < 440 : isCrowded && isForDead(message));
+      const isRingFull = isCrowded && !scene.waits;
+      const isDot = message.isOld ? isRingFull || home.panel.width < 440 : isRingFull && isForDead(message);
       return { ...message, home, isLocal, isCrowded, label, font, width, isDot, way: wayOf(layout, message.from, message.to) };
     });
   const taken = [
@@ -364,7 +365,7 @@ function messagesOf({ scene, layout, pick }) {
         box("box", -widthOf(text, font) / 2 - 9, -CARGO_HEIGHT / 2, widthOf(text, font) + 18, CARGO_HEIGHT, 5),
         words("text", 0, font * 0.36, text, "centred", font))),
       box("box", -width / 2, -height / 2, width, height, look === "twopc" ? 3 : height / 2),
-      scene.waits && mark("path", "arrow", {
+      scene.waits && !isDot && mark("path", "arrow", {
         class: "arrow", d: "M-7 0H7M2 -5L7 0L2 5", transform: `translate(${round(side * (width / 2 - 17))} 0) rotate(${round((Math.atan2(dy, dx) * 180) / Math.PI)})`,
       }),
       !isDot && words("label", -11 * side, font * 0.35, label, "centred", font));

@@ -34,7 +34,10 @@ export class Picture {
     this.svg.addEventListener("animationstart", ({ target }) => {
       if (target.matches(".dots")) for (const animation of target.getAnimations().filter(({ playState }) => playState === "running")) animation.startTime = 0;
     });
-    this.svg.addEventListener("focusin", ({ target }) => this.#placeCursor(target));
+    // In Chromium, an SVG element that listens for the focus becomes a stop for the Tab key itself.
+    root.addEventListener("focusin", ({ target }) => {
+      if (this.svg.contains(target) && target.dataset.pick) this.#placeCursor(target);
+    });
     new ResizeObserver(([{ contentRect }]) => {
       this.size = contentRect;
       root.classList.add("is-resizing");
