@@ -333,12 +333,16 @@ class LiveFeed(Listener):
 
 _PRIORITY_KINDS: Final = frozenset(("agg", "map.epoch", "map.moved", "mig.start", "mig.flip"))
 """Kinds of events that no later event repeats: exact counts, and moves of accounts between clusters."""
+_ELECTION_MESSAGES: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
 
 
 def _has_priority(event: dict[str, Any]) -> bool:
     """Whether an event is kept in preference to those about individual slots and messages."""
     kind = events.KINDS.get(event.get("k", ""))
-    return kind is not None and (kind.notable or event["k"] in _PRIORITY_KINDS)
+    is_of_election = (
+        event.get("m") in _ELECTION_MESSAGES or "silent" in event or event.get("value") == "NEW-VIEW"
+    )
+    return kind is not None and (kind.notable or event["k"] in _PRIORITY_KINDS or is_of_election)
 
 
 def _new_run() -> tuple[str, dict[str, Any]]:

@@ -65,9 +65,14 @@ export class Recorded {
     return { state, events, isTruncated: cursor !== null };
   }
 
-  /** Fetch the events that get a mark on the time bar, or those of other `kinds`, starting at the time `from`. */
-  async marks(from, kinds = MARKED_KINDS) {
-    const page = await fetchJson(`${this.baseUrl}events?from=${Math.floor(from)}&kinds=${kinds.join(",")}&limit=${MARKS_MAX}`);
+  /** Fetch a page of the `events` after the event `q`. Its `next` is null if there are no more yet. */
+  after(q) {
+    return fetchJson(`${this.baseUrl}events?after=${q}&limit=${PAGE_EVENTS}`);
+  }
+
+  /** Fetch the events that get a mark on the time bar, starting at the time `from`. */
+  async marks(from) {
+    const page = await fetchJson(`${this.baseUrl}events?from=${Math.floor(from)}&kinds=${MARKED_KINDS.join(",")}&limit=${MARKS_MAX}`);
     return page.events;
   }
 }

@@ -151,7 +151,7 @@ async def test_browser_that_stops_acknowledging_gets_a_gap_and_a_keyframe(
 async def test_events_that_do_not_fit_in_a_frame_are_counted_as_dropped(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
-    """Timer events are dropped first. A "mark" (a caption) and an "agg" (exact counts) are still included."""
+    """Timer events are dropped first. A caption, exact counts and an election's message are included."""
     from bankweb.observatory.live import EVENTS_PER_FRAME_MAX, live_feed
 
     socket = await _open_socket(site)
@@ -159,6 +159,7 @@ async def test_events_that_do_not_fit_in_a_frame_are_counted_as_dropped(
     for number in range(EVENTS_PER_FRAME_MAX + 5):
         live_feed().on_event({"k": "timer.fire", "n": 1, "name": str(number)})
     live_feed().on_event({"k": "mark", "text": "dear"})
+    live_feed().on_event({"k": "msg.send", "n": 1, "to": 2, "m": "promise", "mid": "1", "bytes": 9})
     live_feed().on_event({"k": "agg", "n": 1, "window": 100, "links": {"1>2": {"accept": 3}}})
     await workers[1].report(dropped=7)
     count_by_kind: Counter[str] = Counter()
@@ -169,7 +170,7 @@ async def test_events_that_do_not_fit_in_a_frame_are_counted_as_dropped(
         count_by_kind.update(event["k"] for event in frame["events"])
         dropped_count += frame["dropped"]
     assert count_by_kind["timer.fire"] <= EVENTS_PER_FRAME_MAX
-    assert count_by_kind["mark"] == 1
+    assert count_by_kind["mark"] == count_by_kind["msg.send"] == 1
     assert live_feed().state["links"]["1>2"]["m"] == {"accept": 3}
     await socket.disconnect()
 

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { begin, foldAll } from "../../static/js/reducer.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
-import { Awaited, LIVE_EVENTS_MAX } from "../../static/js/stage/awaited.js";
+import { Awaited } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 import { layOut, overlap } from "../../static/js/stage/layout.js";
 import { marksOf } from "../../static/js/stage/marks.js";
@@ -119,10 +119,6 @@ const MISHAPS = {
     store.applyKeyframe({ state: foldAll(bank(), ELECTION.slice(0, -1)) });
     store.applyFrame({ events: ELECTION.slice(-1) });
   },
-  "room for the kill": (store) => {
-    store.applyFrame({ events: Array(LIVE_EVENTS_MAX + 1).fill({ k: "timer.set", n: 2, ts: 0, name: "election" }) });
-    store.applyFrame({ events: ELECTION });
-  },
 };
 for (const [name, deliver] of Object.entries(MISHAPS)) {
   test(`a page that misses ${name} plays the whole election, or says that it has no recording`, async () => {
@@ -132,11 +128,23 @@ for (const [name, deliver] of Object.entries(MISHAPS)) {
     deliver(store);
     if (name !== "nothing") {
       await assert.rejects(awaited.look());
-      store.source = { marks: async (_, kinds) => ELECTION.filter(({ k }) => kinds.includes(k)), between: async () => ({ state: bank(), events: ELECTION }) };
+      store.source = { after: async (last) => ({ events: ELECTION.filter(({ q }) => q > last), next: null }) };
     }
     assert.deepEqual(kindsOf(await awaited.look()), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
   });
 }
+
+test("however much happens before a kill takes effect, it is played; too much after it is refused", async () => {
+  const store = new Store(() => {});
+  store.applyKeyframe({ state: bank() });
+  const awaited = new Awaited(store, ({ k }) => k === "node.down", 100);
+  const flood = (ts) => store.applyFrame({ events: Array(60).fill({ k: "timer.set", n: 2, ts, name: "election" }) });
+  for (const ts of [-9e6, -6e6, -3e6]) flood(ts);
+  store.applyFrame({ events: ELECTION });
+  assert.equal(kindsOf(await awaited.look()).at(-1), "elected");
+  for (const ts of [1e6, 2e6]) flood(ts);
+  await assert.rejects(awaited.look());
+});
 
 test("a read takes no slot, and is answered once a majority has confirmed the leader", () => {
   const events = numbered([

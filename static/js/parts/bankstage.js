@@ -152,14 +152,15 @@ export class BankStage {
       await new Promise((resolve) => { setTimeout(resolve, REPORTS_MS); });
       if (this.pending !== pending) return;
       const waitedMs = performance.now() - started;
-      const { beats, isOver, mayGoOn } = await awaited.look().catch((error) => {
+      const { beats, isOver, mayGoOn, isBehind } = await awaited.look().catch((error) => {
         problem = error.message;
         return { beats: [] };
       });
       if (this.pending !== pending) return;
-      isFinal = wasOver || Boolean(problem) || waitedMs > PATIENCE_MS[1];
+      isFinal = wasOver || Boolean(problem) || (waitedMs > PATIENCE_MS[1] && !isBehind);
       wasOver = isOver && !mayGoOn;
       if (beats.length === 0 || (!isFinal && waitedMs < PATIENCE_MS[0])) continue;
+      if (isFinal && !isOver) beats.at(-1).note ||= `Its end had not reached the site after ${PATIENCE_MS[1] / 1e3} s.`;
       if (this.player.isOpen) this.player.extend(beats, !isFinal);
       else this.stage.play(beats, { grows: !isFinal });
       writeToUrl({ follow: awaited.word });

@@ -3,15 +3,14 @@
  * bank. A browser that falls behind is not sent all events, but the recording has them.
  */
 
+import { foldAll } from "../reducer.js";
 import { followWordOf, parseFollowWord } from "./address.js";
 import { beatsOf } from "./beats.js";
-import { FAULTS, RETURNS } from "./world.js";
 
 /** The parts of a recording that are tried for a subject, in microseconds around its time. */
 const WINDOWS_US = [[-1e6, 2e6], [-6e6, 25e6]];
-export const LIVE_EVENTS_MAX = 20_000;
-/** The kinds of events with which what a visitor does begins. */
-const FIRST_KINDS = ["tx.submit", "link.heal", ...Object.keys(FAULTS), ...RETURNS];
+const LEAD_US = 1e6;
+const EVENTS_MAX = 100_000;
 
 /** What `beatsOf` gives for the subject `word`. `between(from, to)` resolves to a state and the events after it. */
 export async function recordedBeats(source, word) {
@@ -29,36 +28,55 @@ export async function recordedBeats(source, word) {
 
 export class Awaited {
   /** @param {(event: object) => boolean} isFirst recognizes the subject's first event */
-  constructor(store, isFirst) {
+  constructor(store, isFirst, eventsMax = EVENTS_MAX) {
     this.store = store;
     this.isFirst = isFirst;
+    this.eventsMax = eventsMax;
     /** The subject, once its first event is known. */
     this.word = "";
-    this.before = store.head;
+    this.run = store.head.run;
     this.keyframes = store.keyframes;
-    this.trace = store.since(store.head.ts - 1e6);
-    this.isFull = false;
+    /** The events up to this one are in `trace`, without a gap. */
+    this.q = store.head.q;
+    this.trace = store.since(store.head.ts - LEAD_US);
     this.stop = store.onEvents((arrived) => {
-      this.isFull ||= this.trace.events.length > LIVE_EVENTS_MAX;
-      if (!this.isFull) this.trace.events.push(...arrived);
-      this.#lookForFirst(arrived);
+      if (store.keyframes === this.keyframes) this.#add(arrived);
     });
   }
 
-  /** Resolves to what `beatsOf` gives so far. Rejects if events are missing here and the recording cannot supply them. */
+  /**
+   * Resolves to what `beatsOf` gives so far, and to `isBehind` if the recording has more that is not read yet. Rejects if
+   * the events cannot be had.
+   */
   async look() {
-    const { store, trace, before } = this;
-    if (!this.isFull && store.keyframes === this.keyframes) {
-      return this.word ? beatsOf(trace.state, trace.events, parseFollowWord(this.word).subject) : { beats: [], isOver: false };
+    const { store } = this;
+    if (this.#isFull()) throw new Error("too much has happened since it began");
+    let isBehind = false;
+    if (store.keyframes !== this.keyframes) {
+      if (!store.source || store.head.run !== this.run) throw new Error("this page has missed events, and has no recording of them");
+      const { events, next } = await store.source.after(this.q);
+      this.#add(events);
+      isBehind = next !== null;
     }
-    const { source } = store;
-    if (!source || store.head.run !== before.run) throw new Error("this page has missed events, and has no recording of them");
-    if (!this.word) this.#lookForFirst((await source.marks(before.ts - 1e6, FIRST_KINDS)).filter(({ q }) => q > before.q));
-    return recordedBeats(source, this.word);
+    const { state, events } = this.trace;
+    return { ...(this.word ? beatsOf(state, events, parseFollowWord(this.word).subject) : { beats: [], isOver: false }), isBehind };
   }
 
-  #lookForFirst(events) {
-    const first = !this.word && events.find(this.isFirst);
-    if (first) this.word = followWordOf(first, this.before);
+  #isFull() {
+    return Boolean(this.word) && this.trace.events.length > this.eventsMax;
+  }
+
+  #add(arrived) {
+    if (arrived.length === 0 || this.#isFull()) return;
+    const { state, events } = this.trace;
+    this.trace = { state, events: events.concat(arrived) };
+    this.q = arrived.at(-1).q;
+    if (this.word) return;
+    const first = arrived.find(this.isFirst);
+    if (first) this.word = followWordOf(first, state);
+    // Under load, a request can take long to reach the bank. What happens until then is not kept.
+    const from = (first ?? arrived.at(-1)).ts - LEAD_US;
+    const start = this.trace.events.findIndex(({ ts }) => ts >= from);
+    if (start > 0) this.trace = { state: foldAll(state, this.trace.events.slice(0, start)), events: this.trace.events.slice(start) };
   }
 }
