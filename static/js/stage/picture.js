@@ -91,7 +91,7 @@ export class Picture {
     for (const pill of travels ? findAll(".pill", this.svg).filter((other) => !old.has(other)) : []) {
       pill.animate(framesOf(drawn.get(pill).trip, 0), { duration: LEAVE_MS, easing: "ease-in", direction: "reverse" });
     }
-    if (!this.cursor?.isConnected || !this.cursor.dataset.pick) this.#placeCursor(this.svg.querySelector("[data-pick=node], [data-pick]"));
+    if (!this.cursor?.isConnected || !this.cursor.dataset.pick) this.#placeCursor(this.svg.querySelector("[data-pick=node]") ?? this.svg.querySelector("[data-pick]"));
     if (hadFocus && !this.svg.contains(document.activeElement)) this.cursor?.focus({ preventScroll: true });
   }
 
