@@ -211,11 +211,11 @@ export function storyScene(moment) {
   const latest = past.findLast(({ k }) => /^(tx|read)\.(submit|ask|reply)$/.test(k));
   const messages = messagesOf(moment.flying, moment);
   // A bulk that has run may hold transfers that aborted.
-  const outcome = story.request?.bulk && latest?.outcome === "committed" ? "answered" : latest?.outcome;
-  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: world.nodes[latest?.n]?.up === "up" ? latest.n : undefined, outcome } : undefined;
+  const outcomeOf = (event) => (story.request?.bulk && event?.outcome === "committed" ? "answered" : event?.outcome);
+  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: world.nodes[latest?.n]?.up === "up" ? latest.n : undefined, outcome: outcomeOf(latest) } : undefined;
   const trip = { id: `m${head.q}`, type: kind, look: "client" };
   if (client && kind === "request") messages.push({ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" });
-  if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcome });
+  if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcomeOf(head) });
   const hasBand = story.clusters.length > 1;
   return { clusters, messages, client, hasBand, arcs: arcsOf(past, moment), faults: faultsOf(world.cuts), open: story.clusters, active: moment.cluster };
 }
