@@ -67,7 +67,7 @@ export function start(shell) {
   let isListOpen = false;
   onLevel(() => {
     lastDrawn.state = null;
-    txList?.steps.redrawText();
+    txList?.steps?.redrawText();
   });
   store.subscribe((view) => {
     if (!view.run) return;

@@ -9,7 +9,6 @@ import { count, millis, moment } from "../format.js";
 import { read } from "../rest.js";
 import { inWords } from "../words.js";
 import { playButton } from "./feed.js";
-import { Steps } from "./steps.js";
 
 const PAGE_ROWS = 50;
 const FILTERS = ["outcome", "account", "ambient"];
@@ -40,7 +39,8 @@ export class RecordedList {
     this.shell = shell;
     this.restPath = restPath;
     this.stepsPanel = find("[data-steps]");
-    this.steps = new Steps(this.stepsPanel, shell);
+    /** Loaded when the first transaction is chosen. */
+    this.steps = null;
     this.form = find("[data-recorded-filter]");
     this.tableBody = find("[data-recorded-rows]");
     this.moreButton = find("[data-recorded-more]");
@@ -104,7 +104,12 @@ export class RecordedList {
     this.selectedTx = tx;
     writeToUrl({ tx });
     this.#highlightSelected();
-    this.steps.clear();
+    if (tx !== "" && !this.steps) {
+      const { Steps } = await import("./steps.js");
+      this.steps ??= new Steps(this.stepsPanel, this.shell);
+      if (this.selectedTx !== tx) return;
+    }
+    this.steps?.clear();
     show(this.stepsPanel, tx !== "");
     if (tx === "") return;
     text(find("[data-steps-title]", this.stepsPanel), "Its steps");
