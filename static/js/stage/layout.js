@@ -203,7 +203,7 @@ export function wayOf(layout, from, to) {
   const flatter = [0.3, 0.5, 0.65, 0.8, 1, 1.2].map((share) => arc(layout.apex + share * ((start.y + end.y) / 2 - layout.apex), [0.3, 0.7]));
   const cost = (way) => Array.from({ length: 29 }, (_, index) => overlap({ ...pointOn(way, (index + 1) / 30), width: index === 14 ? 90 : 14, height: 20 }, layout.obstacles))
     .reduce((a, b) => a + b);
-  const steeper = [[-0.04, 0.6], [0.4, 1.04]].map((shares) => arc(layout.apex, shares));
+  const steeper = [!start.isTop && [-0.04, 0.6], !end.isTop && [0.4, 1.04]].filter(Boolean).map((shares) => arc(layout.apex, shares));
   return [high, ...flatter, ...steeper].map((way) => [way, cost(way)]).reduce((best, other) => (other[1] < best[1] ? other : best))[0];
 }
 

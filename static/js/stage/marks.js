@@ -343,9 +343,11 @@ function messagesOf({ scene, layout, pick }) {
     const middle = pointOn(way, share);
     const lift = total(stack.slice(0, stack.indexOf(message) + 1)) - (total(stack) + PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5) * Number(stack.length === 1)) / 2;
     const [dx, dy] = [way[3].x - way[0].x, way[3].y - way[0].y];
+    // On an arc, a second pill goes below the first, because the arc's label is above.
+    const drop = look === "twopc" && !layout.isPhone ? (total(stack) - heightOf(message)) / 2 : 0;
     // Waiting messages queue along a steep link, and the queue stays inside the picture.
     const slide = scene.waits && Math.abs(dy) > Math.abs(dx) / 2 ? (0.6 * lift * dx) / dy : 0;
-    const rest = scene.waits ? Math.max(total(stack) / 2, Math.min(layout.height - total(stack) / 2 - 4, middle.y)) : middle.y;
+    const rest = scene.waits ? Math.max(total(stack) / 2, Math.min(layout.height - total(stack) / 2 - 4, middle.y)) : middle.y + drop;
     // In a phone's lane, the client's message keeps left and the others right.
     const sharesLane = layout.lane > 0 && !message.isLocal && ["client", "twopc"].every((kind) => scene.messages.some((other) => other.look === kind));
     const [left, right] = !sharesLane ? [0, layout.width] : look === "client" ? [0, LANE_SPLIT] : [LANE_SPLIT + 4, layout.width];
