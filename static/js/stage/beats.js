@@ -167,6 +167,9 @@ class Run {
         || (event.k === "msg.drop" && this.sendOf.get(event)?.ts < event.ts && !this.done.has(this.sendOf.get(event)))) break;
       else move.end = index + 1;
       if (move?.kind === "return" && queue[index + 1]?.k === "status" && !this.story.shown.has(queue[index + 1])) move.end = index + 2;
+      // An Accept that fills a gap is accepted and chosen in one step.
+      const next = queue[index + 1];
+      if (kind === "accept" && next?.k === "paxos.chosen" && next.ts === event.ts && next.s >= event.s) move.end = index + 2;
       if (isSingle) break;
     }
     return move ?? receipt;

@@ -29,6 +29,8 @@ export function worldOf(state) {
       if (held === null) delete log[slot.s];
       else if (!held || !isSame(held, cell.b)) log[slot.s] = UNKNOWN;
     }
+    // A value that was fetched ahead of a gap has no event of its own.
+    for (const slot of node.up === "down" || node.ts <= died ? [] : unchosenOf(node)) log[slot] ??= UNKNOWN;
     nodes[node.id] = {
       id: node.id, cluster: node.cluster, up: node.up, role: node.role || "follower", ballot: node.ballot, leader: node.leader,
       chosen: node.watermark, timeoutMs: node.timeout_ms ?? 0, log, accounts: {}, batches: {}, promises: [], votes: {},
@@ -39,6 +41,8 @@ export function worldOf(state) {
 }
 
 const isSame = (a, b) => compareBallots(a, b) === 0;
+
+const unchosenOf = ({ unchosen = [], watermark }) => unchosen.filter((slot, place) => place % 3 === 0 && slot > watermark);
 
 /** The ballot of an unchosen slot in a node's status; null if the slot is empty, and undefined if the status does not say. */
 function heldBallot({ unchosen, watermark }, slot) {
@@ -77,7 +81,7 @@ export function advance(world, event) {
 function recover(node, status, world) {
   const { watermark = node.chosen, proposed = Infinity, applied = watermark } = status;
   node.chosen = Math.min(node.chosen, watermark);
-  for (const slot of Object.keys(node.log).filter((number) => number > node.chosen)) {
+  for (const slot of [...Object.keys(node.log), ...unchosenOf(status)].filter((number) => number > node.chosen)) {
     const held = slot > watermark ? heldBallot(status, Number(slot)) : undefined;
     const cells = Object.values(world.nodes).filter(({ cluster }) => cluster === node.cluster).map(({ log }) => log[slot]);
     if (slot > proposed || held === null) delete node.log[slot];
@@ -168,6 +172,9 @@ const HANDLERS = {
     for (const slot of event.m === "catchup" && "w" in event ? Object.keys(node.log) : []) {
       if (slot >= event.first && slot <= event.last && node.log[slot] !== UNKNOWN) node.log[slot] = { ...node.log[slot], b: [0, 0] };
     }
+    // Values beyond a gap are stored without an event.
+    const isAhead = event.m === "catchup" && "w" in event && event.first > node.chosen + 1;
+    for (let slot = event.first; isAhead && slot <= event.last; slot += 1) node.log[slot] ??= UNKNOWN;
     if (!event.b || !isSame(event.b, node.ballot)) return;
     const voters = event.m === "accepted" ? node.votes[event.s] : event.m === "promise" && node.role === "candidate" && node.promises;
     if (voters && !voters.includes(event.n)) voters.push(event.n);
