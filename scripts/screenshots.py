@@ -29,13 +29,24 @@ MOVING_FRAMES = 9
 """The frames of a beat in which something moves. The last one is held, so that the sentence can be read."""
 HOLD_MS = 900
 MAP_FILM: ViewportSize = {"width": 900, "height": 460}
-MAP_FRAMES = {"traffic": (1, 100), "groups": (7, 220), "plan": (7, 220), "move": (28, 0), "result": (5, 270)}
+MAP_FRAMES = {"traffic": (1, 100), "groups": (7, 220), "plan": (7, 220), "move": (18, 0), "result": (5, 270)}
 """For each state of the map, its frames and the time between them; the moves take as long as they need."""
+SHORT_MAP_FRAMES = {
+    "traffic": (1, 100),
+    "groups": (1, 1_600),
+    "plan": (1, 1_600),
+    "move": (3, 0),
+    "result": (1, 1_400),
+}
+"""The same for the end of the README's first film."""
 MOVES_MS = 10_400
 MAP_FRAME_MS = 150
+SHOWN_MOVES_MS = 3_600
 MAP_HOLD_MS = 2_200
 MAP_COLOURS = 16
 TIMEOUT_S = 180
+Frames = list[tuple[Image.Image, int]]
+"""Pictures, each with the milliseconds for which it is shown."""
 ADVANCE_JS = """(ms) => document.getAnimations().forEach((animation) => {
   animation.pause();
   animation.currentTime += ms;
@@ -117,19 +128,24 @@ def shoot_stage(site: Site, folder: Path) -> list[bytes]:
     return [transfer, election]
 
 
-def film(browser: Browser, saved_files: list[bytes], folder: Path) -> None:
-    """Play the files on a clock that moves frame by frame, so that a slow machine makes the same film."""
-    frames: list[tuple[Image.Image, int]] = []
+def present(browser: Browser, saved: bytes, folder: Path, size: ViewportSize) -> Page:
+    """Open a saved file on a clock that moves frame by frame, so that a slow machine makes the same film."""
+    (folder / "film.html").write_bytes(saved)
+    page = browser.new_context(viewport=size).new_page()
+    page.clock.install(time=0)
+    page.clock.pause_at(1)
+    page.goto((folder / "film.html").as_uri())
+    page.locator("[data-playing]").wait_for()
+    page.keyboard.press("p")
+    page.keyboard.press("Space")
+    page.wait_for_timeout(1_000)
+    return page
+
+
+def film_stage(browser: Browser, saved_files: list[bytes], folder: Path) -> Frames:
+    frames: Frames = []
     for saved in saved_files:
-        (folder / "film.html").write_bytes(saved)
-        page = browser.new_context(viewport=FILM).new_page()
-        page.clock.install(time=0)
-        page.clock.pause_at(1)
-        page.goto((folder / "film.html").as_uri())
-        page.locator("[data-playing]").wait_for()
-        page.keyboard.press("p")
-        page.keyboard.press("Space")
-        page.wait_for_timeout(1_000)
+        page = present(browser, saved, folder, FILM)
         frames += frames_of_beat(page)
         while page.locator("[data-beat=forward]").get_attribute("aria-disabled") is None:
             page.keyboard.press(".")
@@ -137,25 +153,29 @@ def film(browser: Browser, saved_files: list[bytes], folder: Path) -> None:
                 break
             frames += frames_of_beat(page)
         page.context.close()
-    write_film("stage", frames, FILM_COLOURS)
+    return with_one_palette(frames, FILM_COLOURS)
 
 
-def write_film(name: str, frames: list[tuple[Image.Image, int]], colours: int) -> None:
+def with_one_palette(frames: Frames, colours: int) -> Frames:
+    """One palette for many frames lets the encoder store only what changes."""
     width, height = frames[0][0].size
-    # One palette for all frames lets the encoder store only what changes.
     samples = [image for image, _ in frames[:: len(frames) // 8]]
     strip = Image.new("RGB", (width, height * len(samples)))
     for index, image in enumerate(samples):
         strip.paste(image, (0, index * height))
     palette = strip.quantize(colours, Image.Quantize.MAXCOVERAGE, kmeans=3)
-    first, *rest = (image.quantize(palette=palette, dither=Image.Dither.NONE) for image, _ in frames)
+    return [(image.quantize(palette=palette, dither=Image.Dither.NONE), ms) for image, ms in frames]
+
+
+def write_film(name: str, frames: Frames) -> None:
+    first, *rest = (image for image, _ in frames)
     path = IMAGES / f"{name}.gif"
     first.save(path, save_all=True, append_images=rest, duration=[ms for _, ms in frames], loop=0)
     print(f"docs/images/{name}.gif, {path.stat().st_size:,} bytes")
     assert path.stat().st_size <= FILM_BYTES_MAX
 
 
-def frames_of_beat(page: Page) -> list[tuple[Image.Image, int]]:
+def frames_of_beat(page: Page) -> Frames:
     frames = []
     for number in range(1, MOVING_FRAMES + 1):
         is_last = number == MOVING_FRAMES
@@ -179,34 +199,28 @@ def shoot_map(site: Site, folder: Path) -> bytes:
     return stage.save(page, folder).read_bytes()
 
 
-def film_map(browser: Browser, saved: bytes, folder: Path) -> None:
-    (folder / "film.html").write_bytes(saved)
-    page = browser.new_context(viewport=MAP_FILM).new_page()
-    page.clock.install(time=0)
-    page.clock.pause_at(1)
-    page.goto((folder / "film.html").as_uri())
-    page.locator("[data-playing]").wait_for()
-    page.keyboard.press("p")
-    page.keyboard.press("Space")
-    page.wait_for_timeout(1_000)
-    frames: list[tuple[Image.Image, int]] = []
-    for state, (count, step_ms) in MAP_FRAMES.items():
+def film_map(page: Page, steps: dict[str, tuple[int, int]]) -> Frames:
+    frames: Frames = []
+    for state, (count, step_ms) in steps.items():
         ms = step_ms or MOVES_MS // count
         for number in range(1, count + 1):
             page.clock.run_for(ms)
             page.evaluate(ADVANCE_JS, 10_000)
-            is_held = number == count and state != "move"
+            shown_ms = MAP_HOLD_MS if number == count else MAP_FRAME_MS
             image = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
-            frames.append((image, MAP_HOLD_MS if is_held else MAP_FRAME_MS))
+            frames.append((image, SHOWN_MOVES_MS // count if state == "move" else shown_ms))
         page.keyboard.press(".")
     page.context.close()
-    write_film("map", frames, MAP_COLOURS)
+    return with_one_palette(frames, MAP_COLOURS)
 
 
 def shoot_other_pages(site: Site) -> None:
-    for name, path in (("consensus", "/consensus/1/"), ("transactions", "/transactions/")):
-        site.open(path)
-        site.shoot(name)
+    site.page.set_viewport_size({**LAPTOP, "height": 960})
+    site.open("/consensus/1/")
+    site.shoot("consensus")
+    site.page.set_viewport_size(LAPTOP)
+    site.open("/transactions/")
+    site.shoot("transactions")
     site.page.goto("/shards/by-hand/")
     site.page.locator("[data-following]").wait_for()
     for _ in range(6):
@@ -225,8 +239,9 @@ def main() -> None:
             shoot_other_pages(site)
             saved_map = shoot_map(site, folder)
             site.page.context.close()
-        film(browser, saved_files, folder)
-        film_map(browser, saved_map, folder)
+        short_map = film_map(present(browser, saved_map, folder, FILM), SHORT_MAP_FRAMES)
+        write_film("stage", film_stage(browser, saved_files, folder) + short_map)
+        write_film("map", film_map(present(browser, saved_map, folder, MAP_FILM), MAP_FRAMES))
 
 
 if __name__ == "__main__":

@@ -49,7 +49,12 @@ def beats(page: Page) -> Iterator[str]:
 
 
 def step_to(page: Page, kind: str) -> None:
-    assert kind in beats(page)
+    seen = []
+    for other in beats(page):
+        if other == kind:
+            return
+        seen.append(other)
+    raise AssertionError(f"no beat {kind!r} among {seen}")
 
 
 def pills(page: Page) -> list[str]:

@@ -111,6 +111,11 @@ test("an election that is late is waited for, unless no majority is left", () =>
   assert.equal(beatsOf(bank(), [...ELECTION.slice(0, 3), { k: "node.down", n: 2, ts: 2_000 }, LATER], KILL).mayGoOn, false);
 });
 
+test("an election is played although the site noticed the death only after it", () => {
+  const events = ELECTION.map((event) => (event.k === "node.down" ? { ...event, ts: 900_000 } : event));
+  assert.deepEqual(kindsOf(beatsOf(bank(), events, KILL)), ["silence", "timeout", "stand", "promise", "elected", "fault"]);
+});
+
 const MISHAPS = {
   "nothing": (store) => store.applyFrame({ events: ELECTION }),
   "the kill": (store) => store.applyKeyframe({ state: foldAll(bank(), ELECTION) }),

@@ -279,6 +279,13 @@ function faultOrReturn(trace, { node, since }) {
   if (own.length === 0) return null;
   const [first] = own;
   const { cluster } = state.nodes[node];
+  // A death has the time at which the site noticed it. On a busy machine, the followers notice it first.
+  const lastSign = events.findLast((event) => reporterOf(event) === node && event.ts < first.ts && event.k !== "status")?.ts ?? 0;
+  const missed = first.k === "node.down" && events.find(({ k, silent, ts }) => k === "timer.fire" && silent === node && ts > lastSign && ts < first.ts);
+  if (missed) {
+    const story = untilNewView(trace, cluster, missed.ts);
+    return { ...story, to: Math.max(story.to, first.ts) };
+  }
   // A leader that has just stepped down is still the one whose silence starts the election.
   if (first.k in FAULTS && (led.has(first) || state.clusters[cluster].leader === node)) return untilNewView(trace, cluster, first.ts);
   const back = own.find(({ k }) => RETURNS.has(k));
