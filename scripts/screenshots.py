@@ -159,7 +159,7 @@ def film_stage(browser: Browser, saved_files: list[bytes], folder: Path) -> Fram
 def with_one_palette(frames: Frames, colours: int) -> Frames:
     """One palette for many frames lets the encoder store only what changes."""
     width, height = frames[0][0].size
-    samples = [image for image, _ in frames[:: len(frames) // 8]]
+    samples = [image for image, _ in frames[:: max(1, len(frames) // 8)]]
     strip = Image.new("RGB", (width, height * len(samples)))
     for index, image in enumerate(samples):
         strip.paste(image, (0, index * height))
