@@ -16,7 +16,7 @@ const FEED_ROWS = 40;
 
 const showError = (error) => toast(`The recording cannot be read: ${error.message}`, "bad");
 
-/** List the most recent notable events, chosen in the same way as for the feed of the Cluster page. */
+/** List the most recent notable events. */
 function showFeed(view, narrate, startTime) {
   const items = feedRows(view, "all", FEED_ROWS).map((event) => make("li", {},
     make("time", { class: "muted" }, moment(event.ts, view.src, startTime).replace(/\.\d+$/, "")),

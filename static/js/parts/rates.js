@@ -1,4 +1,4 @@
-/** The table of messages per second on each link, on the Cluster page. It is updated only while it is expanded. */
+/** The table of messages per second on each link. It is updated only while it is expanded. */
 
 import { find, make } from "../dom.js";
 import { rate } from "../format.js";
