@@ -155,6 +155,15 @@ class Run(NamedTuple):
     senders: Sequence[AccountId]
     receivers: Sequence[AccountId]
 
+    def changed_accounts(self) -> list[AccountId]:
+        """The accounts that a commit has changed, in the order of the outcome's versions and balances."""
+        stored = self.result.stored
+        if stored is None or stored.status:
+            return []
+        senders = [self.senders[row] for row in self.rows]
+        receivers = [self.receivers[row] for row in self.rows]
+        return changed_accounts(senders, receivers, stored.statuses) if self.is_bulk else senders + receivers
+
 
 class BulkResult(msgspec.Struct, frozen=True, dict=True):
     """The result of ``transfer_many``.
@@ -204,9 +213,7 @@ class BulkResult(msgspec.Struct, frozen=True, dict=True):
         for run in self.runs:
             stored = run.result.stored
             if stored is not None and not stored.status and run.senders:
-                senders = [run.senders[row] for row in run.rows]
-                receivers = [run.receivers[row] for row in run.rows]
-                accounts = changed_accounts(senders, receivers, stored.statuses or b"\0")
+                accounts = run.changed_accounts()
                 for account, version in zip(accounts, stored.legs[::2], strict=True):
                     versions[account] = max(version, versions.get(account, 0))
         return versions

@@ -282,7 +282,11 @@ async def test_bulks_wait_until_every_node_has_announced_its_level(new_bank: New
         async with BankClient(bank.topology, bank.secret) as client:
             result = await client.transfer_many([1, 2, 3], [2, 3, 1], [1_000, 2_000, 2_000], deadline_s=30)
             await client.transfer_many([1], [2], [1_000], deadline_s=30)
+            await client.transfer(5, 4, 1)  # the two accounts below differ in their versions
+            versions = (await client.transfer_many([6], [5], [1], deadline_s=30)).versions
+            read = await client.read([5, 6])
         assert result.committed == 3
+        assert versions == {account: version for account, (version, _) in read.values.items()}
         return result.runs[0].is_bulk
 
     bank.kill(2)

@@ -10,7 +10,6 @@ from typing import Any, Final, Literal
 
 from consensus.client.bank import BankClient
 from consensus.client.results import ABORTED, COMMITTED, REFUSED, STATUS_NAMES, UNKNOWN, Run, TxResult
-from consensus.protocol.messages.bulk import changed_accounts
 from consensus.protocol.types import AccountId
 from consensus.verification.checker.bank_total import INSUFFICIENT
 from consensus.verification.checker.history import (
@@ -97,17 +96,17 @@ class Recorder:
                 if (name := STATUS_NAMES[status]) in (COMMITTED, INSUFFICIENT)
             ]
             if transfers:
-                self._record_bulk(run.result, begin_ns, transfers)
+                self._record_bulk(run, begin_ns, transfers)
 
-    def _record_bulk(self, result: TxResult, begin_ns: int, transfers: list[BulkTransfer]) -> None:
+    def _record_bulk(self, run: Run, begin_ns: int, transfers: list[BulkTransfer]) -> None:
+        result = run.result
         assert result.stored is not None
         self.operation_count += 1
         committed = [transfer for transfer in transfers if transfer.status == COMMITTED]
         changes: Counter[int] = Counter()
         for _, sender, receiver, amount, _ in committed or transfers:
             changes.update({sender: -amount, receiver: amount})
-        senders, receivers = [t.sender for t in committed], [t.receiver for t in committed]
-        accounts, values = changed_accounts(senders, receivers, bytes(len(committed))), result.stored.legs
+        accounts, values = run.changed_accounts(), result.stored.legs
         states = {account: AccountState(*values[2 * i : 2 * i + 2]) for i, account in enumerate(accounts)}
         name, legs = str(result.id), list(changes.items())
         self.events += [
