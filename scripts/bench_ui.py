@@ -236,20 +236,20 @@ def main() -> int:
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     options = parser.parse_args()
     measurements: list[Measurement] = []
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        running_bank(Path(folder) / "bank") as url,
-        chromium() as browser,
-    ):
-        events_per_message = EVENTS_PER_S // WEBSOCKET_MESSAGES_PER_S
-        proxy = ReplayProxy(url, capture_events(browser, url), events_per_message, WEBSOCKET_MESSAGES_PER_S)
-        with proxy.running():
-            sign_in_url = proxy.url + url[url.index("/?") :]  # the same token, at the proxy's address
-            for path, title in PAGES:
-                if not options.page or title in options.page:
-                    measurements += measure(browser, sign_in_url, path, title, options)
+    pages = [(path, title) for path, title in PAGES if not options.page or title in options.page]
+    with tempfile.TemporaryDirectory() as folder, chromium() as browser:
+        if pages:
+            with running_bank(Path(folder) / "bank") as url:
+                events, per_message = capture_events(browser, url), EVENTS_PER_S // WEBSOCKET_MESSAGES_PER_S
+                proxy = ReplayProxy(url, events, per_message, WEBSOCKET_MESSAGES_PER_S)
+                with proxy.running():
+                    sign_in_url = proxy.url + url[url.index("/?") :]  # the same token, at the proxy's address
+                    for path, title in pages:
+                        measurements += measure(browser, sign_in_url, path, title, options)
         if not options.page or FLIGHT in options.page:
-            measurements += measure_flight(browser, url)
+            # The first bank has seen enough uniform traffic to refuse a plan.
+            with running_bank(Path(folder) / "new") as url:
+                measurements += measure_flight(browser, url)
     if options.json:
         rows = [{**measurement._asdict(), "met": measurement.meets_target} for measurement in measurements]
         print(json.dumps({"rows": rows}))
