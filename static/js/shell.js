@@ -9,7 +9,7 @@
 import { writeToUrl } from "./address.js";
 import { find, show } from "./dom.js";
 import { withCurrentLevel, startLevels } from "./level.js";
-import { Live } from "./live.js";
+import { Live, STALE_MS } from "./live.js";
 import { RECORDED_MARKS_MAX } from "./marks.js";
 import { PlaybackControls, numberParam } from "./moves.js";
 import { withNodeNames, narrator, notability } from "./narrate.js";
@@ -277,4 +277,13 @@ async function start() {
   }
 }
 
-start();
+/** Resolves when a live page has drawn the bank, or has waited long enough for one that it may never reach. */
+function firstDrawing() {
+  return new Promise((resolve) => {
+    store.subscribe((view) => view.run && resolve());
+    setTimeout(resolve, STALE_MS);
+  });
+}
+
+// early.js holds clicks until this event.
+start().then(() => livePath && firstDrawing()).finally(() => dispatchEvent(new Event("controls-started")));

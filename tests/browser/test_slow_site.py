@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable
 
 import pytest
-from playwright.sync_api import Route, expect
+from playwright.sync_api import Route, WebSocketRoute, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
 from tests.browser.stage import fill_transfer_form
+from tests.waiting import until_blocking
 
 Visit = Callable[..., Visitor]
 PENDING_TEXT = "The site is working on it…"
@@ -55,3 +57,44 @@ def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, 
     page.locator("#live[data-link=live]").wait_for()
     expect(page.locator("[data-checks-chip]")).to_be_visible(timeout=30_000)
     assert page.evaluate(PANEL_TOPS_JS) == tops_before_scripts
+
+
+@pytest.mark.parametrize("script", ["shell.js", "pages/shards.js"])
+def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visit, script: str) -> None:
+    page = visit().page
+    delayed_requests: list[Route] = []
+    page.route(re.compile(f"/js/{script}"), lambda route: delayed_requests.append(route))
+    page.goto("/shards/", wait_until="commit")
+    button = page.get_by_role("button", name="By number")
+    button.click()
+    while not delayed_requests:
+        page.wait_for_timeout(50)
+    delayed_requests[0].continue_()
+    expect(page.locator("[data-map=canvas]")).to_be_visible()
+
+
+def test_click_before_the_first_data_acts_on_that_data(visit: Visit) -> None:
+    page = visit().page
+    page.clock.install()
+    page.clock.pause_at(time.time() + 60)  # so the page does not give up waiting
+    sockets: list[WebSocketRoute] = []
+    page.route_web_socket(re.compile("/ws/live/"), lambda socket: sockets.append(socket))
+    commands: list[str] = []
+
+    def answer_command(route: Route) -> None:
+        commands.append(route.request.url)
+        route.fulfill(status=204)
+
+    page.route(re.compile(r"/nodes/\d+/"), answer_command)
+    page.goto("/")
+    while not sockets:
+        page.wait_for_timeout(50)
+    page.get_by_role("button", name="Kill the leader").dispatch_event("click")
+    sockets[0].connect_to_server()
+
+    def has_sent_command() -> bool:
+        page.clock.run_for(1)
+        return bool(commands)
+
+    until_blocking(has_sent_command, "the page acts on the click")
+    assert [url.split("/")[-2] for url in commands] == ["kill"]

@@ -1,0 +1,18 @@
+/*
+ * A page is shown before its modules and its data have loaded. Until then this holds the clicks on buttons that only a
+ * script can answer, and afterwards makes each of them once. It is not a module, so that it runs before the first paint.
+ */
+(() => {
+  const clicked = new Set();
+  const hold = (event) => {
+    const button = event.target.closest("button[type=button]:not([popovertarget])");
+    if (!button) return;
+    event.stopImmediatePropagation();
+    clicked.add(button);
+  };
+  addEventListener("click", hold, true);
+  addEventListener("controls-started", () => {
+    removeEventListener("click", hold, true);
+    for (const button of clicked) button.click();
+  }, { once: true });
+})();
