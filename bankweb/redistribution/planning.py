@@ -99,6 +99,8 @@ class Planning:
         await traffic.gather(fresh_s=0.0)
         if self._traffic == FEW:
             return traffic.few_transfers()
+        if self._traffic == AUTO:
+            loads().forget_scripts()
         if (self._traffic == AUTO or self._given is not None) and loads().is_own and current_load() is None:
             self.row.own_traffic = True  # the window is of our own load, which must also measure the plan
         if not wait_s or self._is_stopped:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from bankweb.ledger import ambient
 from bankweb.orchestration.bank import topology
-from bankweb.orchestration.experiments import REDISTRIBUTION
+from bankweb.orchestration.experiments import BENCHMARK, REDISTRIBUTION
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import best_node
 from bankweb.redistribution import records
@@ -270,6 +270,7 @@ class Loads(Listener):
         self.ended_ms = 0.0
         self.is_own = False
         """Whether the newest load is that of a redistribution."""
+        self._script_ended_ms = 0.0
         self._incarnation = 0
 
     @property
@@ -284,6 +285,10 @@ class Loads(Listener):
     def end(self) -> None:
         self.ended_ms = now_ms()
 
+    def forget_scripts(self) -> None:
+        """Leave the transfers of finished scenarios and test sets out of the window from now on."""
+        self.began_ms = max(self.began_ms, self._script_ended_ms)
+
     def on_event(self, event: dict[str, Any]) -> None:
         # Any experiment that is not a redistribution counts as a load.
         if event["k"] != "experiment" or event["what"] == REDISTRIBUTION:
@@ -293,6 +298,8 @@ class Loads(Listener):
             self.is_own = False
         else:
             self.end()
+            if event["what"] != BENCHMARK:
+                self._script_ended_ms = self.ended_ms
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int

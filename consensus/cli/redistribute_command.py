@@ -112,7 +112,9 @@ def _print_progress(body: dict[str, Any]) -> None:
         sender = " (the site's own)" if body["own_traffic"] else ""
         to_stderr(f"  {observing['transactions']:,} of {observing['needed']:,} transactions seen{sender}")
     elif progress["total"]:
-        to_stderr(f"  {body['status']}: {progress['moved']:,} of {progress['total']:,} moved")
+        is_measuring = body["status"] == "running" and progress["moved"] == progress["total"]
+        doing = "measuring" if is_measuring else body["status"]
+        to_stderr(f"  {doing}: {progress['moved']:,} of {progress['total']:,} moved")
 
 
 def _print(redistribution: dict[str, Any]) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from bankweb.orchestration.experiments import experiments
+from bankweb.orchestration.experiments import BENCHMARK, SCENARIO, TESTSET, Experiment, experiments
 from tests.site.fakes import Site, until
 from tests.site.test_redistributions import (
     OTHER_EXPERIMENT,
@@ -129,6 +129,19 @@ async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: S
     assert (back_picture["owners"], back_picture["targets"]) == (owners, [1] * 30 + [2] * 30)
     assert (back_picture["groups"], back_picture["ties"]) == (picture["groups"], picture["ties"])
     assert back_picture["ties_after"] == []
+
+
+@pytest.mark.parametrize(("what", "is_load"), [(SCENARIO, False), (TESTSET, False), (BENCHMARK, True)])
+async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
+    site: Site, nodes: Nodes, what: str, is_load: bool
+) -> None:
+    from bankweb.redistribution.traffic import loads
+
+    loads()  # it listens from the site's start
+    async with experiments().turn(Experiment(what, "inside one cluster", "/earlier/")):
+        nodes.record([[1, 2], [2, 3], [3, 1]] * 50)
+    ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
+    assert (ended["status"], ended["own_traffic"]) == ("done", not is_load)
 
 
 async def test_load_runs_only_while_it_is_needed(site: Site, nodes: Nodes) -> None:
