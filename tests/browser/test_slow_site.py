@@ -74,7 +74,8 @@ def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visi
 
 
 def test_click_before_the_first_data_acts_on_that_data(visit: Visit) -> None:
-    page = visit().page
+    # A fake clock stays in its context. These options keep that context from other tests.
+    page = visit(timezone_id="Etc/GMT").page
     page.clock.install()
     page.clock.pause_at(time.time() + 60)  # so the page does not give up waiting
     sockets: list[WebSocketRoute] = []
