@@ -9,13 +9,11 @@
 import { writeToUrl } from "./address.js";
 import { find, show } from "./dom.js";
 import { withCurrentLevel, startLevels } from "./level.js";
-import { Live, STALE_MS } from "./live.js";
 import { RECORDED_MARKS_MAX } from "./marks.js";
 import { PlaybackControls, numberParam } from "./moves.js";
 import { withNodeNames, narrator, notability } from "./narrate.js";
 import { startCopy } from "./parts/copy.js";
-import { startAnnouncements } from "./parts/announce.js";
-import { saveDraft, startDrafts } from "./parts/drafts.js";
+import { startDrafts } from "./parts/drafts.js";
 import { closeDrawer } from "./parts/drawer.js";
 import { startExports } from "./parts/exports.js";
 import { showExperiments } from "./parts/experiments.js";
@@ -23,11 +21,10 @@ import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startF
 import { startKeyboard } from "./parts/keyboard.js";
 import { startPending } from "./parts/pending.js";
 import { startTheme } from "./parts/theme.js";
-import { RANGE_US, TimeBar } from "./parts/timebar.js";
+import { TimeBar } from "./parts/timebar.js";
 import { startTerms } from "./parts/terms.js";
 import { startToasts, toast } from "./parts/toasts.js";
 import { Why } from "./parts/why.js";
-import { Past, progressOf } from "./past.js";
 import { Recorded } from "./recorded.js";
 import { Store } from "./store.js";
 import { Timeline } from "./timeline.js";
@@ -50,13 +47,12 @@ const PAGES = {
   step: "bank/pages/step.js",
   "by-hand": "bank/pages/byhand.js",
 };
-const BADGE_UPDATE_MS = 200;
 
 const themeListeners = [];
 const levelListeners = [];
-/** The live connection of the page, if it has one. @type {Live | null} */
+/** The live connection of the page, if it has one. @type {import("./live.js").Live | null} */
 let live = null;
-const { page, live: livePath, replay: replayUrl, recordings: recordingsUrl, moment: momentPageUrl } = document.body.dataset;
+const { page, live: livePath, replay: replayUrl, moment: momentPageUrl } = document.body.dataset;
 const openingQuery = new URLSearchParams(location.search);
 const store = new Store();
 const playback = new PlaybackControls(store, {
@@ -70,81 +66,6 @@ async function loadNarrator() {
   useSentences(sentences);
   const narrate = withCurrentLevel(narrator(sentences));
   return { narrate: (...args) => withNodeNames(narrate(...args), store.view), isNotable: notability(sentences) };
-}
-
-/**
- * Open the recording of the live run. It supplies older events when the visitor seeks back, and the time bar's marks.
- */
-async function openLiveRecording(run) {
-  store.source = null;
-  playback.marks.clear();
-  try {
-    const { recorded } = await Recorded.open(`${recordingsUrl}${run}/`, { id: run, grows: true });
-    if (store.head.run !== run) return;
-    store.source = recorded;
-    if (store.timeline) store.timeline.source = recorded;
-    playback.marks.add(await recorded.marks(Math.max(recorded.start, store.head.ts - RANGE_US)));
-  } catch (error) {
-    console.info(`the recording of this run cannot be read: ${error.message}`);
-  }
-}
-
-function startLive(path, narrate) {
-  const past = new Past(document.body.dataset.bank);
-  const url = new URL(path, location.href);
-  url.protocol = url.protocol.replace("http", "ws");
-  let run = "";
-  let wasSignedOut = false;
-  live = new Live(url.href, {
-    key: async (frame) => {
-      if (wasSignedOut) {
-        // Forms from the expired session would be rejected. Save what the visitor has typed, and reload.
-        saveDraft(true);
-        location.reload();
-        return;
-      }
-      const earlierProgress = run === "" ? past.recall() : progressOf(store.head);
-      store.applyKeyframe(frame);
-      if (frame.run === run) return;
-      // Send the site the progress that this tab saw before. If an older backup was restored since, the site replies
-      // with a `history` message.
-      if (earlierProgress && earlierProgress.run !== frame.run) {
-        live.send({ type: "seen", inc: earlierProgress.inc, slots: earlierProgress.slots });
-      }
-      const isFirstKeyframe = run === "";
-      run = frame.run;
-      await openLiveRecording(run);
-      store.onSourceOpened();
-      if (isFirstKeyframe) openMoment();
-    },
-    frame: (frame) => store.applyFrame(frame),
-    history: ({ text }) => toast(text, "bad"),
-    // The header shows how many events were skipped.
-    gap: (frame) => store.gap(frame),
-  });
-  store.onEvents((events) => playback.marks.add(events));
-  const announce = startAnnouncements(narrate);
-  store.subscribe((view) => {
-    showBadge(store, live);
-    showHeld(store, narrate);
-    if (!view.run) return;
-    announce(view);
-  });
-  setInterval(() => showBadge(store, live), BADGE_UPDATE_MS);
-  document.addEventListener("visibilitychange", () => {
-    // The visitor may have signed in again in another tab.
-    if (document.hidden || live.status() !== "signed-out") return;
-    wasSignedOut = true;
-    live.restart();
-  });
-  addEventListener("pagehide", () => past.remember(progressOf(store.head)));
-  live.connect();
-}
-
-/** Go to the moment that the page was opened with, if any. A pause since then may have written another into the URL. */
-function openMoment() {
-  const time = numberParam(openingQuery, "t");
-  return time === null ? null : playback.goto(time, numberParam(openingQuery, "q"));
 }
 
 async function startReplay(recordingUrl, narrate) {
@@ -242,14 +163,13 @@ async function start() {
   document.addEventListener("htmx:afterSwap", () => startCopy());
   const actions = startActions();
   if (!livePath && !replayUrl) return;
-  const [{ narrate, isNotable }] = await Promise.all([loadNarrator(), startTerms()]);
-  if (page in PAGES) {
-    const module = await import(PAGES[page]);
-    module.start({
-      store, narrate, isNotable, moves: playback, actions,
-      onTheme: (listener) => themeListeners.push(listener), onLevel: (listener) => levelListeners.push(listener),
-    });
-  }
+  const [{ narrate, isNotable }, pageModule, connection] = await Promise.all([
+    loadNarrator(), page in PAGES ? import(PAGES[page]) : null, livePath ? import("bank/connection.js") : null, startTerms(),
+  ]);
+  pageModule?.start({
+    store, narrate, isNotable, moves: playback, actions,
+    onTheme: (listener) => themeListeners.push(listener), onLevel: (listener) => levelListeners.push(listener),
+  });
   const whyPanel = new Why(store, narrate, momentPageUrl ?? "/");
   levelListeners.push(() => whyPanel.redrawText(), store.wake);
   startLevels(() => levelListeners.forEach((listener) => listener()));
@@ -267,7 +187,8 @@ async function start() {
     showExperiments(view, store.live);
   });
   if (livePath) {
-    startLive(livePath, narrateBriefly);
+    live = connection.startLive(livePath, { store, playback, narrate: narrateBriefly, openingQuery });
+    await connection.firstDrawing(store);
     return;
   }
   try {
@@ -277,13 +198,5 @@ async function start() {
   }
 }
 
-/** Resolves when a live page has drawn the bank, or has waited long enough for one that it may never reach. */
-function firstDrawing() {
-  return new Promise((resolve) => {
-    store.subscribe((view) => view.run && resolve());
-    setTimeout(resolve, STALE_MS);
-  });
-}
-
 // early.js holds clicks until this event.
-start().then(() => livePath && firstDrawing()).finally(() => dispatchEvent(new Event("controls-started")));
+start().finally(() => dispatchEvent(new Event("controls-started")));
