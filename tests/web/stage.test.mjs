@@ -72,6 +72,42 @@ test("a message that a fault drops is shown with the step that sent it, although
   assert.deepEqual(beats[1].scene.messages.map(({ to, lost }) => [to, lost]), [[2, false], [3, true]]);
 });
 
+test("a vote is drawn with its acceptance, although its sender learns of other slots before and after it", () => {
+  const second = (event) => ({ ...event, s: 2 });
+  const beats = beatsOf(bank(2), numbered([
+    { k: "tx.submit", n: 1, ts: 10, tx: "t", from: 7, to: 112, amt: 2 }, accepted(1, 20), second(accepted(1, 110)),
+    ...message(1, 2, "accept", 120, 200, { s: 2, b }), second(accepted(2, 210)), { k: "paxos.chosen", n: 2, ts: 220, s: 1, b },
+    ...message(2, 1, "accepted", 300, 400, { s: 2, b }), { k: "paxos.chosen", n: 1, ts: 410, s: 2, b },
+    // Another transfer's Accept, which is not drawn, tells n2.
+    ...message(1, 2, "accept", 500, 600, { s: 3, b, mid: "other" }), { k: "paxos.chosen", n: 2, ts: 610, s: 2, b },
+  ]), { tx: "t" }).beats;
+  assert.deepEqual(beats.filter(({ scene }) => scene.messages.some(({ type }) => type === "accepted")).map(({ kind }) => kind), ["accept"]);
+});
+
+const slow = (a, to, more) => ({ k: "link.cut", a, b: to, ts: 1, delay: 150, loss: 0, ...more });
+
+test("an answer that a slow link holds up is not drawn before it leaves, and the beat says so", () => {
+  const late = ROUND.map((event) => (event.ts >= 300 && event.ts < 900 ? { ...event, ts: event.ts + 150_000 } : event));
+  const noted = (state) => beatsOf(state, late, { tx: "t" }).beats.filter(({ note }) => note).map(({ kind }) => kind);
+  assert.deepEqual(noted(foldAll(bank(), [slow(2, 1)])), ["accept"]);
+  assert.deepEqual(noted(foldAll(bank(), [slow(1, 2)])), []);
+});
+
+test("the words on faulty links name their direction, and no message covers them", () => {
+  const state = foldAll(bank(), [slow(2, 1), slow(3, 1), slow(3, 2, { delay: 0 })]);
+  for (const [width, height] of [[1240, 540], [430, 520], [360, 560]]) {
+    for (const { scene } of beatsOf(state, ROUND, { tx: "t" }).beats) {
+      const marks = all(marksOf(scene, layOut(scene, width, height), new Set()));
+      const lines = marks.filter(({ key }) => String(key).startsWith("fault "));
+      assert.deepEqual(lines.map(({ children }) => children[0]), ["n2→n1", "+150 ms", "n3→n1", "+150 ms", "n3→n2", "cut"]);
+      const boxes = lines.map(({ attributes: { x, y } }) => ({ x, y: y - 5, width: 56, height: 14 }));
+      const pills = marks.filter(({ trip }) => trip)
+        .map(({ trip, children }) => ({ ...trip.place, width: children.find(({ key }) => key === "box").attributes.width, height: 27 }));
+      for (const box of boxes) assert.equal(overlap(box, [...pills, ...boxes.filter((other) => other !== box)]), 0, `${width} px`);
+    }
+  }
+});
+
 test("a subject that is not in the trace has no beats", () => {
   for (const subject of [{ tx: "u" }, { cluster: 1, slot: 2 }, { cluster: 9, ballot: [2, 2] }, { node: 77, since: 0 }]) assert.deepEqual(play(ROUND, subject), []);
   assert.equal(parseFollowWord("constructor:1@1").subject, null);

@@ -57,7 +57,14 @@ export function beatsOf(state, trace, subject) {
     if (repetition) repeated.add(repetition);
     else if (!MINOR.has(kind)) repeated.clear();
     if (MINOR.has(kind) && done.includes(story.closing)) {
+      run.cluster = run.world.nodes[story.closing.to].cluster;
       beats.push(run.beat({ kind: "receive", heads: [story.closing], events: done }, beats.at(-1)));
+      continue;
+    }
+    // A follower may learn of an earlier slot while it syncs this one. Its vote is the news.
+    const votes = done.filter(({ k, m }) => k === "msg.send" && m === "accepted");
+    if ((kind === "learn" || kind === "send") && votes.length > 0) {
+      beats.push(run.beat({ kind: "send", heads: votes.filter(({ to }) => to === votes[0].to), events: done }, beats.at(-1)));
       continue;
     }
     // A follower that changes its leader looks no different.
@@ -166,6 +173,8 @@ class Run {
       } else if ((kind && (kind !== move.kind || kind === "timeout" || kind === "request")) || event.ts - move.head.ts > CONCURRENT_US
         || (event.k === "msg.drop" && this.sendOf.get(event)?.ts < event.ts && !this.done.has(this.sendOf.get(event)))) break;
       else move.end = index + 1;
+      // What a follower learns after its vote may depend on that vote.
+      if (move?.kind === "learn" && event.m === "accepted") break;
       if (move?.kind === "return" && queue[index + 1]?.k === "status" && !this.story.shown.has(queue[index + 1])) move.end = index + 2;
       // An Accept that fills a gap is accepted and chosen in one step.
       const next = queue[index + 1];
@@ -257,10 +266,19 @@ class Run {
     return shown;
   }
 
+  /** A real node keeps a delayed message, and records it only when it leaves. */
+  #isHeldUp({ k, n, b }, events) {
+    const { cuts, nodes } = this.world;
+    const isAwaiting = (id) => (k === "tx.vote" ? nodes[id]?.cluster === this.story.clusters[0] : k === "paxos.accepted" && id === b[1]);
+    return Object.values(cuts).some((cut) => cut.a === n && cut.delay > 0 && isAwaiting(cut.b))
+      && !events.some((event) => event.n === n && (event.m === "accepted" || event.m === "tx.vote"));
+  }
+
   beat(what, previous) {
     const { story, world } = this;
     const [head] = what.heads;
     const unsent = what.events.find((event) => event.k === "msg.recv" && !this.sendOf.has(event));
+    const waiting = what.heads.filter((event) => this.#isHeldUp(event, what.events)).map(({ n }) => `n${n}`);
     // The beat of silence stands shortly before the timer runs out.
     const ts = what.kind === "silence" ? Math.max(this.now, head.ts - 250 * head.since_ms) : this.now;
     const moment = { ...what, head, ts, story, world, state: this.state, flying: this.flying, done: this.done, cluster: this.cluster };
@@ -269,7 +287,8 @@ class Run {
       scene: storyScene(moment),
       caption: captionOf(moment),
       phase: phaseOf(moment, previous?.phase) || previous?.phase || "Start",
-      note: unsent ? `n${unsent.n}'s sending of a message to n${unsent.to} was not recorded, so it is not drawn.` : "",
+      note: unsent ? `n${unsent.n}'s sending of a message to n${unsent.to} was not recorded, so it is not drawn.`
+        : waiting.length > 0 ? `A slow link holds up what ${waiting.join(" and ")} answered. It is drawn when it leaves.` : "",
       ts,
       ms: (ts - story.from) / 1_000,
       cut: { ...this.cut },

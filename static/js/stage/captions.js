@@ -229,6 +229,7 @@ const CAPTIONS = {
     const { head } = moment;
     if (head.k === "msg.drop") return `${messageLabel(head, moment)} from n${head.n} does not reach n${head.to}.`;
     if (head.k !== "msg.send") return CAPTIONS.step(moment);
+    if (head.m === "accepted") return `${they(moment.heads, "send")} Accepted to n${head.to}.`;
     return head.m === "commit" || head.m === "heartbeat" ? `n${head.n} tells the others what is chosen.` : resend(moment);
   },
   receive: (moment) => (moment.events.includes(moment.story.closing) ? `The acknowledgement arrives. ${moment.story.batch ? "The migration of this batch" : "Two-phase commit"} is over.`

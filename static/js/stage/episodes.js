@@ -106,7 +106,9 @@ export function stillBeat({ state, events }, caption, { phase = "Result", note =
   const scene = { ...restScene({ ...end, nodes }), rates: {}, active: after?.active, client: after?.client && { ...after.client, node: undefined } };
   for (const [index, cluster] of scene.clusters.entries()) {
     const { own, last, accounts: earlier = [] } = after?.clusters[index] ?? {};
-    cluster.accounts = [...accounts.filter((account) => account.cluster === cluster.id), ...earlier.filter(({ id }) => accounts.every((account) => account.id !== id))];
+    const cards = accounts.filter((account) => account.cluster === cluster.id)
+      .map((account) => ({ was: earlier.find(({ id, balance, locked }) => id === account.id && balance === account.balance && !locked)?.was, ...account }));
+    cluster.accounts = [...cards, ...earlier.filter(({ id }) => accounts.every((account) => account.id !== id))];
     if (own && cluster.slots.includes(last)) Object.assign(cluster, { own, last });
   }
   const holders = scene.clusters.filter((cluster) => cluster.accounts.length > 0).map(({ id }) => id);

@@ -15,6 +15,8 @@ const BAND = 84;
 const BAND_ON_PHONE = 72;
 /** On a phone, the room above the open cluster in which messages to and from the folded ones rest. */
 const LANE = 46;
+/** The room for a cluster's name and role, at its top left. */
+const NAME_WIDTH = 122;
 export const CARD = { width: 132, height: 62 };
 export const CLIENT = { width: 236, height: 62 };
 
@@ -187,7 +189,13 @@ export function wayOf(layout, from, to) {
       const bend = { x: end.isTop ? x + width + 110 : x + width + 70, y: end.isTop ? end.y : y + height };
       return [{ x: x + width, y: y + height / 2 }, { x: x + width + 110, y: y + height / 2 }, bend, rim(end, bend)];
     }
-    const start = { x: layout.isPhone ? 116 : clamp(x + 40, end.x + (end.x > x + width / 2 ? -110 : 110), x + width - 40), y: y + height };
+    const pastName = end.panel.x + NAME_WIDTH;
+    if (!layout.isPhone && end.panel.isOpen && end.x < pastName && pastName > x && pastName < x + width) {
+      const turn = (end.panel.y + 56 + end.y) / 2;
+      return [{ x: pastName, y: y + height }, { x: pastName, y: turn + 20 }, { x: end.x, y: turn - 20 }, rim(end, { x: end.x, y })];
+    }
+    const beside = Math.max(pastName, end.x + (end.x > x + width / 2 ? -110 : 110));
+    const start = { x: layout.isPhone ? 116 : clamp(x + 40, beside, x + width - 40), y: y + height };
     const bend = { x: start.x, y: end.y };
     return [start, between(start, bend, 0.7), between(end, bend, 0.7), rim(end, bend)];
   }

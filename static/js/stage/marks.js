@@ -8,6 +8,7 @@ import { CARD, overlap, pointOn, wayOf } from "./layout.js";
 
 const PILL_HEIGHT = 27;
 const CARGO_HEIGHT = 25;
+const LINE = 16;
 const DOT = 15;
 const LANE_SPLIT = 132;
 /** The area of other things that a pill may cover. */
@@ -162,10 +163,8 @@ function linksOf({ nodes }, panel, { scene, layout, pick }) {
   return nodes.flatMap((a, index) => nodes.slice(index + 1).map((b) => {
     const way = wayOf(layout, a.id, b.id);
     const [there, back] = [`${a.id}>${b.id}`, `${b.id}>${a.id}`];
-    // In a story, the faults of a dead node's links no longer matter.
-    const matters = !scene.open || scene.waits || [a, b].every(({ state }) => state !== "down");
-    const faults = [there, back].map((key) => (matters && scene.faults?.[key]) || "");
-    const fault = faults[0] === faults[1] ? faults[0] : faults.filter(Boolean).map((text) => `${text}, one way`).join("; ");
+    const note = linkNoteOf(a, b, scene, layout);
+    const fault = note && !note.isHealed ? note.title : "";
     const isUsed = [a, b].every(({ state }) => state === "up") && [a, b].some(({ role }) => role !== "follower");
     const rate = (scene.rates?.[there] ?? 0) + (scene.rates?.[back] ?? 0);
     const middle = pointOn(way, 0.5);
@@ -175,9 +174,33 @@ function linksOf({ nodes }, panel, { scene, layout, pick }) {
       mark("path", "line", { class: "line", d: curve(way) }),
       dotsOf("there", beside(way), scene.rates?.[there]),
       dotsOf("back", beside(way.toReversed()), scene.rates?.[back]),
-      fault ? words("fault", middle.x, middle.y + 5, nodes.length > 3 ? fault.replaceAll(", one way", "") : fault, "centred strong is-bad halo", 14)
+      note ? note.lines.map((line, row) => words(`fault ${row}`, note.x, note.y - note.height / 2 + LINE * row + 13, line, `centred strong halo ${fault ? "is-bad" : "is-good"}`, 14))
         : rate > 0 && words("rate", middle.x, middle.y + 5, `${count(rate)}/s`, "centred note halo rate", 13));
   }));
+}
+
+const briefly = (text) => text.replace("delayed by ", "+").replace(" of messages", "");
+
+/** The words on a link that is faulty or has just healed, and the box that they take; null if there are none. */
+function linkNoteOf(a, b, scene, layout) {
+  // In a story, the faults of a dead node's links no longer matter.
+  if (scene.open && !scene.waits && [a, b].some(({ state }) => state === "down")) return null;
+  const ways = [[a, b], [b, a]].map(([from, to]) => ({ name: `${nameOf(from)}→${nameOf(to)}`, key: `${from.id}>${to.id}` }));
+  const faulty = ways.map(({ name, key }) => ({ name, text: scene.faults?.[key] })).filter(({ text }) => text);
+  const isHealed = faulty.length === 0;
+  if (isHealed && !ways.some(({ key }) => scene.healed?.includes(key))) return null;
+  const parts = isHealed ? [{ text: "healed" }] : faulty[0].text === faulty[1]?.text ? [{ text: faulty[0].text }] : faulty;
+  const { cluster, panel } = layout.nodes.get(a.id);
+  const hasRoom = cluster.nodes.length <= 3;
+  const lines = parts.flatMap(({ name, text }) => [...(name && hasRoom ? [name] : []), ...briefly(text).split(", ")]);
+  const [width, height] = [Math.max(...lines.map((line) => widthOf(line, 14))), lines.length * LINE];
+  const place = pointOn(wayOf(layout, a.id, b.id), 0.5);
+  // Messages rest on the middle of a link, so the words stand outside the ring if it has an outside.
+  const third = hasRoom && layout.nodes.get(cluster.nodes.find((node) => node !== a && node !== b)?.id);
+  const side = third && Math.abs(place.x - third.x) > 1 ? Math.sign(place.x - third.x) : 0;
+  const x = Math.max(panel.x + width / 2 + 4, Math.min(panel.x + panel.width - width / 2 - 4, place.x + side * (width / 2 + 34)));
+  const y = place.y + (side ? -height / 2 - 15 : hasRoom ? height / 2 + 15 : 0);
+  return { x, y, width, height, lines, isHealed, title: parts.map(({ name, text }) => [name, text].filter(Boolean).join(" ")).join("; ") };
 }
 
 /** A straight way, moved to its right-hand side. */
@@ -194,11 +217,12 @@ function arcsOf({ scene, layout }) {
     return start && end && start.panel !== end.panel && rate > 0 && mark("g", link, {},
       mark("path", "line", { class: "arc is-faint", d: curve(wayOf(layout, from, to)) }), dotsOf("dots", wayOf(layout, from, to), rate, "twopc"));
   });
-  return [...traffic, ...(scene.arcs ?? []).map(({ from, to, label }, index) => {
+  return [...traffic, ...(scene.arcs ?? []).map(({ from, to, label: whole = "" }, index) => {
     const way = wayOf(layout, from, to);
-    const half = widthOf(label ?? "", 16) / 2 + 12;
     const { client } = layout;
     const [left, right] = !scene.client ? [0, layout.width] : client.x < layout.width / 2 ? [client.x + client.width, layout.width] : [0, client.x];
+    const label = [whole, briefly(whole)].find((text) => widthOf(text, 16) < right - left) ?? briefly(whole).replace("two-phase commit", "2PC");
+    const half = widthOf(label, 16) / 2 + 12;
     const middle = pointOn(way, 0.5);
     const x = Math.max(left + half, Math.min(right - half, middle.x));
     return mark("g", `arc ${index}`, {}, mark("path", "line", { class: "arc", d: curve(way) }),
@@ -211,7 +235,9 @@ function noteOf(node, layout) {
   const { x, y, r, isTop, isHigh, panel, cluster } = layout.nodes.get(node.id);
   if (!node.note || !panel.isOpen || (isTop && layout.lane > 0 && node.note.startsWith("leader"))) return null;
   const font = r > 40 ? 16 : 14;
-  const text = panel.width < 620 || isHigh ? node.note.replace(", ballot", "") : node.note;
+  // An arc would cut a long note on the top node. Its followers show the ballot too.
+  const whole = isTop && layout.avoids && node.note.startsWith("leader, ballot") ? "leader" : node.note;
+  const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
   const width = widthOf(text, font) + 8;
   const isAbove = isTop || (isHigh && !panel.hasCornerCard);
   // A note at a side of the ring keeps clear of the links to the neighbours.
@@ -302,6 +328,8 @@ function placeMessages(scene, layout) {
     });
   const taken = [
     ...layout.obstacles, ...scene.clusters.flatMap(({ nodes }) => nodes.map((node) => noteOf(node, layout))).filter(Boolean),
+    ...scene.clusters.filter(({ id }) => layout.panels.get(id).isOpen)
+      .flatMap(({ nodes }) => nodes.flatMap((a, index) => nodes.slice(index + 1).map((b) => linkNoteOf(a, b, scene, layout)))).filter(Boolean),
     ...messages.filter(({ isDot }) => !isDot).map(({ way }) => ({ ...pointOn(way, 0.97), width: 18, height: 18 })),
   ];
   const lengthOf = ({ way, cargo }) => Math.hypot(way[3].x - way[0].x, way[3].y - way[0].y) + (cargo?.length ? 1e4 : 0);

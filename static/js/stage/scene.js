@@ -217,7 +217,8 @@ export function storyScene(moment) {
   if (client && kind === "request") messages.push({ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" });
   if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcomeOf(head) });
   const hasBand = story.clusters.length > 1;
-  return { clusters, messages, client, hasBand, arcs: arcsOf(past, moment), faults: faultsOf(world.cuts), open: story.clusters, active: moment.cluster };
+  const healed = kind === "link.heal" ? [...story.shown].filter(({ k }) => k === kind).map(({ a, b }) => `${a}>${b}`).filter((link) => !world.cuts[link]) : [];
+  return { clusters, messages, client, hasBand, arcs: arcsOf(past, moment, healed), faults: faultsOf(world.cuts), healed, open: story.clusters, active: moment.cluster };
 }
 
 function requestCard(request) {
@@ -332,7 +333,7 @@ function commitText(past, { story, world }) {
 }
 
 /** Two-phase commit or a migration, between the nodes that last spoke for the first cluster and for each other one. */
-function arcsOf(past, { story, world }) {
+function arcsOf(past, { story, world }, healed) {
   if (!story.batch && past.includes(story.closing)) return [];
   const clusterOf = (id) => world.nodes[id]?.cluster;
   const speaker = (id) => Object.values(world.nodes).find((node) => node.cluster === id && node.role === "leader" && node.up === "up")?.id;
@@ -341,7 +342,8 @@ function arcsOf(past, { story, world }) {
     if (!last) return [];
     const [from, to] = clusterOf(last.to) === id ? [last.n, last.to] : [last.to, last.n];
     const ends = [speaker(story.clusters[0]) ?? from, speaker(id) ?? to];
-    const [fault] = [ends, ends.toReversed()].filter(([a, b]) => world.cuts[`${a}>${b}`]).map(([a, b]) => ` (n${a} → n${b} ${faultOf(world, a, b)})`);
+    const [fault] = [ends, ends.toReversed()].filter(([a, b]) => world.cuts[`${a}>${b}`] || healed.includes(`${a}>${b}`))
+      .map(([a, b]) => ` (n${a} → n${b} ${faultOf(world, a, b) || "healed"})`);
     return [{ from: ends[0], to: ends[1], label: `${story.batch ? `migration to cluster ${id}` : commitText(past, { story, world })}${fault ?? ""}` }];
   });
 }

@@ -10,6 +10,7 @@
  * @property {{text: string, title?: string, node?: number, outcome?: string}} [client]
  * @property {{from: number, to: number, label?: string}[]} [arcs] two-phase commit or a migration
  * @property {Record<string, string>} [faults] words on a link, such as `{"1>2": "cut"}`
+ * @property {string[]} [healed] links that have just begun to work again
  * @property {Record<string, number>} [rates] messages per second on a link
  * @property {number[]} [open] the clusters to show large, if not all; `active` is preferred when they do not fit
  * @property {boolean} [waits] the messages wait on their links, each with an arrow to its receiver. On such a board a node, cell or
