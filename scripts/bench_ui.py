@@ -34,7 +34,7 @@ LOAD_DURATION_S = 8.0
 SETTLE_S = 2.0
 """The wait after opening a page, and after injecting or healing a fault."""
 PAGES = (
-    ("/", "Cluster"),
+    ("/", "the stage"),
     ("/consensus/1/", "Consensus"),
     ("/shards/", "Shards"),
     ("/transactions/", "Transactions"),

@@ -299,11 +299,11 @@ class Tracer:
             if result.numbers and self._may_include(result.session):
                 events += self._outcome_events(slot, result)
         elif isinstance(result, CrossPrepared):
-            events += _lock_events(state, self.included_rows(result.prepared))
+            if prepared := self.included_rows(result.prepared):
+                events += _lock_events(state, prepared)
         elif isinstance(result, PartPrepared):
-            events += _lock_events(
-                state, [vote for vote in self.included_rows(result.votes) if not vote.status]
-            )
+            if votes := self.included_rows(result.votes):
+                events += _lock_events(state, [vote for vote in votes if not vote.status])
         elif isinstance(result, PartDecided):
             self.outcomes_applied += len(result.acks)
             for row in self.included_rows(result.acks):

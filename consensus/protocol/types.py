@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 NodeId = int
@@ -53,6 +54,10 @@ class TxId(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.session.hex()}-{self.number}"
+
+
+tx_id: Final[Callable[[tuple[SessionId, int]], TxId]] = partial(tuple.__new__, TxId)
+"""``TxId(*pair)`` at half the cost, for loops over rows: a transfer across clusters needs some twenty ids."""
 
 
 def parse_tx_id(text: str) -> TxId:

@@ -5,8 +5,10 @@
 (() => {
   const clicked = new Set();
   const hold = (event) => {
-    const button = event.target.closest("button[type=button]:not([popovertarget])");
+    // The stage's transfer could be sent without a script, but would not be played.
+    const button = event.target.closest("button[type=button]:not([popovertarget]), .stage [form=transfer-form]");
     if (!button) return;
+    event.preventDefault();
     event.stopImmediatePropagation();
     clicked.add(button);
   };

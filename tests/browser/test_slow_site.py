@@ -11,7 +11,7 @@ from playwright.sync_api import Route, WebSocketRoute, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
-from tests.browser.stage import fill_transfer_form
+from tests.browser.stage import fill_transfer_form, start_transfer, step_to
 from tests.waiting import until_blocking
 
 Visit = Callable[..., Visitor]
@@ -71,6 +71,19 @@ def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visi
         page.wait_for_timeout(50)
     delayed_requests[0].continue_()
     expect(page.locator("[data-map=canvas]")).to_be_visible()
+
+
+def test_transfer_sent_before_the_scripts_arrive_is_played(visit: Visit) -> None:
+    page = visit().page
+    delayed_requests: list[Route] = []
+    page.route(re.compile("/js/pages/cluster.js"), lambda route: delayed_requests.append(route))
+    page.goto("/")
+    start_transfer(page, "2311", "2312")
+    while not delayed_requests:
+        page.wait_for_timeout(50)
+    delayed_requests[0].continue_()
+    step_to(page, "reply")
+    expect(page.locator("[data-account='2311'] .amount")).to_have_text("10 → 9")
 
 
 def test_click_before_the_first_data_acts_on_that_data(visit: Visit) -> None:

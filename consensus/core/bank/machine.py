@@ -121,6 +121,7 @@ class Machine:
         self._mark_used(session, slot)
         stored_outcomes = session.outcomes
         prepared_txs = state.cross.prepared
+        first_number, end_number = session.acceptable()
         numbers: list[int] = []
         outcomes_to_send: list[Outcome] = []
         refused: list[tuple[int, Refusal]] = []
@@ -135,7 +136,7 @@ class Machine:
                     refused.append((number, Refusal.IN_DOUBT))
                     index += 1
                     continue
-                if not session.accepts(number):
+                if not first_number <= number < end_number:
                     refused.append((number, Refusal.SESSION_EXPIRED))
                     index += 1
                     continue

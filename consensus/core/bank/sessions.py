@@ -50,8 +50,11 @@ class Session:
             self.outcomes = {number: outcome for number, outcome in outcomes.items() if number >= below}
         self.settled_below = below
 
+    def acceptable(self) -> tuple[int, int]:
+        """The first number that a new transaction may have, and the one after the last."""
+        return self.settled_below, self.settled_below + (OPEN_NUMBERS_MAX if self.opened else 0)
+
     def accepts(self, number: int) -> bool:
-        # The test of `in_window` is inlined here, to save a call per transaction on every replica.
         return self.opened and 0 <= number - self.settled_below < OPEN_NUMBERS_MAX
 
     def in_window(self, number: int) -> bool:

@@ -46,6 +46,7 @@ from consensus.protocol.types import (
     Slot,
     TxId,
     payer_of,
+    tx_id,
 )
 
 # --- what an applied entry tells the leader ----------------------------------------------
@@ -116,7 +117,7 @@ class TwoPhase:
         result = CrossPrepared([], [])
         aborted = Decided([], [])
         for item in entry.items:
-            tx = TxId(entry.session, item.number)
+            tx = tx_id((entry.session, item.number))
             if session is None:
                 answer.refused.append((item.number, Refusal.SESSION_EXPIRED))
             elif (outcome := session.outcomes.get(item.number)) is not None:
@@ -225,7 +226,7 @@ class TwoPhase:
         session: Session | None = None
         answer: CrossAnswer | None = None
         for row in entry.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             prepared = cross.prepared.get(tx)
             if prepared is None or not prepared.homes:  # only the coordinator stores ``homes``
                 index += 1
@@ -267,7 +268,7 @@ class TwoPhase:
 
     def finish(self, entry: Finish) -> None:
         for row in entry.rows:
-            self.state.cross.finish(TxId(row.session, row.number))
+            self.state.cross.finish(tx_id((row.session, row.number)))
 
     # --- participant -------------------------------------------------------------------
 
@@ -279,7 +280,7 @@ class TwoPhase:
         finished_below = cross.finished_below.get(coordinator, 0)
         result = PartPrepared(coordinator, [], [])
         for row in entry.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             prepared = cross.prepared.get(tx)
             if prepared is not None and not same_part(prepared, coordinator, row):
                 # Accounts have migrated since the earlier attempt, which is still prepared here.
@@ -362,7 +363,7 @@ class TwoPhase:
         cross.advance_finished_below(entry.coordinator, entry.finished_below)
         result = PartDecided(entry.coordinator, [], [], [])
         for row in entry.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             prepared = cross.prepared.get(tx)
             attempt_slot = row.attempt_slot
             if prepared is not None and prepared.coordinator == entry.coordinator:

@@ -71,7 +71,7 @@ from consensus.protocol.messages.entries import (
 from consensus.protocol.messages.paxos import IndexQuery, IndexReply, StateChunk, StateRequest
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, Ballot, NodeId, SessionId, Slot, TxId
+from consensus.protocol.types import AccountId, Ballot, NodeId, SessionId, Slot, TxId, tx_id
 
 STARTUP_GRACE_US: Final = 3_000_000
 """In a new or reset bank, followers wait this much longer to campaign, and the first leader to step down."""
@@ -535,7 +535,7 @@ class Replica:
         for entry in batch.entries:
             if type(entry) is CrossPrepare:
                 for item in entry.items:
-                    tx = TxId(entry.session, item.number)
+                    tx = tx_id((entry.session, item.number))
                     accounts = item.legs[::2]
                     waiting.unclaim(accounts, tx)
                     prepared_tx = prepared.get(tx)
@@ -546,7 +546,7 @@ class Replica:
             elif type(entry) is PartPrepare:
                 for row in entry.rows:
                     accounts = row.legs[::2]
-                    waiting.unclaim(accounts, TxId(row.session, row.number))
+                    waiting.unclaim(accounts, tx_id((row.session, row.number)))
                     freed_accounts.extend(accounts)
             elif type(entry) is Bulk and (bulk := prepared.get(TxId(entry.session, entry.number))):
                 # A bulk takes its locks without a claim, so wait-die applies only now.

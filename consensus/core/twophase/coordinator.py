@@ -33,7 +33,7 @@ from consensus.protocol.messages.txn import (
     split_rows,
 )
 from consensus.protocol.shard_map import ShardMap
-from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
+from consensus.protocol.types import ClusterId, SessionId, Slot, TxId, tx_id
 
 ROWS_MAX: Final = 512
 UNKNOWN_LEG: Final = (-1, -1)
@@ -112,7 +112,7 @@ class Coordinator:
 
     def begin(self, session: SessionId, item: CrossItem, attempt_slot: Slot) -> None:
         """Ask the participants to prepare, without waiting until this cluster's prepare entry is chosen."""
-        tx = TxId(session, item.number)
+        tx = tx_id((session, item.number))
         rows = prepare_rows_by_participant(session, item, attempt_slot, self._ctx.cluster.id)
         now = self._ctx.now_us
         self._open[tx] = OpenTx(attempt_slot, rows, now, now + self._vote_timeout_us)
@@ -157,7 +157,7 @@ class Coordinator:
 
     def on_votes(self, message: TxVote) -> None:
         for row in message.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             if row.status == MOVED:
                 # An account is migrating or has left. In such a vote, ``legs`` holds the new owners.
                 self._shards.update_all(row.legs)
@@ -222,7 +222,7 @@ class Coordinator:
 
     def on_acks(self, message: TxAck) -> None:
         for row in message.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             unacked = self._unacked.get(tx)
             if unacked is None or row.attempt_slot != unacked.row.attempt_slot:
                 # The acknowledgement is a duplicate, or belongs to an earlier attempt at this transaction.

@@ -36,7 +36,7 @@ from consensus.protocol.messages.txn import (
     VoteRow,
     split_rows,
 )
-from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
+from consensus.protocol.types import AccountId, ClusterId, Slot, TxId, tx_id
 
 ROWS_MAX: Final = 512
 
@@ -85,7 +85,7 @@ class Participant:
         self._queue.note_finished_below(message.coordinator, message.finished_below)
         finished_below = max(cross.finished_below.get(message.coordinator, 0), message.finished_below)
         for row in message.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             prepared = cross.prepared.get(tx)
             if prepared is not None and not same_part(prepared, message.coordinator, row):
                 # Accounts have migrated since another attempt was prepared here, so its vote does not hold.
@@ -143,7 +143,7 @@ class Participant:
         yes_count = 0
         query_at_us = self._ctx.now_us + self._decision_timeout_us
         for vote in result.votes:
-            tx = TxId(vote.session, vote.number)
+            tx = tx_id((vote.session, vote.number))
             self._proposed.pop(tx, None)
             if not vote.status:
                 yes_count += 1
@@ -175,7 +175,7 @@ class Participant:
         freed_accounts: list[AccountId] = []
         self._queue.note_finished_below(message.coordinator, message.finished_below)
         for row in message.rows:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             waiter = self._lock_queues.waiters.get(tx)
             if waiter is not None and isinstance(waiter.payload, PartWait):
                 self._lock_queues.leave(waiter)
@@ -203,7 +203,7 @@ class Participant:
         """
         prepared = self._state().cross.prepared
         for row in result.acks:
-            tx = TxId(row.session, row.number)
+            tx = tx_id((row.session, row.number))
             self._deciding.pop(tx, None)
             self._proposed.pop(tx, None)
             if tx not in prepared:

@@ -53,6 +53,9 @@ def test_only_numbers_within_the_session_window_are_accepted() -> None:
     session.settle(7)
     numbers = (-1, 6, 7, 6 + OPEN_NUMBERS_MAX, 7 + OPEN_NUMBERS_MAX)
     assert [number for number in numbers if session.accepts(number)] == [7, 6 + OPEN_NUMBERS_MAX]
+    assert session.acceptable() == (7, 7 + OPEN_NUMBERS_MAX)
+    session.opened = False
+    assert not session.accepts(7) and not range(*session.acceptable())
 
 
 def test_packed_outcomes_are_canonical_and_round_trip() -> None:
