@@ -91,11 +91,11 @@ class ReadTrace:
         self, sender: NodeId, to: NodeId, connection: str, messages: Sequence[Message | bytes], first: int
     ) -> None:
         """Look through a frame that this node has sent (encoded) or received (decoded)."""
-        if not self._room("messages", MESSAGES_PER_S):
-            return
         for index, given in enumerate(messages, first):
             if not (given[1] in _TAGS if isinstance(given, bytes) else type(given) in _NAMES):
                 continue
+            if not self._room("messages", MESSAGES_PER_S):
+                return
             message = _decode(given) if isinstance(given, bytes) else given
             fields: dict[str, Any] = {"n": sender, "to": to, "m": _NAMES[type(message)]}
             if isinstance(message, paxos.Heartbeat) and message.ask and message.urgent:
