@@ -106,8 +106,9 @@ export function stillBeat({ state, events }, caption, { phase = "Result", note =
   const scene = { ...restScene({ ...end, nodes }), rates: {}, active: after?.active, client: after?.client && { ...after.client, node: undefined } };
   for (const [index, cluster] of scene.clusters.entries()) {
     const { own, last, accounts: earlier = [] } = after?.clusters[index] ?? {};
-    const cards = accounts.filter((account) => account.cluster === cluster.id)
-      .map((account) => ({ was: earlier.find(({ id, balance, locked }) => id === account.id && balance === account.balance && !locked)?.was, ...account }));
+    // Cards that compare replicas have a name, and show only what each holds.
+    const wasOf = ({ id, balance, name }) => earlier.find((card) => !name && card.id === id && card.balance === balance && !card.locked)?.was;
+    const cards = accounts.filter((account) => account.cluster === cluster.id).map((account) => ({ was: wasOf(account), ...account }));
     cluster.accounts = [...cards, ...earlier.filter(({ id }) => accounts.every((account) => account.id !== id))];
     if (own && cluster.slots.includes(last)) Object.assign(cluster, { own, last });
   }
