@@ -165,6 +165,11 @@ def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) 
                 toolbar_button.click()
         download_button = plot.locator("[data-title='Download plot as a PNG']")
         assert download_bytes(page, tmp_path / "plot", download_button).startswith(b"\x89PNG")
+    # Plotly shrinks a chart only some time after the window. Here it never does.
+    page.evaluate("() => { Plotly.Plots.resize = () => {}; }")
+    page.set_viewport_size({"width": 390, "height": 844})
+    assert page.evaluate("document.documentElement.scrollWidth") <= 390
+    page.set_viewport_size({"width": 1280, "height": 900})
     page.locator(".choices").get_by_label("a curve").uncheck()
     page.locator("main").get_by_role("button", name="Compare").click()
     expect(page.locator("[data-plot=distribution] .scatterlayer .trace")).to_have_count(1)
