@@ -12,9 +12,10 @@ from consensus.benchmark import ycsb
 from consensus.benchmark.distribution import DISTRIBUTIONS, SKEWNESS, UNIFORM, ZIPF
 from consensus.benchmark.engines import ENGINES, PAXOS, TITLES
 from consensus.benchmark.pace import ARRIVALS, POISSON
-from consensus.benchmark.replay import numbers, times
+from consensus.benchmark.replay import times
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.protocol.messages.client import Level
+from consensus.text_files import numbers
 
 PRESETS: Final[dict[str, dict[str, Any]]] = {
     "default": {

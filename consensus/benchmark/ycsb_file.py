@@ -12,12 +12,12 @@ from typing import Any, Final, NamedTuple
 
 from consensus.benchmark.distribution import HOTSPOT, UNIFORM, ZIPF
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay.numbers import Numbers
-from consensus.benchmark.replay.rows import RowError, quote_cell
 from consensus.benchmark.replay.text import open_text
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD, SKEWNESS
 from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS
+from consensus.text_files.numbers import Numbers
+from consensus.text_files.rows import RowError, quote_cell
 
 FILE_CHARS_MAX: Final = 1 << 20
 NUMERIC_OPTIONS: Final = {

@@ -31,7 +31,8 @@ LIBRARY = tuple(
         "benchmark", "client", "course.testset", "protocol.messages.client", "protocol.topology",
         "protocol.topology_file", "protocol.topology_keys", "protocol.types", "redistribution.mover",
         "redistribution.partitioner", "redistribution.plans", "redistribution.reshard", "scenarios",
-        "simulation", "storage", "supervisor", "text_files.tables", "trace", "verification.checker",
+        "simulation", "storage", "supervisor", "text_files.numbers", "text_files.rows", "text_files.tables",
+        "trace", "verification.checker",
     )
 )  # fmt: skip
 """Packages and modules with a stable API. Elsewhere, only the names of the modules are stable."""

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.benchmark.replay.rows import DIVIDER, RowError
+from consensus.text_files.rows import DIVIDER, RowError
 from consensus.text_files.tables import numbered_rows
 
 T = TypeVar("T")

@@ -22,13 +22,13 @@ from numpy.typing import NDArray
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray, packed
 from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, too_many_accounts_error
-from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
-from consensus.benchmark.replay.rows import RowError, quote_cell
 from consensus.benchmark.replay.table import Table, looks_like_comment
 from consensus.benchmark.replay.times import Times, is_date, parse_time_of_day
 from consensus.benchmark.replay.transfers import RECORD
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
+from consensus.text_files.numbers import NOISE_DIGITS, Numbers
+from consensus.text_files.rows import RowError, quote_cell
 
 VALID: Final = 0
 BLANK_OR_COMMENT: Final = 1

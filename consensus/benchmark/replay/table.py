@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay.numbers import Numbers
-from consensus.benchmark.replay.rows import DIVIDER, RowError
 from consensus.benchmark.replay.times import is_date_only, is_time_of_day
 from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import whole_line
+from consensus.text_files.headers import COMMON_NAMES, HEADER_LINES, normalise
+from consensus.text_files.numbers import Numbers
+from consensus.text_files.rows import DIVIDER, RowError
 from consensus.text_files.tables import CELL_CHARS_MAX, read_rows
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
@@ -24,34 +24,10 @@ PAYSIM: Final = (
 )  # fmt: skip
 """The columns of the PaySim data set (simulated mobile payments), for files without a header line."""
 PAYSIM_TYPES: Final = frozenset(("PAYMENT", "TRANSFER", "CASH_OUT", "CASH_IN", "DEBIT"))
-HEADER_LINES: Final = 50
-"""How many lines are searched for the header. Exported files may have titles and notes above it."""
 SAMPLE_LINES: Final = 1_000
 SAMPLE_CHARS: Final = 4 << 20
 COLUMNS_MAX: Final = 2_000
 LISTED_MAX: Final = 40
-COMMON_NAMES: Final[dict[str, tuple[str, ...]]] = {
-    "time": (
-        "time", "timestamp", "unixtimestamp", "blocktimestamp", "trantimestamp", "datetimeutc", "datetime",
-        "transactiontime", "transactiondate", "date", "step", "start", "day", "hour", "unixts", "epoch", "ts",
-        "blocknumber", "blockno", "block",
-    ),
-    "from": (
-        "from", "fromaddress", "nameorig", "sender", "payer", "source", "src", "origacct", "accountid",
-        "fromaccount", "debtor", "rater", "fromnodeid", "customer", "ccnum", "inputaddress", "account",
-        "account1",
-    ),
-    "to": (
-        "to", "toaddress", "namedest", "receiver", "recipient", "payee", "target", "destination", "dst",
-        "dest", "beneacct", "counterpartyaccountnum", "toaccount", "creditor", "ratee", "tonodeid",
-        "counterparty", "merchant", "outputaddress", "account2", "account1", "account",
-    ),
-    "amount": (
-        "amount", "txnamountorig", "txamount", "baseamt", "amt", "amountpaid", "value", "weight", "rating",
-        "sum",
-    ),
-}  # fmt: skip
-"""The usual column names for each field, most likely first. They are normalised by :func:`normalise`."""
 NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
     "time": ("timestamp", "datetime", "date", "time"),
     "from": ("sender", "payer", "orig", "source", "from", "debtor"),
@@ -238,11 +214,6 @@ def _columns_error(
     if len(names) < 3:
         advice = "A transfer needs a payer, a payee and a time; without an amount it moves 1"
     return make_error(f"replay: {path} has no column {missing_fields}; it has {column_list}. {advice}")
-
-
-def normalise(name: str) -> str:
-    """Lower-case a name and keep only letters and digits: ``Txn Amount_Orig`` becomes ``txnamountorig``."""
-    return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", name).casefold()))
 
 
 def parse_mapping(text: str) -> dict[str, str]:

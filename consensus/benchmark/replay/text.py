@@ -12,9 +12,9 @@ import msgspec
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay.rows import DIVIDER
 from consensus.spreadsheets import NoTextError
 from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json
+from consensus.text_files.rows import DIVIDER
 
 BLOCK_BYTES: Final = 1 << 20
 

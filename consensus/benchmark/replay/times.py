@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final
 
-from consensus.benchmark.replay.numbers import CHARS_MAX, Numbers
-from consensus.benchmark.replay.rows import RowError, quote_cell
+from consensus.text_files.numbers import CHARS_MAX, Numbers
+from consensus.text_files.rows import RowError, quote_cell
 
 SECONDS_PER_UNIT: Final = {
     "nanoseconds": 1e-9,

@@ -25,13 +25,10 @@ from consensus.benchmark.replay import times
 from consensus.benchmark.replay.cells import Block
 from consensus.benchmark.replay.forms import ForeignFormatParser, OwnFormatParser, SkippedRows, is_own_format
 from consensus.benchmark.replay.names import Accounts
-from consensus.benchmark.replay.numbers import MARKS, Numbers
-from consensus.benchmark.replay.rows import DIVIDER, RowError
 from consensus.benchmark.replay.table import (
     Table,
     TextSource,
     find_table,
-    normalise,
     parse_mapping,
     read_sample,
     with_time_of_day,
@@ -47,6 +44,9 @@ from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Wri
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, whole_line, whole_lines
+from consensus.text_files.headers import normalise
+from consensus.text_files.numbers import MARKS, Numbers
+from consensus.text_files.rows import DIVIDER, RowError
 from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
 
 PROGRESS_S: Final = 1.0

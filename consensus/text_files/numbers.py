@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Final
 
-from consensus.benchmark.replay.rows import RowError, quote_cell
+from consensus.text_files.rows import RowError, quote_cell
 
 POINT: Final = "point"
 COMMA: Final = "comma"
