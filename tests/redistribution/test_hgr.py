@@ -85,3 +85,59 @@ def test_chunk_size_does_not_affect_the_result(data: st.DataObject) -> None:
     assert np.array_equal(parsed_whole.pins, parsed_in_chunks.pins)
     assert np.array_equal(parsed_whole.net_start, parsed_in_chunks.net_start)
     assert parsed_whole.pins.tolist() == [pin - 1 for net in nets for pin in net]
+
+
+# --- METIS graphs --------------------------------------------------------------------------------
+
+CLIQUE = "4 6\n2 3 4\n1 3 4\n1 2 4\n1 2 3\n"
+
+
+def shape(text, name):
+    graph = parse(text.encode(), name)
+    nets = [(net + 1).tolist() for net in np.split(graph.pins, graph.net_start[1:-1])]
+    weights = (None if each is None else each.tolist() for each in (graph.net_weight, graph.vertex_weight))
+    return graph.vertices, nets, *weights
+
+
+@pytest.mark.parametrize("name", ["a.graph", "a.hgr", "upload"])
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (CLIQUE, (4, [[1, 2], [1, 3], [1, 4], [2, 3], [2, 4], [3, 4]], None, None)),
+        ("% a\n5 2\n3\n\n% b\n1 4\n3\n", (5, [[1, 3], [3, 4]], None, None)),
+        ("3 2 1\n2 7\n1 7 3 5\n2 5\n", (3, [[1, 2], [2, 3]], [7, 5], None)),
+        ("3 1 010 1\n4 2\n0 1\n9\n", (3, [[1, 2]], None, [4, 0, 9])),
+        ("2 1 111\n8 4 2 7\n8 6 1 7\n", (2, [[1, 2]], [7], [4, 6])),
+    ],
+)
+def test_graph_is_known_by_its_content(text, name, expected):
+    assert shape(text, name) == expected
+
+
+def test_name_decides_if_both_readings_make_sense():
+    ring = "4 4\n2 4\n1 3\n2 4\n1 3\n"
+    assert shape(ring, "a.GRAPH.gz")[1] == [[1, 2], [1, 4], [2, 3], [3, 4]]
+    assert shape(ring, "a.hgr")[1] == [[2, 4], [1, 3], [2, 4], [1, 3]]
+
+
+def test_hypergraph_may_be_named_like_a_graph():
+    assert shape(TEXT_BY_FORMAT["11"], "a.graph") == shape(TEXT_BY_FORMAT["11"], "a.hgr")
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "fact"),
+    [
+        (CLIQUE.replace("4 6", "4 7"), 1, "14 neighbours"),
+        (CLIQUE.replace("1 2 4", "1 2 3"), 4, "'3'"),
+        ("4 2\n2\n1\n4\n1\n", 5, "from 4 to 1"),
+        ("2 1 1\n2 7\n1 8\n", 2, "from 1 to 2"),
+        ("2 1 1\n2 7\n1\n", 3, "weight"),
+        ("2 1 10 2\n1 1 2\n1 1 1\n", 1, "2 weights"),
+        ("3 1 10\n1 2\n1 1\n", 3, "2 of 3"),
+        ("2 1\n2\n\n1\n", 4, "more lines"),
+    ],
+)
+def test_faulty_graph_is_refused_as_a_graph(text, line, fact):
+    with pytest.raises(HmetisError, match=fact) as refusal:
+        parse(text.encode(), "a.graph")
+    assert refusal.value.line == line

@@ -1,17 +1,22 @@
-"""Parses hypergraphs in hMETIS format. It needs only NumPy, so checking a file does not load Numba.
+"""Parses hMETIS hypergraphs and METIS graphs. It needs only NumPy, so checking a file does not load Numba.
 
-A file has these parts (Karypis and Kumar, hMETIS 1.5.3 manual, section 4):
+A hypergraph has these parts (Karypis and Kumar, hMETIS 1.5.3 manual, section 4):
 
 1. A header line with the number of nets (hyperedges), the number of vertices and an optional format code.
    The code is 1 if nets have weights, 10 if vertices have weights, and 11 if both do.
 2. One line per net, with its weight, if any, and then its vertices, numbered from 1.
 3. If vertices have weights, one line per vertex with its weight.
 
+A graph (Karypis, METIS 5 manual, section 4.1.1) begins with the numbers of vertices and of edges, and has
+one line per vertex with its neighbours. Each edge becomes a net. Many graphs are also well-formed
+hypergraphs, of quite another shape.
+
 A line that begins with ``%`` is a comment. In this module, a *row* is a line that has numbers on it.
 """
 
 from __future__ import annotations
 
+import contextlib
 import gzip
 import io
 import re
@@ -35,8 +40,11 @@ FORMATS: Final = {0: (False, False), 1: (True, False), 10: (False, True), 11: (T
 DIGITS_MAX: Final = 18
 CHUNK: Final = 8 << 20
 """The number of bytes parsed at a time. This limits memory use, which is several times this size."""
+GRAPH_SUFFIXES: Final = (".graph", ".metis")
 GZIP_MAGIC: Final = b"\x1f\x8b"
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
+_BLANKED_COMMENT: Final = b"\f"
+"""White space that marks where a comment was: in a graph, an empty line is a vertex without neighbours."""
 _SPACE, _DIGIT, _OTHER = 0, 1, 2
 _KIND_OF_BYTE: Final = np.full(256, _OTHER, dtype=np.uint8)
 _KIND_OF_BYTE[list(b" \t\n\r\v\f")] = _SPACE
@@ -88,14 +96,35 @@ class _Rows(NamedTuple):
 
 
 def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHypergraph:
-    """Parse ``data``, the content of a file. ``name`` is the file name for error messages.
+    """Parse ``data``, the content of a file. ``name`` is the file's name.
 
     The file may be compressed with gzip. UTF-16, a byte-order mark and CRLF line ends are accepted.
 
     Raises:
         HmetisError: the file is not in the format, or has more than ``bytes_max`` bytes of text.
     """
-    rows = _parse_rows(_plain_text(data, name, bytes_max), name)
+    text = _plain_text(data, name, bytes_max)
+    rows = _parse_rows(text, name)
+    is_named_graph = name.lower().removesuffix(".gz").endswith(GRAPH_SUFFIXES)
+    try:
+        graph = _parse_graph(rows, text, name)
+    except HmetisError:
+        if not is_named_graph:
+            return _parse_hypergraph(rows, name)
+        # A faulty graph must not pass for a hypergraph. It would leave the last vertices without a net.
+        with contextlib.suppress(HmetisError):
+            hypergraph = _parse_hypergraph(rows, name)
+            if hypergraph.pins.max(initial=0) + 1 == hypergraph.vertices != rows.numbers[0]:
+                return hypergraph
+        raise
+    # With as many edges as vertices, both readings make sense, and only the name can tell.
+    if not is_named_graph and rows.numbers[0] == rows.numbers[1]:
+        with contextlib.suppress(HmetisError):
+            return _parse_hypergraph(rows, name)
+    return graph
+
+
+def _parse_hypergraph(rows: _Rows, name: str) -> ParsedHypergraph:
     net_count, vertex_count, has_net_weights, has_vertex_weights = _parse_header(rows, name)
     expected_row_count = 1 + net_count + (vertex_count if has_vertex_weights else 0)
     row_count = len(rows.line)
@@ -165,7 +194,7 @@ def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
     data = data.removeprefix("\N{ZERO WIDTH NO-BREAK SPACE}".encode())  # the byte-order mark
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
-    return _COMMENT.sub(b"", data) if b"%" in data else data
+    return _COMMENT.sub(_BLANKED_COMMENT, data) if b"%" in data else data
 
 
 def _parse_rows(data: bytes, name: str) -> _Rows:
@@ -283,6 +312,83 @@ def _parse_vertex_weights(rows: _Rows, first_row: int, end_row: int, name: str) 
         cause = f"expected a number from 0 to {WEIGHT_MAX}, not '{weights[overweight_row[0]]}'"
         _fail(name, rows.line[first_row + overweight_row[0]], cause)
     return weights
+
+
+def _parse_graph(rows: _Rows, text: bytes, name: str) -> ParsedHypergraph:
+    vertex_count, edge_count, prefix_length, has_vertex_weights, has_edge_weights = _graph_header(rows, name)
+    lines, starts, lengths = rows.line[1:], rows.start[1:-1], np.diff(rows.start[1:])
+    stride = 1 + has_edge_weights
+    for row in np.flatnonzero((lengths < prefix_length) | ((lengths - prefix_length) % stride != 0))[:1]:
+        _fail(name, lines[row], "lacks a weight that the first line of this METIS graph announces")
+    degrees = (lengths - prefix_length) // stride
+    if degrees.sum() != 2 * edge_count:
+        cause = f"a METIS graph of {edge_count:,} edges lists {2 * edge_count:,} neighbours"
+        _fail(name, rows.line[0], f"{cause}, not {degrees.sum():,}")
+    vertex_of_row = _lines_between(text, rows.line[0], lines)
+    for row in np.flatnonzero(vertex_of_row >= vertex_count)[:1]:
+        _fail(name, lines[row], "more lines than the first line announces")
+    if prefix_length and len(lines) < vertex_count:
+        _fail(name, rows.line[-1], f"{len(lines):,} of {vertex_count:,} vertices have a line")
+    # Each edge is listed from both of its ends. These arrays have an element for each such mention.
+    row_of = np.repeat(np.arange(len(lines)), degrees)
+    rank_in_row = np.arange(len(row_of)) - (np.cumsum(degrees) - degrees)[row_of]
+    places = starts[row_of] + prefix_length + stride * rank_in_row
+    ends = np.stack((vertex_of_row[row_of], rows.numbers[places] - 1), axis=1)
+    weights = rows.numbers[places + 1] if has_edge_weights else np.ones_like(places)
+    _check_edges(ends, weights, vertex_count, lines[row_of], name)
+    vertex_weight = rows.numbers[starts + prefix_length - 1] if has_vertex_weights else None
+    for row in np.flatnonzero(vertex_weight > WEIGHT_MAX)[:1] if vertex_weight is not None else ():
+        _fail(name, lines[row], f"expected a weight from 0 to {WEIGHT_MAX}")
+    is_first = ends[:, 0] < ends[:, 1]
+    return ParsedHypergraph(
+        vertex_count,
+        np.arange(0, 2 * edge_count + 1, 2),
+        ends[is_first].ravel().astype(np.int32),
+        weights[is_first] if has_edge_weights else None,
+        vertex_weight,
+    )
+
+
+def _graph_header(rows: _Rows, name: str) -> tuple[int, int, int, bool, bool]:
+    """Return (vertices, edges, numbers before a line's neighbours, vertices have weights, edges have)."""
+    fields = rows.numbers[: rows.start[1]].tolist() if len(rows.line) else []
+    line = rows.line[0] if fields else 1
+    if not 2 <= len(fields) <= 4:
+        _fail(name, line, "expected the number of vertices, of edges and perhaps a format")
+    vertex_count, edge_count, format_code, weight_count = [*fields, 0, 0][:4]
+    if not 1 <= vertex_count <= VERTICES_MAX:
+        _fail(name, line, f"{vertex_count:,} vertices; a graph has 1 to {VERTICES_MAX:,}")
+    if not re.fullmatch("[01]{3}", flags := f"{format_code:03}"):
+        _fail(name, line, f"format '{format_code}' is not up to three digits 0 or 1")
+    if weight_count > 1:
+        _fail(name, line, f"{weight_count} weights for each vertex; only one can be balanced")
+    has_sizes, has_vertex_weights, has_edge_weights = (flag == "1" for flag in flags)
+    return vertex_count, edge_count, has_sizes + has_vertex_weights, has_vertex_weights, has_edge_weights
+
+
+def _lines_between(text: bytes, first: int, lines: Ints) -> Ints:
+    """For each of ``lines``, how many lines other than comments lie between the line ``first`` and it."""
+    characters = np.frombuffer(text, dtype=np.uint8)
+    offsets = np.flatnonzero(characters == ord(_BLANKED_COMMENT))
+    comments = np.searchsorted(np.flatnonzero(characters == ord("\n")), offsets) + 1
+    return lines - first - 1 - np.searchsorted(comments[comments > first], lines)
+
+
+def _check_edges(ends: Ints, weights: Ints, vertex_count: int, lines: Ints, name: str) -> None:
+    vertices, neighbours = ends.T
+    for at in np.flatnonzero((neighbours < 0) | (neighbours >= vertex_count) | (neighbours == vertices))[:1]:
+        _fail(
+            name, lines[at], f"expected another vertex from 1 to {vertex_count}, not '{neighbours[at] + 1}'"
+        )
+    for at in np.flatnonzero((weights < 1) | (weights > WEIGHT_MAX))[:1]:
+        _fail(name, lines[at], f"expected a weight from 1 to {WEIGHT_MAX}, not '{weights[at]}'")
+    forward, backward = vertices * vertex_count + neighbours, neighbours * vertex_count + vertices
+    order, back_order = np.lexsort((weights, forward)), np.lexsort((weights, backward))
+    differs = (forward[order] != backward[back_order]) | (weights[order] != weights[back_order])
+    for rank in np.flatnonzero(differs)[:1]:
+        at = order[rank] if forward[order[rank]] <= backward[back_order[rank]] else back_order[rank]
+        edge = f"the edge from {vertices[at] + 1} to {neighbours[at] + 1}"
+        _fail(name, lines[at], f"{edge} is not listed alike at its other end")
 
 
 def _fail(name: str, line: int, cause: str) -> NoReturn:
