@@ -26,7 +26,7 @@ ZIP: Final = b"PK\x03\x04"
 """The first bytes of a ZIP archive. An Excel workbook is one, too."""
 BINARY_FORMATS: Final = {
     ZIP: "a workbook other than .xlsx, or an archive of several files; save the sheet as CSV or .xlsx",
-    b"\xd0\xcf\x11\xe0": "an old Excel workbook; save the sheet as CSV",
+    b"\xd0\xcf\x11\xe0": "an old Excel workbook, or one with a password; save the sheet as CSV",
     b"%PDF": "a PDF; save the table in it as CSV",
     b"PAR1": "a Parquet file; save the table as CSV",
     b"SQLi": "a database; save the table as CSV",

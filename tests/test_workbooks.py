@@ -13,6 +13,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.trace import prepare
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import parse
+from consensus.spreadsheets import NoTextError
 from consensus.text_files import workbooks
 
 HEADER = ["date", "payer", "payee", "amount"]
@@ -33,12 +34,14 @@ def workbook(*sheets, hidden=()):
     return file.getvalue()
 
 
-def edited(data, old, new):
+def edited(data, old, new, member=SHEET):
     file = io.BytesIO()
     with zipfile.ZipFile(io.BytesIO(data)) as source, zipfile.ZipFile(file, "w") as target:
-        assert old in source.read(SHEET)
+        assert old in source.read(member)
         for name in source.namelist():
-            target.writestr(name, source.read(name).replace(old, new) if name == SHEET else source.read(name))
+            target.writestr(
+                name, source.read(name).replace(old, new) if name == member else source.read(name)
+            )
     return file.getvalue()
 
 
@@ -88,6 +91,39 @@ def test_formula_counts_by_its_stored_value(replay):
     sheet = zipfile.ZipFile(io.BytesIO(data)).read(SHEET)
     no_value = sheet[sheet.index(b"</f>") :].partition(b"</c>")[0]
     assert replay(edited(data, no_value, b"</f><v>6</v>")).first[1] == (2, 3, 6)
+
+
+@pytest.mark.parametrize(
+    ("setting", "is_computed"),
+    [(b'fullCalcOnLoad="1"', False), (b'calcMode="manual" calcOnSave="0"', False), (b"", True)],
+)
+def test_zero_of_a_program_that_cannot_compute_formulas_is_refused(setting, is_computed):
+    data = edited(workbook([[1, 2, 7]]), b"<v>7</v>", b"<f>A1-1</f><v>0</v>")
+    file = io.BytesIO(edited(data, b'fullCalcOnLoad="1"', setting, "xl/workbook.xml"))
+    if is_computed:
+        assert workbooks.as_csv(file) == "1,2,0\n"
+    else:
+        with pytest.raises(NoTextError, match="never computed in C1"):
+            workbooks.as_csv(file)
+
+
+def test_cells_are_read_as_the_sheet_shows_them():
+    data = workbook([["a_x000D_\nb", 7, 0.5], [], [None, "c"]])
+    data = edited(data, b"<v>7</v>", b"<v>110.00000000000001</v>")
+    data = edited(data, b"</sheetData>", b'<row r="1048576"><c r="Z1048576" s="0"/></row></sheetData>')
+    assert workbooks.as_csv(io.BytesIO(data)) == '"a\nb",110,0.5\n,,\n,c,\n'
+
+
+def test_strict_open_xml():
+    data = workbook(SETS)
+    for kind, members in (
+        (b"spreadsheetml", ("xl/workbook.xml", "xl/styles.xml", SHEET)),
+        (b"officeDocument", ("xl/workbook.xml", "xl/_rels/workbook.xml.rels", "_rels/.rels")),
+    ):
+        usual, strict = b"schemas.openxmlformats.org/%s/2006" % kind, b"purl.oclc.org/ooxml/" + kind
+        for member in members:
+            data = edited(data, usual, strict, member)
+    assert parse(data) == parse(workbook(SETS))
 
 
 def test_account_that_excel_has_rounded_is_refused(replay):

@@ -1,4 +1,4 @@
-"""Converts the table in an Excel workbook (.xlsx) to CSV, so that every reader of tables can read it."""
+"""Reads the table in an Excel workbook (.xlsx), row by row or as CSV."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ import base64
 import binascii
 import csv
 import io
+import re
 import warnings
 import zipfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import datetime, time, timedelta
-from functools import cache
-from itertools import islice
-from typing import IO, Any, Final
+from itertools import islice, repeat
+from typing import IO, Any, Final, NamedTuple
 
 from consensus.spreadsheets import ZIP, NoTextError
 
@@ -22,10 +23,32 @@ CELLS_MAX: Final = 5_000_000
 """The limit for rows times columns."""
 _TITLE_ROWS_MAX: Final = 100
 _TABLE_COLUMNS_MIN: Final = 3
-_EXACT_BELOW: Final = 10**15
-"""Excel keeps 15 digits of a number, and replaces the others with zeros."""
+_DIGITS: Final = 15
+"""Excel shows this many digits of a number, and replaces the others with zeros."""
+_WORKBOOK: Final = "xl/workbook.xml"
+_UNCOMPUTED: Final = re.compile(rb"""\b(fullCalcOnLoad=["'](1|true)|calcOnSave=["'](0|false))""")
+"""Programs that cannot compute formulas store 0 for each, and say so with one of these settings."""
+_STRICT_NAMESPACES: Final = {
+    b"purl.oclc.org/ooxml/spreadsheetml/": b"schemas.openxmlformats.org/spreadsheetml/2006/",
+    b"purl.oclc.org/ooxml/officeDocument/": b"schemas.openxmlformats.org/officeDocument/2006/",
+}
+_ESCAPED_SPACE: Final = re.compile(r"_x000([9AD])_", re.IGNORECASE)
+"""A tab, line feed or carriage return, as a workbook may store it."""
 
-Rows = Iterator[list[str]]
+
+class Row(NamedTuple):
+    number: int
+    cells: list[str]
+    """Up to the last that has a value."""
+    is_hidden: bool
+
+
+class Sheet(NamedTuple):
+    name: str
+    rows: Iterator[Row]
+    """Those that have a value. They are read from the file one by one."""
+    others: list[str]
+    """The names of the other sheets that are not empty."""
 
 
 def is_workbook(file: IO[bytes]) -> bool:
@@ -33,7 +56,7 @@ def is_workbook(file: IO[bytes]) -> bool:
         if file.read(len(ZIP)) != ZIP:
             return False
         with zipfile.ZipFile(file) as archive:
-            return "xl/workbook.xml" in archive.namelist()
+            return _WORKBOOK in archive.namelist()
     except (zipfile.BadZipFile, NotImplementedError, ValueError):
         return False
     finally:
@@ -51,99 +74,162 @@ def from_base64(text: str) -> bytes | None:
 
 
 def as_csv(file: IO[bytes]) -> str:
+    """The table of :func:`open_table` as CSV, with a line for each row up to the last that has a value.
+
+    Raises:
+        NoTextError: see there.
+    """
+    rows = list(open_table(file).rows)
+    width = max((len(row.cells) for row in rows), default=1)
+    text = io.StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    previous = 0
+    for number, cells, _ in rows:
+        writer.writerows(repeat([""] * width, number - previous - 1))
+        writer.writerow(cells + [""] * (width - len(cells)))
+        previous = number
+    return text.getvalue()
+
+
+def open_table(file: IO[bytes]) -> Sheet:
     """The one visible sheet that holds a table. Sheets of notes, with one or two columns, are passed over.
 
     Raises:
         NoTextError: the workbook is damaged or too large, has several tables, or lacks a formula's value.
+            Reading the rows may raise it, too.
     """
-    try:
+    import openpyxl
+
+    warnings.filterwarnings("ignore", module="openpyxl")  # about styles and extensions that it leaves out
+    with _explaining_errors():
         with zipfile.ZipFile(file) as archive:
             if sum(member.file_size for member in archive.infolist()) > UNPACKED_BYTES_MAX:
                 raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB when unpacked")
-        return _csv_text(_rows_of_table(file))
+            settings = archive.read(_WORKBOOK)
+            if any(namespace in settings for namespace in _STRICT_NAMESPACES):
+                file = _with_usual_namespaces(archive)
+        book = openpyxl.load_workbook(file, read_only=True, keep_links=False)
+        widths = {sheet.title: _width(sheet) for sheet in book.worksheets}
+        visible = [sheet.title for sheet in book.worksheets if sheet.sheet_state == "visible"]
+    if not visible:
+        raise NoTextError("is a workbook without a visible sheet")
+    titles = [title for title in visible if widths[title] >= _TABLE_COLUMNS_MIN]
+    if len(titles) > 1:
+        names = ", ".join(map(repr, titles[:5]))
+        raise NoTextError(f"has tables in {len(titles)} sheets ({names}); hide or delete all but one")
+    title = max(visible, key=widths.__getitem__)
+    rows = _rows(book[title], is_uncomputed=_UNCOMPUTED.search(settings) is not None)
+    return Sheet(title, rows, [other for other, width in widths.items() if width and other != title])
+
+
+@contextmanager
+def _explaining_errors() -> Iterator[None]:
+    try:
+        yield
     except NoTextError:
         raise
     except Exception as error:  # openpyxl passes on whatever its XML and ZIP libraries raise
         cause = " ".join(str(error.__cause__ or error).split())
-        raise NoTextError(f"is a workbook that cannot be read ({cause:.120})") from error
+        raise NoTextError(
+            f"is a workbook that cannot be read ({cause:.120}); save the sheet as CSV"
+        ) from error
 
 
-def _rows_of_table(file: IO[bytes]) -> Rows:
-    import openpyxl
-
-    warnings.filterwarnings("ignore", module="openpyxl")  # about styles and extensions that it leaves out
-
-    @cache
-    def workbook(with_values: bool) -> Any:
-        return openpyxl.load_workbook(file, read_only=True, data_only=with_values, keep_links=False)
-
-    def cells(title: str, with_values: bool) -> Iterator[Any]:
-        sheet = workbook(with_values)[title]
-        sheet.reset_dimensions()  # some programs state too small a size, and the rest would be left out
-        yield from sheet.iter_rows()
-
-    def rows(title: str) -> Rows:
-        # openpyxl gives either formulas or their stored values, and a missing value looks like an empty cell.
-        value_rows = enumerate(cells(title, with_values=True))
-        for index, row in enumerate(cells(title, with_values=False)):
-            formulas = [column for column, cell in enumerate(row) if cell.data_type == "f"]
-            values = next(each for at, each in value_rows if at == index) if formulas else row
-            for column in formulas:
-                if values[column].value is None and values[column].data_type != "str":
-                    raise NoTextError(
-                        f"has a formula without a stored value in {row[column].coordinate}; "
-                        "open the workbook in a spreadsheet and save it"
-                    )
-            yield [_cell_text(cell) for cell in values]
-
-    def width(title: str) -> int:
-        first_rows = islice(cells(title, with_values=False), _TITLE_ROWS_MAX)
-        return max((sum(cell.value is not None for cell in row) for row in first_rows), default=0)
-
-    widths = {
-        sheet.title: width(sheet.title)
-        for sheet in workbook(False).worksheets
-        if sheet.sheet_state == "visible"
-    }
-    titles = [title for title in widths if widths[title] >= _TABLE_COLUMNS_MIN]
-    if len(titles) > 1:
-        names = ", ".join(map(repr, titles[:5]))
-        raise NoTextError(f"has tables in {len(titles)} sheets ({names}); hide or delete all but one")
-    return rows(max(widths, key=widths.__getitem__))
+def _with_usual_namespaces(archive: zipfile.ZipFile) -> IO[bytes]:
+    """A copy of a workbook in Strict Open XML that openpyxl can read."""
+    file = io.BytesIO()
+    with zipfile.ZipFile(file, "w") as copy:
+        for name in dict.fromkeys(archive.namelist()):
+            data = archive.read(name)
+            for strict, usual in _STRICT_NAMESPACES.items():
+                data = data.replace(strict, usual)
+            copy.writestr(name, data)
+    return file
 
 
-def _csv_text(rows: Rows) -> str:
-    table: list[list[str]] = []
-    width = 1
-    chars = 0
-    for row in rows:
-        table.append(row)
-        width, chars = max(width, len(row)), chars + sum(map(len, row))
-        if len(table) * width > CELLS_MAX:
-            raise _too_large(f"{CELLS_MAX:,} cells")
-        if chars > UNPACKED_BYTES_MAX:  # many cells can share one long string
-            raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
-    text = io.StringIO()
-    csv.writer(text, lineterminator="\n").writerows(row + [""] * (width - len(row)) for row in table)
-    return text.getvalue()
+def _stored_rows(sheet: Any) -> Iterator[tuple[int, list[dict[str, Any]], bool]]:
+    """Each row with a value or a formula: its number, those of its cells, and whether it is hidden.
+
+    This uses openpyxl's private parser. Its public rows do not say whether they are hidden, give either a
+    formula or its value, and are padded up to the last cell that has a colour.
+    """
+    from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
+
+    class Parser(WorkSheetParser):
+        def parse_cell(self, element: Any) -> dict[str, Any]:
+            return {**super().parse_cell(element), "is_formula": element.find(FORMULA_TAG) is not None}
+
+    book = sheet.parent
+    with sheet._get_source() as source:
+        formats = book._date_formats, book._timedelta_formats
+        parser = Parser(source, sheet._shared_strings, True, book.epoch, *formats)
+        for number, cells in parser.parse():
+            is_hidden = parser.row_dimensions.pop(str(number), {}).get("hidden") in ("1", "true")
+            if filled := [cell for cell in cells if cell["is_formula"] or cell["value"] not in (None, "")]:
+                yield number, filled, is_hidden
 
 
-def _cell_text(cell: Any) -> str:
-    value = cell.value
+def _width(sheet: Any) -> int:
+    return max((len(cells) for _, cells, _ in islice(_stored_rows(sheet), _TITLE_ROWS_MAX)), default=0)
+
+
+def _rows(sheet: Any, *, is_uncomputed: bool) -> Iterator[Row]:
+    height = width = chars = 0
+    with _explaining_errors():
+        for number, cells, is_hidden in _stored_rows(sheet):
+            for cell in cells:
+                if cell["is_formula"]:
+                    _check_formula(cell, is_uncomputed=is_uncomputed)
+            texts = {cell["column"]: text for cell in cells if (text := _cell_text(sheet, cell))}
+            if not texts:
+                continue
+            height, width = max(height + 1, number), max(width, *texts)
+            chars += sum(map(len, texts.values()))
+            if height * width > CELLS_MAX:
+                raise _too_large(f"{CELLS_MAX:,} cells")
+            if chars > UNPACKED_BYTES_MAX:  # many cells can share one long string
+                raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
+            yield Row(number, [texts.get(column, "") for column in range(1, max(texts) + 1)], is_hidden)
+
+
+def _check_formula(cell: dict[str, Any], *, is_uncomputed: bool) -> None:
+    has_no_value = cell["value"] is None and cell["data_type"] != "str"
+    if has_no_value or (is_uncomputed and cell["value"] == 0 and cell["data_type"] == "n"):
+        from openpyxl.utils import get_column_letter
+
+        raise NoTextError(
+            f"has a formula that was never computed in {get_column_letter(cell['column'])}{cell['row']}; "
+            "open the workbook in a spreadsheet, recalculate it and save it"
+        )
+
+
+def _cell_text(sheet: Any, cell: dict[str, Any]) -> str:
+    value = cell["value"]
     if value is None:
         return ""
-    if isinstance(value, datetime) and value.time() == time() and "h" not in cell.number_format.lower():
-        return value.date().isoformat()
+    if isinstance(value, str):
+        text = _ESCAPED_SPACE.sub(lambda match: chr(int(match[1], 16)), value)
+        return text.replace("\r\n", "\n").replace("\r", "\n")
+    if isinstance(value, datetime) and value.time() == time():
+        from openpyxl.cell.read_only import ReadOnlyCell
+
+        if "h" not in ReadOnlyCell(sheet, 0, 0, value, style_id=cell["style_id"]).number_format.lower():
+            return value.date().isoformat()
     if isinstance(value, timedelta):
         value = value.total_seconds()
-    if type(value) in (int, float):
-        if abs(value) >= _EXACT_BELOW and float(f"{value:.14E}") == value:
-            return f"{value:.14E}"  # which the readers refuse as an account
-        if value == int(value):
-            return str(int(value))
-        # 1.234 could be taken for a thousand and more; 1.2340 cannot.
-        return f"{value}0" if len(str(value).partition(".")[2]) == 3 else str(value)
-    return str(value)
+    return _number_text(value) if type(value) in (int, float) else str(value)
+
+
+def _number_text(value: float) -> str:
+    shown = f"{value:.{_DIGITS - 1}E}"
+    if abs(value) < 10**_DIGITS:
+        value = float(shown)  # 100 * 1.1 is stored as 110.00000000000001
+    elif float(shown) == value:
+        return shown  # which the readers refuse as an account
+    if value == int(value):
+        return str(int(value))
+    # 1.234 could be taken for a thousand and more; 1.2340 cannot.
+    return f"{value}0" if len(str(value).partition(".")[2]) == 3 else str(value)
 
 
 def _too_large(limit: str) -> NoTextError:

@@ -1,0 +1,328 @@
+"""Reads a table of transfers that are to be paid, from CSV or a workbook.
+
+It knows the headers and the notations of numbers that a replay knows. Unlike a replay, it never scales,
+renumbers, skips or reorders: every row below the header is one transfer, or the whole file is refused.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import itertools
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from consensus import text_files
+from consensus.spreadsheets import NoTextError, repair_legacy_encoding, whole_number
+from consensus.text_files import tables, workbooks
+from consensus.text_files.headers import COMMON_NAMES, GUESSED_NAMES, HEADER_LINES, normalise
+from consensus.text_files.numbers import CHARS_MAX, Numbers
+from consensus.text_files.rows import RowError, quote_cell
+from consensus.text_files.workbooks import Row
+
+WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)
+TEXT_CHARS_MAX: Final = 16 << 20
+LINES_MAX: Final = 1 << 20
+"""As many as a sheet has. Spreadsheets also save empty rows."""
+_LISTED_MAX: Final = 8
+
+_OWN_NAMES: Final = {"from": ("sender", "from"), "to": ("receiver", "to"), "amount": ("amount",)}
+"""A column with one of these names counts even if another has a usual name for the same field."""
+_FIELDS: Final = tuple(names[0] for names in _OWN_NAMES.values())
+_CURRENCY: Final = r"[$€£¥₹₩₺₽₪]|USD|EUR|GBP|CHF|JPY|CNY|INR|CAD|AUD|SEK|NOK|DKK|PLN|CZK"
+"""Other letters beside an amount may scale it, or give it a sign: 12 MIO, 12 DR."""
+_ACCOUNT_SUFFIX: Final = "(?:account|acct)?(?:id|no|number)?"
+_AMOUNT_SUFFIX: Final = f"(?:in)?(?:{_CURRENCY.lower()})?"
+_USUAL_NAMES: Final = {
+    field: re.compile(
+        f"(?:{'|'.join(sorted({*COMMON_NAMES[field]} - GUESSED_NAMES))})"
+        + (_AMOUNT_SUFFIX if field == "amount" else _ACCOUNT_SUFFIX)
+    )
+    for field in _OWN_NAMES
+}
+_NUMBER: Final = re.compile(rf"({_CURRENCY})?\s*(-?\d(?:[\d.,\s'’]*\d)?)\s*({_CURRENCY})?")
+"""Groups: a currency before the number, its digits and marks, a currency after it."""
+_PIECE_OF_NUMBER: Final = re.compile(r"\d+(\.\d+)?")
+
+
+class TableError(ValueError):
+    """A file is refused. Without a ``line``, the message goes on from the file's name: "is a PDF"."""
+
+    def __init__(self, cause: str, line: int | None = None) -> None:
+        super().__init__(cause if line is None else f"line {line}: {cause}")
+        self.line = line
+
+
+class Remark(NamedTuple):
+    """What one should know before paying. ``kind`` is ``title``, ``hidden`` or ``sheet``."""
+
+    kind: str
+    lines: list[int]
+    text: str
+
+
+@dataclass(frozen=True)
+class TransferTable:
+    """The transfers of a file, in its order. Whether the bank allows their values has not been checked.
+
+    Attributes:
+        lines: the line on which each transfer begins, or its row in a workbook.
+        header: the titles of the columns; empty if the file has none.
+        rows: the cells of each transfer as they are written, one for each column.
+        places: the columns of sender, receiver and amount.
+    """
+
+    senders: list[int]
+    receivers: list[int]
+    amounts: list[int]
+    lines: list[int]
+    header: list[str]
+    rows: list[list[str]]
+    places: tuple[int, int, int]
+    separator: str
+    remarks: list[Remark]
+
+    def column(self, name: str) -> list[str] | None:
+        titles = [normalise(title) for title in self.header]
+        if normalise(name) not in titles:
+            return None
+        place = titles.index(normalise(name))
+        return [cells[place].strip() for cells in self.rows]
+
+    def refuse_hidden_rows(self) -> None:
+        """For a caller that cannot ask whether the rows that a filter hides are meant to be paid."""
+        for kind, lines, _ in self.remarks:
+            if kind == "hidden":
+                raise TableError(
+                    f"the sheet hides {_listed('row', lines)}; show what is to be paid, and delete the rest",
+                    lines[0],
+                )
+
+
+def read(data: bytes, rows_max: int) -> TransferTable:
+    """A header names the columns, and others are then ignored. Without one, there are just these three.
+
+    Raises:
+        TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
+    """
+    rows, separator, remarks = _filled_rows(data, HEADER_LINES + rows_max + 1)
+    first, places = _find_columns(rows)
+    header, body = rows[first - 1].cells if first else [], rows[first:]
+    if not 1 <= len(body) <= rows_max:
+        raise TableError(f"must have 1 to {rows_max:,} transfers, but has {'more' if body else 'none'}")
+    width = max(_filled_width(header), max(places) + 1)
+    _check_shape(body, header, places, width, separator)
+    if first > 1:
+        remarks.append(_title_remark(rows[: first - 1]))
+    if hidden := [row.number for row in body if row.is_hidden]:
+        text = f"The sheet hides {_listed('row', hidden)}. Hidden rows are paid like the others."
+        remarks.append(Remark("hidden", hidden, text))
+    senders, receivers, amounts = _parse_columns(body, places)
+    return TransferTable(
+        senders,
+        receivers,
+        amounts,
+        lines=[row.number for row in body],
+        header=header[:width],
+        rows=[row.cells[:width] + [""] * (width - len(row.cells)) for row in body],
+        places=places,
+        separator=separator or ",",
+        remarks=remarks,
+    )
+
+
+# --- rows ----------------------------------------------------------------------------------------
+
+
+def _filled_rows(data: bytes, count_max: int) -> tuple[list[Row], str, list[Remark]]:
+    """The first rows that are not empty, the separator (none in a workbook), and remarks on the file."""
+    file, remarks = io.BytesIO(data), []
+    try:
+        if workbooks.is_workbook(file):
+            name, rows, others = workbooks.open_table(file)
+            separator = ""
+            if others:
+                text = f"Only the sheet {name!r} is read, not {_listed('sheet', [*map(repr, others)])}."
+                remarks.append(Remark("sheet", [], text))
+        else:
+            rows, separator = _text_rows(file)
+        filled_rows = (row for row in rows if any(map(str.strip, row.cells)))
+        return list(itertools.islice(filled_rows, count_max)), separator, remarks
+    except tables.QuoteError as error:
+        raise TableError("a quote is not closed at the end of its cell", error.line) from error
+    except NoTextError as error:
+        raise TableError(str(error)) from error
+    except (*text_files.DECOMPRESSION_ERRORS, csv.Error) as error:
+        raise TableError(f"is damaged: {error}") from error
+
+
+def _text_rows(file: io.BytesIO) -> tuple[Iterator[Row], str]:
+    text = text_files.as_text(file).read(TEXT_CHARS_MAX + 1)
+    if len(text) > TEXT_CHARS_MAX:
+        raise NoTextError(f"unpacks to more than {TEXT_CHARS_MAX:,} characters")
+    if text.count("\n") > LINES_MAX:
+        raise NoTextError(f"has more than {LINES_MAX:,} lines")
+    text = repair_legacy_encoding(text)
+    separator, offset = tables.dialect_of(text)
+    rows = tables.numbered_rows(text[offset:], separator, lines_before=bool(offset))
+    return (Row(line, cells, is_hidden=False) for cells, line in rows), separator
+
+
+def _filled_width(cells: Sequence[str]) -> int:
+    return next((place for place in range(len(cells), 0, -1) if cells[place - 1].strip()), 0)
+
+
+def _check_shape(
+    body: list[Row], header: list[str], places: tuple[int, int, int], width: int, separator: str
+) -> None:
+    """Refuse rows whose cells may have shifted, as they do when 1,200 is written without quotes."""
+    after_amount = places[2] + 1
+    for line, cells, _ in body:
+        if len(cells) == width or (not separator and (header or len(cells) < width)):
+            continue  # a workbook's cells cannot shift, and its rows end at their last value
+        has_extra_text = any(map(str.strip, cells[max(width, len(header)) :]))
+        may_be_split = (
+            separator == ","
+            and len(cells) > width
+            and _PIECE_OF_NUMBER.fullmatch(cells[after_amount])
+            and (len(cells) != len(header) or after_amount == width)
+        )
+        if len(cells) < width or has_extra_text or may_be_split:
+            advice = "give every column a name" if header else "name the columns in a header"
+            if separator:
+                advice = f"put a value with {separator!r} into quotes, and {advice}"
+            cause = f"has {len(cells)} cells instead of {width}"
+            raise TableError(f"{cause}; {advice}" if len(cells) > width else cause, line)
+
+
+# --- the header ----------------------------------------------------------------------------------
+
+
+def _find_columns(rows: list[Row]) -> tuple[int, tuple[int, int, int]]:
+    """The index of the first transfer, and the columns of sender, receiver and amount."""
+    above = list(itertools.takewhile(lambda row: not _may_be_transfer(row.cells), rows[:HEADER_LINES]))
+    if not above:
+        margin = next(place for place, cell in enumerate(rows[0].cells) if cell.strip()) if rows else 0
+        for line, cells, _ in rows:
+            if any(map(str.strip, cells[:margin])):
+                raise TableError("begins further left than the first row; name the columns in a header", line)
+        return 0, (margin, margin + 1, margin + 2)
+    candidates = [[_columns_for(field, row.cells) for field in _OWN_NAMES] for row in above]
+    index = max(range(len(above)), key=lambda at: (sum(map(bool, candidates[at])), _filled_count(above[at])))
+    line, header, _ = above[index]
+    for names, found in zip(_OWN_NAMES.values(), candidates[index], strict=True):
+        if len(found) != 1:
+            wanted = " or ".join(map(repr, names))
+            titles = [quote_cell(header[place]) for place in found or range(len(header))]
+            has = f"{len(found)}: " if found else "only "
+            raise TableError(f"the header needs one column {wanted}, but has {has}{_joined(titles)}", line)
+    (sender,), (receiver,), (amount,) = candidates[index]
+    return index + 1, (sender, receiver, amount)
+
+
+def _filled_count(row: Row) -> int:
+    return sum(bool(cell.strip()) for cell in row.cells)
+
+
+def _may_be_transfer(cells: list[str]) -> bool:
+    """Such a row is never left out as a title, not even if one of its three numbers is mistyped."""
+    is_number = [
+        bool(_NUMBER.fullmatch(cell) or whole_number(cell)) for cell in map(str.strip, cells) if cell
+    ]
+    is_header = all(_columns_for(field, cells) for field in _OWN_NAMES)
+    return sum(is_number) >= (2 if any(is_number[:1]) else 3) and not is_header
+
+
+def _columns_for(field: str, header: list[str]) -> list[int]:
+    own = [place for place, title in enumerate(header) if title.strip().lower() in _OWN_NAMES[field]]
+    return own or [
+        place for place, title in enumerate(header) if _USUAL_NAMES[field].fullmatch(normalise(title))
+    ]
+
+
+def _title_remark(rows: list[Row]) -> Remark:
+    lines = [row.number for row in rows]
+    title = " ".join(" ".join(rows[0].cells).split())
+    return Remark("title", lines, f"Left out above the header: {_listed('line', lines)} ({title:.60}).")
+
+
+# --- numbers -------------------------------------------------------------------------------------
+
+
+def _parse_columns(body: list[Row], places: tuple[int, int, int]) -> tuple[list[int], ...]:
+    texts = [[cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, _ in body]
+    notation = _Notation({text for row in texts for text in row if not text.isdecimal()})
+    columns: tuple[list[int], ...] = ([], [], [])
+    for row, row_texts in zip(body, texts, strict=True):
+        for column, field, text in zip(columns, _FIELDS, row_texts, strict=True):
+            try:
+                is_plain = text.isdecimal() and len(text) < 20
+                column.append(int(text) if is_plain else notation.parse(text, is_money=field == "amount"))
+            except RowError as error:
+                is_sum = row is body[-1] and field != "amount" and not any(map(str.isdecimal, row_texts[:2]))
+                advice = "; delete this row if it is a total or a note" if is_sum and len(body) > 1 else ""
+                raise TableError(f"{field}: {error}{advice}", row.number) from None
+    return columns
+
+
+class _Notation:
+    """How one file writes its numbers: with one decimal mark, and in one currency."""
+
+    def __init__(self, texts: set[str]) -> None:
+        marks = {_decimal_mark(match[2]) for text in texts if (match := _match_number(text))} - {""}
+        self._mark = marks.pop() if len(marks) == 1 else ""
+        self._currency = ""
+
+    def parse(self, text: str, *, is_money: bool) -> int:
+        if (number := whole_number(text)) is not None:
+            return number
+        not_whole = RowError(f"must be a whole number, not {quote_cell(text)}")
+        match = _match_number(text)
+        if match is None or (not is_money and (match[1] or match[3])):
+            raise not_whole
+        for currency in filter(None, (match[1], match[3])):
+            self._currency = self._currency or currency
+            if currency != self._currency:
+                raise RowError(f"{quote_cell(text)} is not in {self._currency}, as the amounts above are")
+        digits = match[2]
+        try:
+            value = Numbers().value(digits)
+        except RowError:  # 1,200 is a thousand and more only if the file's other numbers have a decimal point
+            if not self._mark or self._mark in digits:
+                plain = re.sub("[.,]", "", digits)
+                raise RowError(
+                    f"{quote_cell(text)} may be {plain} or {plain[:-3]} and a fraction; "
+                    "save the numbers without a thousands separator, or with two decimals"
+                ) from None
+            value = Numbers(self._mark).value(digits)
+        if value is None or value != int(value):
+            raise not_whole
+        return int(value)
+
+
+def _match_number(text: str) -> re.Match[str] | None:
+    return _NUMBER.fullmatch(text) if len(text) < CHARS_MAX else None
+
+
+def _decimal_mark(digits: str) -> str:
+    """The decimal mark that this number proves its file to have, if any."""
+    numbers = Numbers()
+    try:
+        if numbers.value(digits) is None:
+            return ""
+    except RowError:
+        return ""
+    # Without a decimal mark of its own, a number like 1,200,000 rules one of the two out.
+    return numbers.mark or ("." if "," in digits else "," if "." in digits else "")
+
+
+def _listed(noun: str, items: Sequence[object]) -> str:
+    return f"{noun}{'s' if len(items) > 1 else ''} {_joined(items)}"
+
+
+def _joined(items: Sequence[object]) -> str:
+    text = ", ".join(map(str, items[:_LISTED_MAX]))
+    return f"{text} and {len(items) - _LISTED_MAX:,} more" if len(items) > _LISTED_MAX else text

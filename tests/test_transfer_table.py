@@ -1,0 +1,134 @@
+"""Tables of transfers to pay, as offices save them."""
+
+from __future__ import annotations
+
+import gzip
+import io
+
+import openpyxl
+import pytest
+
+from consensus.text_files import workbooks
+from consensus.text_files.transfer_table import TableError, read
+from tests.test_workbooks import edited, workbook
+
+HEADER = ["from", "to", "amount"]
+ROWS = [[5, 60, 1400], [5, 4100, 9]]
+
+
+def transfers(data):
+    table = read(data.encode() if isinstance(data, str) else data, 100)
+    return [list(row) for row in zip(table.senders, table.receivers, table.amounts, strict=True)]
+
+
+def changed(rows, change):
+    book = openpyxl.load_workbook(io.BytesIO(workbook(rows)))
+    change(book.worksheets[0])
+    file = io.BytesIO()
+    book.save(file)
+    return file.getvalue()
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        "5,60,1400\n5,4100,9",
+        ",5,60,1400,\n,5,4100,9,\n",
+        "Payer,Payee,Amount (EUR)\n5,60,1400\n5,4100,9\n",
+        "Sum,To Account,From Account No.\n1400,60,5\n9,4100,5\n",
+        "source,from,to,value,amount\n1,5,60,2,1400\n1,5,4100,2,9\n",
+        "Wages,,\nTotal,2,1409\n,,\nfrom,to,amount\n5,60,1400\n,,\n5,4100,9\n",
+        "from,to,amount,,\n5,60,1400,,\n5,4100,9,,late\n",
+        'from,to,amount\n5,60,"1,400.00"\n5,4100,9\n',
+        'from,to,amount\n5,60,"$1,400"\n5,"4,100",$9.00\n',
+        "from;to;amount\n5;60;1.400 €\n5;4100;9,00 €\n".encode("cp1252"),
+        "from;to;amount\n5;60;CHF 1'400.00\n5;4100;9.0000\n",
+        "from\tto\tamount\r\n5\t60\t1\u202f400\r\n5\t4100\t9.000000000000002\r\n".encode("utf-16"),
+        gzip.compress(b"sep=;\n5;60;1400\n5;4100;9\n"),
+        workbook([["Wages"], [], [None, *HEADER, "note"], *([None, *row] for row in ROWS)]),
+        changed(ROWS, lambda sheet: setattr(sheet["XFD1"], "number_format", "0.00")),
+        changed(ROWS, lambda sheet: setattr(sheet["A1048576"], "number_format", "0.00")),
+        edited(workbook(ROWS), b"<v>1400</v>", b"<v>1400.0000000000002</v>"),
+    ],
+    ids=lambda data: "workbook" if data[:2] == b"PK" else None,
+)
+def test_forms_of_the_same_transfers(data):
+    assert transfers(data) == ROWS
+
+
+@pytest.mark.parametrize(
+    "amount",
+    [
+        "12.50", "1,200", "1.200", "0.500", "1.2E+03", "0x10", "12 MIO", "12€50", "2²", "(12)", "12-",
+        "1,20,0", "1 20", "12%", "", "#REF!", "9" * 5000,
+    ],
+    ids=lambda amount: amount[:10],
+)  # fmt: skip
+def test_amount_that_is_not_plainly_whole_is_refused(amount):
+    with pytest.raises(TableError, match="line 3: amount") as refusal:
+        transfers(f"from;to;amount\n1;2;3\n1;2;{amount}\n")
+    assert refusal.value.line == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "fact"),
+    [
+        ("1;2;3.00\n1;2;3,00\n1;2;1,200\n", 3, "1200"),
+        ("1;2;3.00\n1;2;1.000\n", 2, "1000"),
+        ("1;2;$3\n1;2;€3\n", 2, "€3"),
+        ("1;$2;3\n", 1, "receiver"),
+        ("from,to,amount\n1,2,1,200.00\n", 2, "4 cells"),
+        ("from,to,amount,\n1,2,1,200\n", 2, "4 cells"),
+        ("from,to,amount,note\n1,2,1,200,\n", 2, "5 cells"),
+        ("from,to,amount,year\n1,300,2026\n", 2, "3 cells"),
+        ("1,2,3,4\n", 1, "header"),
+        (",1,2,3\n4,5,6,7\n", 2, "header"),
+        ("from,to,amount\n1,2,3\nTotal,,3\n", 3, "total"),
+        ("from,to,amount\n1,2,3\nfrom,to,amount\n1,2,3\n", 3, "sender"),
+        ("1,2,3\nfrom,to,amount\n1,2,3\n", 2, "sender"),
+        ("1,2,x\nfrom,to,amount\n1,2,3\n", 1, "amount"),
+        ("Wages\nZahler,Empfänger,Betrag\n1,2,3\n", 2, "Zahler"),
+        ("account,counterparty,amount\n1,2,3\n", 1, "sender"),
+        ("payer,debtor,payee,amount\n1,2,3,4\n", 1, "debtor"),
+        ("from,to,amount (thousands)\n1,2,3\n", 1, "thousands"),
+        ('from,to,amount\n1,2,"3\n1,2,3\n', 2, "quote"),
+        ("from,to,amount\n", None, "none"),
+        ("", None, "none"),
+        ("1,2,3\n" * 101, None, "more"),
+        ("%PDF-1.7", None, "PDF"),
+    ],
+)
+def test_refusal_names_the_line(text, line, fact):
+    with pytest.raises(TableError, match=fact) as refusal:
+        transfers(text)
+    assert refusal.value.line == line
+
+
+def test_table_keeps_the_lines_and_cells_of_its_file():
+    table = read(b'Wages\n\nNote;To;From;Amount;Status\n"a\nb";2;1;3,00;committed\n\nc;5;4;6; \n', 2)
+    assert (table.lines, table.places, table.separator) == ([4, 7], (2, 1, 3), ";")
+    assert table.header == ["Note", "To", "From", "Amount", "Status"]
+    assert table.rows[0] == ["a\nb", "2", "1", "3,00", "committed"]
+    assert (table.column("status"), table.column("date")) == (["committed", ""], None)
+    assert [(remark.kind, remark.lines) for remark in table.remarks] == [("title", [1])]
+    table.refuse_hidden_rows()
+
+
+def test_hidden_rows_are_kept_and_named():
+    rows = [[*HEADER, "note"], [1, 2, 3, "two\nlines"], *ROWS]
+    table = read(changed(rows, lambda sheet: setattr(sheet.row_dimensions[3], "hidden", True)), 3)
+    assert (table.lines, table.amounts, table.rows[2]) == ([2, 3, 4], [3, 1400, 9], ["5", "4100", "9", ""])
+    assert [(remark.kind, remark.lines) for remark in table.remarks] == [("hidden", [3])]
+    with pytest.raises(TableError, match="row 3"):
+        table.refuse_hidden_rows()
+
+
+def test_sheets_that_are_not_read_are_named():
+    (remark,) = read(workbook(ROWS, ROWS, [], hidden=[0]), 2).remarks
+    assert (remark.kind, "'s0'" in remark.text, "'s2'" in remark.text) == ("sheet", True, False)
+
+
+def test_workbook_over_the_limit_is_not_read_to_its_end(monkeypatch):
+    monkeypatch.setattr(workbooks, "CELLS_MAX", 3 * 200)
+    with pytest.raises(TableError, match="1 to 10 transfers"):
+        read(workbook(ROWS * 200), 10)
