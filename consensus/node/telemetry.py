@@ -183,6 +183,8 @@ class Telemetry:
         loop = asyncio.get_running_loop()
         period_s = watcher.period_s if self._sampler.includes_all() else max(watcher.period_s, BUSY_PERIOD_S)
         watcher.timer = loop.call_later(_aligned_delay_s(period_s), self._send_report, watcher)
+        if self.level >= 0 and self._window_timer is None:
+            self._catch_up_window()
         events, watcher.events = watcher.events, []
         dropped, watcher.dropped = watcher.dropped, 0
         status = self._read_status()
@@ -303,6 +305,16 @@ class Telemetry:
         self._window_started_s = time.monotonic()
         self._schedule_window_close()
 
+    def _catch_up_window(self) -> None:
+        """Report transactions that no timed reply has started a window for, such as those of bulks.
+
+        Otherwise they would pile up, and be counted as the traffic of the next window.
+        """
+        if self._read_totals() == self._totals_at_window_start:
+            self._window_started_s = time.monotonic()
+        else:
+            self._close_window()
+
     def _schedule_window_close(self) -> None:
         delay_s = _aligned_delay_s(WINDOW_MS / 1e3)
         self._window_timer = asyncio.get_running_loop().call_later(delay_s, self._close_window)
@@ -337,7 +349,7 @@ class Telemetry:
         if has_traffic:
             self._record_window(tx_counts)
         elif self.level < 1:
-            # At level 0, an idle node runs no timer. The next reply starts a new window.
+            # At level 0, an idle node runs no timer. The next reply or report starts a new window.
             return
         self._start_window()
 

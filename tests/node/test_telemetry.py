@@ -111,6 +111,28 @@ async def test_idle_node_runs_no_window_timer(bank: Bank) -> None:
     await watcher.operator.close()
 
 
+async def test_bulks_are_counted_when_they_run_and_not_when_a_page_opens(bank: Bank) -> None:
+    leader = await bank.leader()
+    watcher = Watcher(bank, leader)
+    await watcher.operator.call("watch", hz=50.0, level=0)
+    client = BankClient(bank.topology, SECRET)
+    await client.start()
+    await until(lambda: bank.nodes[leader].node.telemetry._window_timer is None)
+    await client.transfer_many([1, 2] * 4, [2, 1] * 4, [1] * 8, deadline_s=15.0)
+    await client.close()
+
+    def committed() -> int:
+        return sum(
+            event["tx"]["committed"] for event in watcher.events if event["k"] == "agg" and "tx" in event
+        )
+
+    await until(lambda: committed() == 8)
+    await watcher.operator.call("watch", hz=50.0, level=1)
+    await until(lambda: any("links" in event for event in watcher.events))
+    assert committed() == 8
+    await watcher.operator.close()
+
+
 async def test_heartbeats_alone_are_counted_over_longer_windows(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, leader)
