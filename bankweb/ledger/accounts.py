@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-from typing import Any, Final
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, TypeVar
 
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import OpenApiParameter
@@ -25,7 +26,7 @@ from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import VERSION_UNKNOWN, ReadValues
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import AccountId
+from consensus.protocol.types import AccountId, NodeId
 from consensus.trace.words import in_words
 
 FROM: Final = Param("from", "int", "First account of the range.", default=1, least=1)
@@ -59,6 +60,11 @@ POSITION_HEADER: Final = OpenApiParameter(
 )
 _ACCOUNT_VERSION_PAIR: Final = re.compile(r"([0-9]{1,18})=([0-9]{1,18})", re.ASCII)
 POSITION_BYTES_MAX: Final = 2_500
+WHOLE_ATTEMPTS: Final = 12
+WHOLE_PAUSE_S: Final = 0.02
+
+Bounds = dict[str, AccountId]
+Part = TypeVar("Part")
 
 
 class Accounts(BankView):
@@ -71,48 +77,58 @@ class Accounts(BankView):
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Lists balances from each leader's applied state. For a linearizable read, read a single account."""
         query = read_query(request, FROM, TO, CURSOR, LIMIT)
-        last_account, limit = min(query["to"] or INT64_MAX, topology().accounts), query["limit"]
-        after_account = max(query["from"] - 1, query["cursor"] or 0)
-        owners = _possible_owners(after_account + 1, min(last_account, after_account + limit))
-        nodes = [best_node(owner.id) for owner in owners]
-        node_replies = await asyncio.gather(
-            *(connections().call(node, "accounts", after=after_account, limit=limit) for node in nodes)
-        )
-        # A node that truncates its reply sets `next` and omits all accounts above that number. So the merged
-        # list is complete only up to the lowest `next`.
-        complete_up_to = min(
-            (reply["next"] for reply in node_replies if reply["next"] is not None), default=last_account
-        )
-        rows = [
-            _account_row(owner, number, *values)
-            for owner, reply in zip(owners, node_replies, strict=True)
-            for number, *values in reply["accounts"]
-            if after_account < number <= min(complete_up_to, last_account)
-        ]
-        rows = sorted(rows, key=lambda row: row["id"])[:limit]
-        has_more = bool(rows) and rows[-1]["id"] < last_account
-        next_cursor = rows[-1]["id"] if has_more else None
-        return answer(page_body(request, rows, next_cursor))
+        last_account = min(query["to"] or INT64_MAX, topology().accounts)
+        first = max(query["from"], (query["cursor"] or 0) + 1)
+        last = min(last_account, first + query["limit"] - 1)
+
+        async def read(node: NodeId, owner: Cluster, _: Bounds) -> list[dict[str, Any]]:
+            reply = await connections().call(node, "accounts", after=first - 1, limit=query["limit"])
+            return [_account_row(owner, *row) for row in reply["accounts"] if first <= row[0] <= last]
+
+        def is_whole(parts: list[list[dict[str, Any]]]) -> bool:
+            return sorted(row["id"] for part in parts for row in part) == list(range(first, last + 1))
+
+        parts = await _from_owners(first, last, read, is_whole)
+        rows = sorted((row for part in parts for row in part), key=lambda row: row["id"])
+        return answer(page_body(request, rows, last if rows and last < last_account else None))
 
 
-def _possible_owners(first: AccountId, last: AccountId) -> list[Cluster]:
-    """The clusters that may own an account from ``first`` to ``last``, sorted by their initial ranges."""
+async def _from_owners(
+    first: AccountId,
+    last: AccountId,
+    read: Callable[[NodeId, Cluster, Bounds], Awaitable[Part]],
+    is_whole: Callable[[list[Part]], bool],
+) -> list[Part]:
+    """Each cluster's part of the accounts ``first`` to ``last``, read until the parts make up the whole.
+
+    They may not: an account that is moving has no owner for a moment, and the site hears of a move late.
+
+    Raises:
+        Problem: a cluster cannot be reached, or a move does not end (503).
+    """
     if first > last:
         return []
-    # Leave out the clusters whose initial range is empty.
-    owners = [cluster for cluster in topology().clusters if cluster.first_account <= cluster.last_account]
-    # Once any account has moved between clusters, a cluster may own accounts outside its initial range.
-    if not has_any_account_moved():
-        owners = [
-            cluster for cluster in owners if cluster.first_account <= last and cluster.last_account >= first
-        ]
-    return sorted(owners, key=lambda cluster: cluster.first_account)
+    for attempt in range(WHOLE_ATTEMPTS):
+        owners = _possible_owners(first, last, may_have_moved=attempt > 0 or has_any_account_moved())
+        nodes = [best_node(owner.id) for owner, _ in owners]
+        parts = await asyncio.gather(*(read(node, *owner) for node, owner in zip(nodes, owners, strict=True)))
+        if is_whole(parts):
+            return parts
+        await asyncio.sleep(WHOLE_PAUSE_S * attempt)
+    raise Problem("unavailable", f"some of the accounts {first} to {last} are on their way between clusters")
 
 
-def _range_within(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
-    if has_any_account_moved():
-        return {"from": first, "to": last}
-    return {"from": max(first, owner.first_account), "to": min(last, owner.last_account)}
+def _possible_owners(
+    first: AccountId, last: AccountId, *, may_have_moved: bool
+) -> list[tuple[Cluster, Bounds]]:
+    """After a move, any cluster may own any account, even one that was added without accounts."""
+    if may_have_moved:
+        return [(cluster, {"from": first, "to": last}) for cluster in topology().clusters]
+    ranges = [
+        (cluster, {"from": max(first, cluster.first_account), "to": min(last, cluster.last_account)})
+        for cluster in topology().clusters
+    ]
+    return [(cluster, bounds) for cluster, bounds in ranges if bounds["from"] <= bounds["to"]]
 
 
 def _account_row(
@@ -131,15 +147,17 @@ class AccountSummary(BankView):
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Summarises a range from each leader's applied state.
 
-        The clusters are read independently, so the result is not a consistent snapshot.
+        The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
         """
         query = read_query(request, FROM, TO)
         first, last = query["from"], min(query["to"] or INT64_MAX, topology().accounts)
-        range_by_node = {
-            best_node(owner.id): _range_within(owner, first, last) for owner in _possible_owners(first, last)
-        }
-        calls = [connections().call(node, "summary", **bounds) for node, bounds in range_by_node.items()]
-        cluster_summaries = [summary for summary in await asyncio.gather(*calls) if summary["count"]]
+        parts = await _from_owners(
+            first,
+            last,
+            lambda node, _, bounds: connections().call(node, "summary", **bounds),
+            lambda parts: sum(part["count"] for part in parts) == last - first + 1,
+        )
+        cluster_summaries = [summary for summary in parts if summary["count"]]
         body = {
             "count": sum(summary["count"] for summary in cluster_summaries),
             "min": min((summary["min"] for summary in cluster_summaries), default=None),

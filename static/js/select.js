@@ -204,7 +204,8 @@ export function rangeWords(state, { id, first, last }) {
   const moved = Object.entries(state.owners ?? {}).map(([account, [owner]]) => [Number(account), owner]);
   const movedOut = moved.filter(([account, owner]) => isInRange(account) && owner !== id).length;
   const movedIn = moved.filter(([account, owner]) => !isInRange(account) && owner === id).length;
-  return [`accounts ${first}–${last}`, movedOut && `${count(movedOut)} moved out`, movedIn && `${count(movedIn)} moved in`]
+  const range = first <= last ? `accounts ${first}–${last}` : "began without accounts";
+  return [range, movedOut && `${count(movedOut)} moved out`, movedIn && `${count(movedIn)} moved in`]
     .filter(Boolean).join(", ");
 }
 

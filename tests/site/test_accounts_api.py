@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import gc
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.control import Telemetry
@@ -181,24 +183,25 @@ async def test_no_node_is_called_if_a_cluster_is_unreachable(site: Site, nodes: 
     gc.collect()  # a call that was created but never awaited now raises a warning, which fails the test
 
 
+def make_handlers(owned_ids: list[int]) -> dict[str, Any]:
+    def accounts(after: int, limit: int) -> dict[str, Any]:
+        rows = [[account, 10, 0, int(account in (5, 40))] for account in owned_ids if account > after]
+        return {
+            "applied": 7,
+            "accounts": rows[:limit],
+            "next": rows[limit - 1][0] if rows[limit:] else None,
+        }
+
+    def summary(**bounds: int) -> dict[str, Any]:
+        count = sum(bounds["from"] <= account <= bounds["to"] for account in owned_ids)
+        return {"count": count, "min": 10, "max": 10, "total": 10 * count}
+
+    return {"accounts": accounts, "summary": summary}
+
+
 async def test_moved_accounts_are_listed_and_counted_in_their_new_cluster(site: Site, nodes: Workers) -> None:
     """Account 5 has moved to cluster 2, and account 40 to cluster 1."""
     from bankweb.orchestration.node_connections import connections
-
-    def make_handlers(owned_ids: list[int]) -> dict[str, Any]:
-        def accounts(after: int, limit: int) -> dict[str, Any]:
-            rows = [[account, 10, 0, int(account in (5, 40))] for account in owned_ids if account > after]
-            return {
-                "applied": 7,
-                "accounts": rows[:limit],
-                "next": rows[limit - 1][0] if rows[limit:] else None,
-            }
-
-        def summary(**bounds: int) -> dict[str, Any]:
-            count = sum(bounds["from"] <= account <= bounds["to"] for account in owned_ids)
-            return {"count": count, "min": 10, "max": 10, "total": 10 * count}
-
-        return {"accounts": accounts, "summary": summary}
 
     cluster_1_accounts, cluster_2_accounts = {*range(1, 31), 40} - {5}, {*range(31, 61), 5} - {40}
     for node, worker in nodes.items():
@@ -215,6 +218,34 @@ async def test_moved_accounts_are_listed_and_counted_in_their_new_cluster(site: 
         (account, 1 if account in cluster_1_accounts else 2) for account in range(1, 61)
     ]
     assert (await site.get("/api/accounts/summary/?to=10")).json["count"] == 10
+
+
+async def test_cluster_that_began_without_accounts_is_asked_before_the_site_hears_of_a_move(
+    site: Site, nodes: Workers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.ledger import accounts
+
+    first, second = accounts.topology().clusters
+    grown = [replace(first, last_account=60), replace(second, first_account=61, last_account=60)]
+    monkeypatch.setattr(accounts, "topology", lambda: SimpleNamespace(accounts=60, clusters=grown))
+    for node, worker in nodes.items():
+        worker.answers |= make_handlers([n for n in range(1, 61) if (n % 3 > 0) == (node < 4)])
+    rows = (await site.get("/api/accounts/?limit=100")).json["results"]
+    assert [(row["id"], row["cluster"]) for row in rows] == [(n, 1 if n % 3 else 2) for n in range(1, 61)]
+    summary = (await site.get("/api/accounts/summary/")).json
+    assert (summary["count"], summary["total"]) == (60, 600)
+
+
+@pytest.mark.parametrize("path", ["/api/accounts/", "/api/accounts/summary/"])
+@pytest.mark.parametrize("owned", [[*range(1, 30)], [*range(1, 32)]], ids=["no owner", "two owners"])
+async def test_account_between_two_clusters_is_neither_lost_nor_doubled(
+    site: Site, nodes: Workers, monkeypatch: pytest.MonkeyPatch, path: str, owned: list[int]
+) -> None:
+    monkeypatch.setattr("bankweb.ledger.accounts.WHOLE_PAUSE_S", 0)
+    monkeypatch.setattr("bankweb.ledger.accounts.has_any_account_moved", lambda: True)
+    for node, worker in nodes.items():
+        worker.answers |= make_handlers(owned if node < 4 else [*range(31, 61)])
+    assert (await site.get(path)).status == 503
 
 
 async def test_replicas_distinguish_failed_from_unreachable_nodes(site: Site, nodes: Workers) -> None:
