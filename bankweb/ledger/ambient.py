@@ -4,7 +4,7 @@ The transfers use a few accounts near the end of each cluster's range. The riche
 account runs empty. The transaction ids start with ``types.AMBIENT_PREFIX``.
 
 The traffic pauses during experiments (such as benchmarks) and while there is a lot of other traffic. It skips
-clusters that do not answer.
+clusters that do not answer, and accounts that somebody has just used by hand.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from bankweb import store
 from bankweb.identity import action_log
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Switch
+from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import Listener, connections
@@ -194,7 +195,9 @@ class Ambient(Listener):
             await asyncio.sleep(next_send_at - time.monotonic())
             self._announce_mode(*self._current_mode())
             if self.mode == ON and len(self._jobs) <= IN_FLIGHT_MAX:
-                self._jobs.start(self._transfer(*self._pick_accounts()))
+                sender, receiver = self._pick_accounts()
+                if sender not in spared() and receiver not in spared():
+                    self._jobs.start(self._transfer(sender, receiver))
 
     def _current_mode(self) -> tuple[str, str]:
         running_experiments = experiments().holders

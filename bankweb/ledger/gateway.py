@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 from django.conf import settings
 
+from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
@@ -141,6 +142,7 @@ class Gateway:
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id."""
+        spared().note(legs[::2])
         client = await self.client()
         with _client_errors_as_problems():
             return await client.submit(legs, tx_id=tx_id, keep=keep)

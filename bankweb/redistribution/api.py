@@ -89,7 +89,7 @@ class RedistributionDetail(BankView):
 
 
 class RedistributionCommand(BankView):
-    @documented("Control a redistribution", schemas.Redistribution, errors=(404, 409))
+    @documented("Control a redistribution", schemas.Redistribution, errors=(404, 409, 503))
     async def post(self, request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
         """Applies, pauses, resumes, aborts or rolls back a redistribution.
 

@@ -29,7 +29,7 @@ def summary(row: Redistribution) -> dict[str, Any]:
         "id": row.key,
         "plan": row.digest,
         "status": row.status,
-        "reason": row.reason or None,
+        "reason": row.reason or (execution and execution.obstacle) or None,
         "origin": row.origin,
         "undoes": row.undoes or None,
         "actor": row.actor,
@@ -67,7 +67,7 @@ def _state_and_step(
         return "move", "measuring" if execution is not None and execution.phase == "verify" else "moving"
     if row.started is not None:
         return "result" if row.status == DONE else "move", "over"
-    return "groups" if row.before and row.cause != "too_little" else "traffic", "over"
+    return "groups" if row.before and row.cause not in ("too_little", "down") else "traffic", "over"
 
 
 def detail(row: Redistribution) -> dict[str, Any]:

@@ -17,9 +17,10 @@ from bankweb.redistribution.conditions import conditions
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
+from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.planning import trace
-from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED
+from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED, RUNNING
 from bankweb.redistribution.traffic import ask, gatherer, loads, now_ms, without_ambient
 from bankweb.runs.jobs import CRASHED
 from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
@@ -60,6 +61,7 @@ class Execution:
         self._transfers: list[list[int]] | None = plan.get("transfers")
         """The few transfers that the plan is for, if it is such a plan."""
         moves = [AccountMove(*move[:3]) for move in plan["moves"]]
+        self._clusters = {cluster for move in moves for cluster in (move.source, move.target)}
         self.mover = Mover(
             topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0
         )
@@ -67,6 +69,16 @@ class Execution:
             self.mover.pause()
         elif row.status == ABORTED:
             self.mover.abort()
+
+    @property
+    def obstacle(self) -> str:
+        """Why it cannot go on or end; "" if it can."""
+        down = outage(self._clusters) if self.phase == "migrate" else ""
+        if not down or self.mover.state == PAUSED:
+            return ""
+        if self.mover.state == ABORTED:
+            return f"{down}, and has to tell how its last batch ended"
+        return f"{down}, and the moves wait for it"
 
     def start_load(self) -> bool:
         """Start the own load, if the plan is to be measured with it. Returns whether it has just begun."""
@@ -133,6 +145,10 @@ class Execution:
         while True:
             if is_outlived(row):  # a paused mover would not notice
                 raise BankResetError
+            if self.obstacle:
+                await self.load.stop()
+            elif self.mover.state == RUNNING:
+                self.start_load()
             await traffic.gather()
             cross_shard_pct, _count = traffic.cross_shard_share(span_s=2.0)
             elapsed_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)

@@ -29,7 +29,7 @@ class Redistribution(models.Model):
     created = models.DateTimeField()
     started = models.DateTimeField(null=True)
     ended = models.DateTimeField(null=True)
-    incarnation = models.IntegerField(null=True)
+    incarnation = models.BigIntegerField(null=True)
     """The incarnation of the bank in which it started; null if that is not known."""
     options = models.JSONField(default=dict)
     before = models.JSONField(null=True)
@@ -112,7 +112,7 @@ class Trigger(models.Model):
 class Reset(models.Model):
     """The last reset of the bank that the site has noticed. There is one row."""
 
-    incarnation = models.IntegerField(primary_key=True)
+    incarnation = models.BigIntegerField(primary_key=True)
     """The number of the incarnation that the reset started."""
     at = models.DateTimeField()
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
+from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import TRANSFERS_PER_TRADER, OwnLoad
 from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms, without_ambient
 
@@ -110,7 +111,9 @@ class Observing:
         deadline, reachable_ms = now() + self._wait_s, 0.0
         while True:
             self.outlook, sample = await outlook_unless_load_starting(self._seed)
-            # The own load gets nowhere if a cluster is down. Its rate must tell, but not that of one moment.
+            if self._own_load is not None and outage():
+                return sample
+            # The own load may get nowhere, as on cut links. Its rate must tell, but not that of one moment.
             is_own = self._bring_own_traffic()
             has_own_load = is_own and now_ms() - max(loads().flowing_ms, reachable_ms) < 1_000 * PATIENCE_S
             eta_s = self.outlook.eta_s

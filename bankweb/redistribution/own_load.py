@@ -1,6 +1,7 @@
 """The traffic that a redistribution brings if the bank has too little: transfers inside communities.
 
-The site sends them itself, so they start at once and never outlive it.
+The site sends them itself, so they start at once and never outlive it. They leave out the accounts
+that somebody has just used by hand.
 """
 
 from __future__ import annotations
@@ -11,8 +12,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from bankweb.ledger import gateway
+from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution.traffic import loads
+from bankweb.redistribution.traffic import gatherer, loads
 from bankweb.runs.jobs import Jobs
 from consensus.client.bank import BankClient
 from consensus.client.results import REFUSED, UNKNOWN
@@ -45,6 +47,8 @@ class OwnLoad:
 
     def start(self) -> None:
         if not self.is_running:
+            # Shells and programs do not send through the site, but the nodes know their transfers.
+            spared().note((gatherer().few_transfers().accounts + 1).tolist())
             loads().begin_own()
             self._jobs.start(_send())
 
@@ -71,6 +75,8 @@ async def _send_in_turn(client: BankClient, transfers: Iterator[list[int]], ends
     now = asyncio.get_running_loop().time
     while now() < ends_at:
         payer, payee = next(transfers)
+        if payer in spared() or payee in spared():
+            continue
         result = await client.submit((payer, -1, payee, 1))
         if result.outcome in (REFUSED, UNKNOWN):
             await asyncio.sleep(BACKOFF_S)

@@ -14,7 +14,7 @@ VERTICES_MAX: Final = 1_000
 PINS_MAX: Final = 5_000
 SIZE: Final = 1_000
 """The width and height of the picture, in SVG units."""
-HUES: Final = 6
+HUES: Final = 12
 """The number of colours; further parts repeat them."""
 GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))
 """The golden angle in radians. Turning by it from dot to dot fills a disc evenly."""

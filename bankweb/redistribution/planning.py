@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
+from bankweb.ledger.spared import spared
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions, set_throughput
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import Observing, current_load
+from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.records import ABORTED, PLANNED, REFUSED
 from bankweb.redistribution.traffic import coverage_of, gatherer, loads, now_ms, without_ambient
@@ -133,6 +135,9 @@ class Planning:
             plan = await self._plan_given(sample, self._given)
         elif self._traffic == FEW:
             plan, cause = await _plan_few(sample), "together" if sample.count else "too_little"
+        elif (self._traffic == AUTO or refusal_of(sample)) and (down := outage()):
+            reason = f"{down}, so the traffic is not complete"
+            plan, cause = _refused_plan(reason, gatherer().figures_of(sample)), "down"
         elif refusal := refusal_of(sample):
             plan, cause = _refused_plan(refusal, gatherer().figures_of(sample)), "too_little"
         else:
@@ -140,7 +145,8 @@ class Planning:
             options = {
                 name: self.row.options[name] for name in PARTITIONER_OPTIONS if name in self.row.options
             }
-            options["locked"] = sorted(account - 1 for account in self._locked)
+            locked = self._locked | (spared().accounts() if self.row.own_traffic else set())
+            options["locked"] = sorted(account - 1 for account in locked)
             plan, self._events = await make_plan(sample, placement, options, self._on_search_event)
             if plan["status"] == "refused":
                 cause = picture.verdict if picture.verdict in CAUSES else ""

@@ -111,7 +111,7 @@ class Redistribution(Body):
     id: str
     plan: Annotated[str, about("Digest of the moves.")]
     status: Literal["planning", "planned", "refused", "running", "paused", "done", "aborted", "failed"]
-    reason: Annotated[str | None, about("Why it was refused, or failed.")]
+    reason: Annotated[str | None, about("Why it was refused, or failed, or cannot go on.")]
     origin: Literal["hand", "automatic", "rollback"]  # "hand": requested by a user
     undoes: Annotated[str | None, about("Id of the redistribution that a rollback undoes.")]
     actor: str
@@ -129,7 +129,9 @@ class Redistribution(Body):
     continues: Annotated[bool, about("It is planned, and is about to be applied without a request.")]
     own_traffic: Annotated[bool, about("The site sends the transfers that it is planned and measured with.")]
     method: Annotated[str | None, about("What found the placement.")]
-    cause: Annotated[Literal["too_little", "no_groups", "hubs", "together"] | None, about("Of a refusal.")]
+    cause: Annotated[
+        Literal["too_little", "no_groups", "hubs", "together", "down"] | None, about("Of a refusal.")
+    ]
     ours: Annotated[OurFigures | None, about("For an uploaded partition: to compare with `predicted`.")]
 
 

@@ -24,6 +24,7 @@ from bankweb.redistribution import exchange, records
 from bankweb.redistribution.execution import OUTLIVED, Execution, experiment, is_outlived
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.planning import AUTO, RECORDED, Planning, trace
 from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED, PLANNED, PLANNING, RUNNING
@@ -110,6 +111,8 @@ class Redistributions:
         traffic = row.options.get("traffic", RECORDED)
         if traffic != RECORDED and len(topology().clusters) == 1:
             raise Problem("conflict", "this bank has one cluster, so no transfer crosses clusters")
+        if (traffic == AUTO or rest_s is not None) and (down := outage()):
+            raise Problem("unavailable", f"{down}, and a redistribution needs every cluster")
         if traffic == AUTO or rest_s:  # before any load is sent, and while there is someone to tell
             experiments().reserve_or_refuse(experiment(row))
         self.planning = planning
@@ -164,17 +167,20 @@ class Redistributions:
                 "conflict", f"this redistribution is {row.status}; only a planned one can be applied"
             )
         await gatherer().refresh_placement()
-        if not _starts_from_here(records.unpacked(row.plan)["moves"]):
+        moves = records.unpacked(row.plan)["moves"]
+        if not _starts_from_here(moves):
             raise Problem("conflict", "accounts have moved since this plan was made; make a new one")
+        _require_clusters(moves)
         self._require_idle(unless_resting=row)
         entry = action_log.entry(actor, "redistribution-apply", {"id": row.key, "moves": row.total}, "begun")
         await carry_out_decision(self._begin(row, partial(records.begin, row, entry)))
 
     async def rollback(self, row: Redistribution, actor: str) -> Redistribution:
-        """Move the accounts of ``row`` back, latest first, as a new redistribution.
+        """Move back the accounts that are where ``row`` put them, latest first, as a new redistribution.
 
         Raises:
-            Problem: ``row`` is still running or moved nothing, or the bank is in use (409).
+            Problem: ``row`` is still running or has no such account, or the bank is in use (409); a cluster
+                is down (503).
         """
         from consensus.redistribution.picture import taken_back  # it needs NumPy
 
@@ -183,11 +189,18 @@ class Redistributions:
             raise Problem("conflict", "only a finished redistribution that has moved accounts can be undone")
         if is_outlived(row):
             raise Problem("conflict", f"{OUTLIVED}, so it cannot be taken back")
+        batches = await records.parts_of(row)
+        await gatherer().gather(fresh_s=0.0)
+        placement = gatherer().placement
         moves = [
             [account, batch.target, batch.source, 0, 0, 0, 0]  # no counts explain such a move
-            for batch in reversed(await records.parts_of(row))
+            for batch in reversed(batches)
             for account in reversed(batch.moved)
+            if placement.owner(account) == batch.target
         ]
+        if not moves:
+            raise Problem("conflict", "already taken back: none of its accounts is still where it put them")
+        _require_clusters(moves)
         plan = {"moves": moves, "table": [], "method": "rollback"}
         if transfers := records.unpacked(row.plan).get("transfers"):
             plan["transfers"] = transfers
@@ -195,9 +208,7 @@ class Redistributions:
         back.status, back.started, back.undoes = RUNNING, records.now(), row.key
         back.total, back.plan, back.method = len(moves), records.packed(plan), "rollback"
         back.own_traffic = row.own_traffic
-        await gatherer().refresh_placement()
-        placement = gatherer().placement
-        if _starts_from_here(moves):
+        if len(moves) == row.moved:
             back.before, back.predicted = row.observed, row.before
         if row.picture is not None:
             picture = taken_back(records.unpacked(row.picture), placement.blocks, moves, back.before)
@@ -282,6 +293,7 @@ class Redistributions:
         {"pause": mover.pause, "resume": mover.resume, "abort": mover.abort}[command]()
         if mover.state == PAUSED:
             experiments().release_bank(experiment(row))
+        if mover.state in (PAUSED, ABORTED):
             await execution.load.stop()
         elif must_reserve_bank and mover.state == RUNNING:
             execution.start_load()
@@ -347,6 +359,11 @@ def _new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redis
 def _starts_from_here(moves: list[list[int]]) -> bool:
     placement = gatherer().placement
     return all(placement.owner(account) == source for account, source, *_ in moves)
+
+
+def _require_clusters(moves: list[list[int]]) -> None:
+    if down := outage({cluster for move in moves for cluster in move[1:3]}):
+        raise Problem("unavailable", f"{down}, so nothing was moved; try again when it is back")
 
 
 async def _store_plan(row: Redistribution, values: dict[str, Any]) -> None:

@@ -3,8 +3,9 @@
 Ring buffers hold this node's most recent transactions and reads, without sampling. Their size is fixed, so
 heavier traffic means a shorter history. The data stays on the node until the planner requests it.
 
-A transaction is recorded by the leader that receives it from the client. For a cross-cluster transaction,
-that is the leader of the coordinating cluster. A retry counts as another transaction.
+A transaction is recorded by the leader that answers it. For a cross-cluster transaction, that is the leader
+of the coordinating cluster. An attempt that is refused, or aborted for a reason that passes, is not recorded:
+the client sends it again.
 
 A *pair* is a transaction with two accounts, and a *set* is one with more. Entries have no timestamps.
 Instead, the node periodically stores the time and the write position of each buffer (``marks``).
@@ -18,13 +19,13 @@ from array import array
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from heapq import nlargest
-from itertools import islice
+from itertools import compress, islice
 from typing import Any, Final
 
 from consensus.protocol.messages.bulk import Bulk
-from consensus.protocol.messages.client import ReadItem
+from consensus.protocol.messages.client import ReadItem, Refused, Replies, Status
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.types import LEGS_MAX, AccountId
+from consensus.protocol.types import LEGS_MAX, AccountId, SessionId
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 
 PAIR_CAPACITY: Final = 1 << 17
@@ -42,6 +43,15 @@ ACCOUNT_BITS: Final = 32
 The first account is usually the payer, but the planner does not depend on that.
 """
 TOP_ACCOUNT_COUNT: Final = 10
+UNANSWERED_MAX: Final = 1 << 16
+"""A connection's unanswered requests are forgotten beyond this number; only a faulty client has so many."""
+_LASTING: Final = (
+    Status.COMMITTED,
+    Status.INSUFFICIENT_FUNDS,
+    Status.UNKNOWN_ACCOUNT,
+    Status.CONDITION_FAILED,
+)
+_IS_LASTING: Final = bytes(status in _LASTING for status in range(256))
 
 Position = tuple[int, int, int]
 """The write positions of the three buffers: the numbers of (pairs, sets, read accounts) added so far."""
@@ -111,6 +121,38 @@ class AccessRecords:
         self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS_MAX)
         """Each mark is a time followed by the positions of pairs, sets and reads."""
         self._next_mark_us = 0
+        self._unanswered: dict[int, dict[SessionId, dict[int, Item | Bulk]]] = {}
+        """By connection, session and number."""
+
+    def expect(self, connection: int, session: SessionId, requests: Iterable[Item | Bulk]) -> None:
+        waiting = self._unanswered.setdefault(connection, {}).setdefault(session, {})
+        if len(waiting) > UNANSWERED_MAX:
+            waiting.clear()
+        for request in requests:
+            waiting[request.number] = request
+
+    def answered(self, connection: int, message: Replies | Refused, now_us: int) -> None:
+        """Record the expected requests that ``message`` ends for good."""
+        sessions = self._unanswered.get(connection, {})
+        waiting = sessions.get(message.session)
+        if waiting is None:
+            return
+        requests = [waiting.pop(number, None) for number in message.numbers]
+        if not waiting or not requests:  # a refusal without numbers is for all
+            del sessions[message.session]
+        if type(message) is not Replies:
+            return
+        items = []
+        for request, outcome in zip(requests, message.outcomes, strict=True):
+            if type(request) is Item:
+                if _IS_LASTING[outcome.status]:
+                    items.append(request)
+            elif isinstance(request, Bulk) and outcome.status == Status.COMMITTED:
+                self.submitted_bulk(request, now_us, outcome.statuses)
+        self.submitted(items, now_us)
+
+    def forget(self, connection: int) -> None:
+        self._unanswered.pop(connection, None)
 
     def submitted(self, items: list[Item], now_us: int) -> None:
         if now_us >= self._next_mark_us:
@@ -127,8 +169,8 @@ class AccessRecords:
                 self._sets_position += 1
         self._pairs.add(pairs)
 
-    def submitted_bulk(self, bulk: Bulk, now_us: int) -> None:
-        """Record each transfer of a bulk as a pair, unless the bulk is malformed."""
+    def submitted_bulk(self, bulk: Bulk, now_us: int, statuses: bytes | None = None) -> None:
+        """Record each transfer of a bulk as a pair, unless the bulk is malformed or it will come again."""
         if now_us >= self._next_mark_us:
             self._add_mark(now_us)
         if len(bulk.pairs) % 4:
@@ -139,7 +181,10 @@ class AccessRecords:
             return
         if sys.byteorder == "little":  # the sender is the upper half
             halves[::2], halves[1::2] = halves[1::2], halves[::2]
-        self._pairs.extend(array("Q", halves.tobytes()))
+        pairs = array("Q", halves.tobytes())
+        if statuses is not None and statuses != bytes(len(pairs)):
+            pairs = array("Q", compress(pairs, statuses.translate(_IS_LASTING)))
+        self._pairs.extend(pairs)
 
     def read(self, items: list[ReadItem], now_us: int) -> None:
         if now_us >= self._next_mark_us:

@@ -287,12 +287,14 @@ class Node:
                 continue  # the client is gone, or the reply's lease has expired (the client will retry)
             wire.send(encode(message))
             if type(message) is Replies:
+                self.access.answered(connection, message, now_us)
                 if self.telemetry.level >= 0:  # an operator is watching
                     self.telemetry.replies.replied(message, now_us)
                 bucket = self._latencies.replied(connection, message, now_us)
                 if bucket >= 0:  # a histogram bucket; -1 if none of these transactions was timed
                     self.telemetry.count_latency(bucket)
             elif type(message) is Refused:
+                self.access.answered(connection, message, now_us)
                 self._latencies.refused(connection, message)
                 self.telemetry.replies.refused(message)
             elif isinstance(message, (ReadReplies, ReadRefused)):
@@ -401,9 +403,9 @@ class Node:
                 self._latencies.submitted(connection, message, now_us)
                 self.telemetry.replies.submitted(message, now_us)
                 if is_leader:
-                    self.access.submitted(message.items, now_us)
+                    self.access.expect(connection, message.session, message.items)
             elif type(message) is SubmitBulk and is_leader:
-                self.access.submitted_bulk(message, now_us)
+                self.access.expect(connection, message.session, (message,))
             elif type(message) is Read:
                 self.access.read(message.items, now_us)
                 if self.telemetry.level >= 1:
@@ -412,6 +414,7 @@ class Node:
 
     def client_lost(self, connection: int) -> None:
         self._latencies.forget(connection)
+        self.access.forget(connection)
         self.engine.step(Disconnected(connection))
 
     # --- input from operators --------------------------------------------------------

@@ -104,6 +104,10 @@ class Placement(ShardMap):
         """The cluster that owns ``account``, which must exist."""
         return self.clusters[int(self.blocks[account - 1])]
 
+    def sizes(self) -> list[int]:
+        """The number of accounts in each block."""
+        return [int((self.blocks == block).sum()) for block in range(len(self.clusters))]
+
     def begin(self) -> None:
         """Old name of :meth:`clear`."""
         self.clear()
@@ -207,7 +211,9 @@ async def make_plan(
         idle = int((sample.uses() + sample.reads == 0).sum())
         is_mostly_idle = idle > max(IDLE_ACCOUNTS_MAX, sample.vertices / 2)
         is_cold = sample.count <= QUICK_TRANSACTIONS_MAX and not await is_warm()
-        options = {**options, "quick": is_mostly_idle or is_cold}
+        # It fills an empty cluster with a third of the moves, but only with accounts that are in use.
+        is_grown = 0 in placement.sizes() and 10 * idle < sample.vertices
+        options = {**options, "quick": is_mostly_idle or is_cold or is_grown}
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
     if not request.quick:
         _kill_warming()

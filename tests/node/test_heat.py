@@ -6,9 +6,11 @@ account ids). ``topk`` lists the most used accounts as [account, uses].
 
 from __future__ import annotations
 
+from collections import Counter
+
 from consensus.node.access_stats import PAIR_CAPACITY, TOP_ACCOUNT_COUNT, AccessRecords, Heat
-from consensus.protocol.messages.bulk import Bulk
-from consensus.protocol.messages.client import ReadItem
+from consensus.protocol.messages.bulk import NOT_RUN, Bulk
+from consensus.protocol.messages.client import Outcome, ReadItem, Refusal, Refused, Replies, Status
 from consensus.protocol.messages.entries import Item
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 
@@ -35,6 +37,24 @@ class FakeNode:
         """Advance the clock and collect the window's report, if any. ``ending`` closes the window early."""
         self.now_us += elapsed_us
         return self.heat.collect(self.now_us, ending)
+
+
+def test_a_transfer_counts_once_however_often_it_is_sent() -> None:
+    def outcome(status: int, statuses: bytes = b"") -> Outcome:
+        return Outcome(status, 1, 0, (1, 1), (), statuses=statuses)
+
+    access = AccessRecords()
+    first, second, third, fourth = (Item(number, (number, -1, 9, 1)) for number in range(1, 5))
+    access.expect(7, b"s", [first, second, third, fourth, first])
+    access.answered(7, Refused(b"s", [2], Refusal.WRONG_OWNER), 0)
+    statuses = (Status.COMMITTED, Status.LOCK_TIMEOUT, Status.INSUFFICIENT_FUNDS)
+    for _ in range(2):
+        access.answered(7, Replies(b"s", [1, 3, 4], list(map(outcome, statuses))), 0)
+    access.expect(7, b"s", [Bulk(b"s", 0, 5, 1, 0).with_transfers([5, 6, 7], [9, 9, 9], [1, 1, 1])])
+    access.answered(7, Replies(b"s", [5], [outcome(0, bytes([NOT_RUN, 0]))]), 0)
+    uses: Counter[int] = Counter()
+    access.count(uses, (0, 0, 0))
+    assert uses == {1: 1, 4: 1, 6: 1, 9: 3}
 
 
 def test_a_bulk_is_recorded_like_its_transfers() -> None:

@@ -48,6 +48,19 @@ def test_plan_keeps_its_promise_on_later_traffic(kind: str, pct_max: float) -> N
     assert max(made.predicted.account_imbalance_pct, made.predicted.load_imbalance_pct) < 3.1
 
 
+@pytest.mark.parametrize("is_quick", [True, False])
+def test_a_new_cluster_gets_whole_groups(is_quick: bool) -> None:
+    traffic = Traffic("planted", ACCOUNTS, seed=1)
+    blocks, sample = placement_after(plan(draw(traffic))), draw(traffic)
+    if is_quick:
+        made = quick.plan(sample, blocks, Options(4), np.zeros(0, dtype=np.int64))
+    else:
+        made = planner.plan(window(ACCOUNTS, sample.start, sample.accounts), blocks, Options(4))
+    blocks[[move.account for move in made.moves]] = [move.target for move in made.moves]
+    later = draw(traffic, 30_000).figures(blocks, 4)
+    assert later["cross_shard_pct"] < 10 and later["load_imbalance_pct"] < 8
+
+
 def test_each_move_saves_what_a_recount_finds() -> None:
     sample = draw(Traffic("multi", ACCOUNTS, seed=2))
     blocks = RANGES.copy()

@@ -94,7 +94,7 @@ async def site(
     """A client for the whole ASGI application, which runs with an empty database and a fake bank."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import ambient, bulks, gateway, resolver, steps, unstored
+    from bankweb.ledger import ambient, bulks, gateway, resolver, spared, steps, unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
     from bankweb.redistribution import traffic
@@ -104,11 +104,14 @@ async def site(
     node_connections.forget()
     experiments.experiments.cache_clear()
     ambient.ambient.cache_clear()
+    spared.spared.cache_clear()
     traffic.gatherer.cache_clear()
     traffic.loads.cache_clear()
     live.forget()
     processes.forget()
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)
+    # Without the fixture ``workers``, a test plays the nodes itself, so no cluster counts as down.
+    monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", list)
     from bankweb import asgi
 
     monkeypatch.setattr(runs, "bank_factory", FakeBench.open)
@@ -138,7 +141,7 @@ def database(site: Site) -> Iterator[database_faults.DatabaseFaults]:
 
 
 @pytest.fixture
-async def workers(site: Site) -> AsyncIterator[dict[int, FakeWorker]]:
+async def workers(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[dict[int, FakeWorker]]:
     """Six workers that have connected and sent a first status report. Nodes 1 and 4 are the leaders.
 
     They report again only when a test tells them to. So the clock that measures their silence stands still;
@@ -146,7 +149,9 @@ async def workers(site: Site) -> AsyncIterator[dict[int, FakeWorker]]:
     """
     from bankweb.orchestration.liveness import UnblockedClock
     from bankweb.orchestration.node_connections import connections
+    from bankweb.orchestration.nodes import cluster_rows
 
+    monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", cluster_rows)
     connections().silence_clock = UnblockedClock(now=lambda: 0.0)
     worker_by_node = {
         node: FakeWorker(site.application, node, leader=1 if node < 4 else 4) for node in range(1, 7)

@@ -51,6 +51,14 @@ async def test_transfers_circulate_money_among_a_few_accounts(
     assert aborted_outcomes == []
 
 
+async def test_accounts_used_by_hand_are_spared(site: Site, bank: FakeBank, high_rate: None) -> None:
+    account = ranges()[0].first
+    await site.post("/api/transactions/", {"sender": account, "receiver": 1, "amount": 1})
+    await ambient().switch(on=True, actor="")
+    await until(lambda: len(bank.submitted) > 200, "200 transfers")
+    assert bank.balances[account] == 9 and all(account not in legs[::2] for _, legs in bank.submitted[1:])
+
+
 async def test_switch_works_by_rest_and_by_form_and_survives_a_restart(
     site: Site, bank: FakeBank, settings: Any
 ) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from bankweb.orchestration.experiments import BENCHMARK, SCENARIO, TESTSET, Experiment, experiments
-from tests.site.fakes import Site, until
+from tests.site.fakes import FakeBank, FakeWorker, Site, until
 from tests.site.test_redistributions import (
     OTHER_EXPERIMENT,
     PLAN_KEY,
@@ -186,6 +186,71 @@ async def test_click_ends_if_its_transfers_get_nowhere(
     ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
     assert (ended["cause"], ended["own_traffic"], nodes.loads_running) == ("too_little", True, 0)
     assert not experiments().holders
+
+
+async def lose_cluster_2(workers: dict[int, FakeWorker]) -> None:
+    from bankweb.redistribution.outage import outage
+
+    for node in (4, 5):
+        await workers.pop(node).close()
+    await until(outage)
+
+
+async def test_a_cluster_that_is_down_is_named_and_nothing_begins(
+    site: Site, nodes: Nodes, workers: dict[int, FakeWorker]
+) -> None:
+    await store_plan(range(1, 3))
+    await lose_cluster_2(workers)
+    for answer in await site.post(URL, CLICK), await site.post(f"{URL}{PLAN_KEY}/apply/"):
+        assert answer.status == 503 and "cluster 2 is down" in answer.json["detail"]
+    assert (await site.post(URL, {})).json["cause"] == "down"
+    assert not nodes.loads_running and not nodes.requests and not experiments().holders
+
+
+async def test_moves_say_which_cluster_they_wait_for_and_spend_nothing_meanwhile(
+    site: Site, nodes: Nodes, workers: dict[int, FakeWorker], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bankweb.redistribution.execution.SAMPLE_S", 0.01)
+    nodes.flips = False
+    key = (await site.post(URL, CLICK)).json["id"]
+    await until(lambda: nodes.requests)
+    await lose_cluster_2(workers)
+    await until(lambda: not nodes.loads_running)
+    assert "cluster 2 is down" in (await site.get(f"{URL}{key}/")).json["reason"]
+    nodes.flips = True
+    done = await settled(site, key)
+    assert (done["status"], done["reason"]) == ("done", None)
+
+
+async def test_abort_stops_the_own_load_although_a_batch_is_not_over(site: Site, nodes: Nodes) -> None:
+    nodes.flips = False
+    key = (await site.post(URL, CLICK)).json["id"]
+    await until(lambda: nodes.requests)
+    aborted = (await site.post(f"{URL}{key}/abort/")).json
+    assert (aborted["ended"], nodes.loads_running) == (None, 0)
+
+
+async def test_taking_back_twice_is_refused_at_once(site: Site, nodes: Nodes) -> None:
+    await store_plan(range(1, 4))
+    await site.post(f"{URL}{PLAN_KEY}/apply/")
+    await settled(site, PLAN_KEY)
+    await nodes.ask(4, "move", accounts=[3], to=1)  # somebody else has moved one back
+    back = await settled(site, (await site.post(f"{URL}{PLAN_KEY}/rollback/")).json["id"])
+    assert back["moves"] == [[2, 2, 1], [1, 2, 1]]
+    assert (await site.post(f"{URL}{PLAN_KEY}/rollback/")).status == 409
+    assert not experiments().holders
+
+
+async def test_own_transfers_spare_the_accounts_used_by_hand(site: Site, bank: FakeBank) -> None:
+    from bankweb.redistribution.own_load import OwnLoad
+
+    await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 1})
+    Nodes().record([[3, 40]])  # from a shell
+    load = OwnLoad()
+    load.start()
+    await until(lambda: len(bank.submitted) > 1_000)
+    await load.stop()
+    assert {account for _, legs in bank.submitted[1:] for account in legs[::2]} == {*range(4, 61)} - {40}
 
 
 async def test_click_beside_another_experiment_is_refused_before_any_load(site: Site, nodes: Nodes) -> None:

@@ -28,10 +28,14 @@ class FakeLeader:
         self.requested_parts: list[int] = []
 
     async def ask(self, node: int, name: str, **arguments: Any) -> Any:
+        from bankweb.redistribution.traffic import gatherer
+
         if name != "move" or node != 1:
             return None
         self.requested_parts.append(arguments["part"])
         moved_accounts = arguments["accounts"] if self.finishes_parts else []
+        for account in moved_accounts:
+            gatherer().placement.update(account, arguments["to"], 1)
         return {
             "leads": True,
             "over": self.finishes_parts,

@@ -203,10 +203,16 @@ class Trial(NamedTuple):
         return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
 
     def balance_only(self, options: Options) -> Options | None:
-        """The options for a new plan, if the trial only evens out the load: its other moves fit noise."""
+        """The options for a rival plan, if the trial only evens the load: its other moves may fit noise."""
         if self.lowers_share or options.price == BALANCE_PRICE:
             return None
         return replace(options, price=BALANCE_PRICE, flat_only=True)
+
+    def is_matched_by(self, rival: Plan) -> bool:
+        """Whether ``rival`` does as well. Where many must leave a cluster, its single moves tear groups."""
+        to_match_pct = self.pct_before if self.pct_before < SETTLED_PCT else self.pct_after
+        loss_points = rival.predicted.cross_shard_pct - to_match_pct
+        return rival.status == "planned" and loss_points < self.min_gain_points
 
     def prediction(self, on_window: Figures) -> Figures:
         """The figures of the final plan, corrected for overfitting."""
@@ -278,7 +284,9 @@ def plan(
         return refusal
     if for_balance := trial.balance_only(options):
         priced = observer and (lambda event: observer({**event, "price": for_balance.price_in_scale}))
-        return plan(seen, current, for_balance, locked=locked, observer=priced)
+        rival = plan(seen, current, for_balance, locked=locked, observer=priced)
+        if trial.is_matched_by(rival):
+            return rival
     # The trial used at least half of the window, so its placement is a good start for the final search.
     # The exception is a result of the *flat* method, which only improves the current placement.
     start = None if trial_method == FLAT else trial_placement

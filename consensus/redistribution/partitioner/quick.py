@@ -233,7 +233,9 @@ def plan(
     if refusal := trial.refusal(before, options):
         return refusal
     if for_balance := trial.balance_only(options):
-        return plan(sample, current, for_balance, locked, observer)
+        rival = plan(sample, current, for_balance, locked, observer)
+        if trial.is_matched_by(rival):
+            return rival
     search = _Search(sample, current, options, locked, observer)
     order, target = moves_of(search, sample, search.best(earlier=trial_placement))
     predicted = trial.prediction(Figures(**sample.figures(target, k)))

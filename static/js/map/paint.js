@@ -3,7 +3,7 @@
 import { colour, make } from "../dom.js";
 import { channels } from "../parts/heat.js";
 
-const HUE_COUNT = 6;
+const HUE_COUNT = 12;
 export const hueOf = (cluster) => ((cluster - 1) % HUE_COUNT) + 1;
 const TURN = 2 * Math.PI;
 /** More device pixels than these for each CSS pixel cost time and show nothing more. */

@@ -5,10 +5,10 @@
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
+import { hueOf } from "../map/paint.js";
 import { channels, cividis, gridShape, logScale, tinted } from "./heat.js";
 
-const HUE_COUNT = 6;
-const hueProperty = (cluster) => `--c${((cluster - 1) % HUE_COUNT) + 1}`;
+const hueProperty = (cluster) => `--c${hueOf(cluster)}`;
 /** The colour strength of all cells when the map has no heat data. */
 const DEFAULT_STRENGTH = 0.75;
 /** Minimum size of the mark on a moving account, in device pixels. */

@@ -1,0 +1,21 @@
+"""Names the clusters that cannot take part in a redistribution."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from bankweb.orchestration.nodes import cluster_rows
+from consensus.protocol.types import ClusterId, majority
+
+
+def outage(among: Collection[ClusterId] | None = None) -> str:
+    """Such as "cluster 2 is down", if it has no majority; otherwise "". An election is no outage."""
+    down = [
+        str(row["id"])
+        for row in cluster_rows()
+        if (among is None or row["id"] in among)
+        and sum(node["state"] == "up" for node in row["nodes"]) < majority(len(row["nodes"]))
+    ]
+    if len(down) > 1:
+        return f"clusters {', '.join(down[:-1])} and {down[-1]} are down"
+    return f"cluster {down[0]} is down" if down else ""
