@@ -1,0 +1,88 @@
+"""Turns past epochs into the traffic to expect.
+
+In real traffic most accounts come once. Their transactions say little about the future: such an account is
+not worth a move, and must not hold its partner in place. How far an account's past counts is measured on the
+epochs themselves, as the *return rate* of the accounts that were seen equally often.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from consensus.redistribution.partitioner.groups import Ties, pairs_of
+from consensus.redistribution.partitioner.traffic import Ints, Sample
+
+Floats = npt.NDArray[np.float64]
+
+SCALE: Final = 256
+"""The integer weight of one expected transaction."""
+HORIZON_EPOCHS: Final = 3
+"""A move has to pay within this many epochs."""
+SIGHTINGS_MAX: Final = 4
+USES_BOUNDS: Final = (2, 4)
+"""Accounts share a return rate if they were seen in equally many half epochs, up to ``SIGHTINGS_MAX``, and
+their numbers of transactions lie between the same bounds."""
+PRIOR_ACCESSES: Final = 5.0
+"""Each return rate starts from so many accesses that did return, which decides when traffic is thin."""
+
+
+class Forecast(NamedTuple):
+    """The traffic of the next ``HORIZON_EPOCHS``, in units of ``1 / SCALE``.
+
+    Vertex i of ``ties`` and ``load`` is the account ``active[i]``.
+    """
+
+    active: Ints
+    ties: Ties
+    load: Floats
+
+
+def forecast(epochs: Sequence[Sample], fade: float, length: int, *, newcomers: bool) -> Forecast:
+    """The traffic after ``epochs``, in epochs of ``length`` transactions.
+
+    With ``newcomers``, new accounts open beside their partners. The load of an account that will not return
+    then goes to its partner, beside which its successor will open.
+    """
+    weights = fade ** np.arange(len(epochs) - 1, -1, -1.0)
+    weights *= SCALE * HORIZON_EPOCHS * length / max(float(weights @ [epoch.count for epoch in epochs]), 1e-9)
+    pairs = [pairs_of(epoch) for epoch in epochs]
+    firsts, others = (np.concatenate(side) for side in zip(*pairs, strict=True))
+    weight = np.repeat(weights, [len(first) for first, _ in pairs])
+    load = sum(share * (epoch.uses() + epoch.reads) for share, epoch in zip(weights, epochs, strict=True))
+    rate = return_rates(epochs, fade)
+    if newcomers:
+        handed_over = weight * (rate[firsts] - rate[others])
+        load += np.bincount(firsts, handed_over, len(rate)) - np.bincount(others, handed_over, len(rate))
+    active = np.flatnonzero(sum(epoch.uses() + epoch.reads for epoch in epochs))
+    firsts, others, weight = (
+        np.minimum(firsts, others),
+        np.maximum(firsts, others),
+        weight * np.minimum(rate[firsts], rate[others]),
+    )
+    index = np.zeros(len(rate), dtype=np.int64)
+    index[active] = np.arange(len(active))
+    unmerged = Ties(index[firsts], index[others], np.ceil(weight).astype(np.int64), np.zeros_like(active))
+    return Forecast(active, unmerged.contracted(np.arange(len(active))), np.asarray(load)[active])
+
+
+def return_rates(epochs: Sequence[Sample], fade: float) -> Floats:
+    """For each account, the share of its past rate of transactions that is likely to go on."""
+    vertices, kinds = epochs[0].vertices, (SIGHTINGS_MAX + 1) * (len(USES_BOUNDS) + 1)
+    sightings, all_uses, kind = np.zeros((3, vertices), dtype=np.int64)
+    faded_uses, faded_count = np.zeros(vertices), 0.0
+    expected, returned = np.full((2, kinds), PRIOR_ACCESSES)
+    for epoch in epochs:
+        for half in np.split(epoch.accounts, [epoch.start[epoch.count // 2]]):
+            uses = np.bincount(half, minlength=vertices)
+            if faded_count:
+                expected += np.bincount(kind, faded_uses, kinds) * len(half) / faded_count
+                returned += np.bincount(kind, uses, kinds)
+            sightings, all_uses = np.minimum(sightings + (uses > 0), SIGHTINGS_MAX), all_uses + uses
+            kind = sightings + (SIGHTINGS_MAX + 1) * np.digitize(all_uses, USES_BOUNDS)
+            faded_uses, faded_count = fade**0.5 * faded_uses + uses, fade**0.5 * faded_count + len(half)
+    rates: Floats = np.minimum(returned / expected, 1.0)[kind]
+    return rates

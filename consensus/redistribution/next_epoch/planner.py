@@ -1,0 +1,248 @@
+"""Plans one epoch: new owners from past epochs, and a prediction for the next that no plan has seen.
+
+The prediction comes from a *trial*: the same planning without the newest transactions, judged on those.
+Unlike a random part of the traffic, they hold the accounts that nobody has seen yet, and any drift.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from consensus.redistribution.next_epoch.forecast import SCALE, Floats, Forecast, forecast
+from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
+from consensus.redistribution.next_epoch.search import Problem, search
+from consensus.redistribution.partitioner import K_MAX
+from consensus.redistribution.partitioner.groups import Ties
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+EPOCHS_KEPT: Final = 10
+HELD_OUT_SHARE: Final = 1 / 3
+"""Of the newest epoch."""
+OVERLOAD_PRICE: Final = 0.75
+"""The cost of an access beyond a block's limit, in crossing transactions. Below 1, hubs keep partners."""
+DRIFT_POINTS: Final = 10.0
+"""If the newest epoch alone plans this much better for the held-out traffic, the older ones are forgotten."""
+SLICES: Final = 4
+MARGIN_POINTS: Final = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The terms of a plan.
+
+    Attributes:
+        k: the number of clusters.
+        price: what a move costs, in transactions across clusters.
+        fade: the weight of an epoch, relative to the one after it.
+        load_slack: the fraction by which a cluster's load may exceed the mean.
+        account_slack: the same for its number of accounts; None for no limit.
+        newcomers: whether unseen accounts will open beside their first partner, or stay where they are.
+    """
+
+    k: int
+    price: float = 1.0
+    fade: float = 0.6
+    load_slack: float = 0.05
+    account_slack: float | None = None
+    max_moves: int | None = None
+    newcomers: bool = False
+    seed: int = 0
+
+    def __post_init__(self) -> None:
+        if not 1 <= self.k <= K_MAX:
+            raise ValueError(f"k: must be 1 to {K_MAX}, not {self.k}")
+        if not 0 <= self.fade <= 1:
+            raise ValueError(f"fade: must be 0 to 1, not {self.fade}")
+        for name in ("price", "load_slack", "account_slack", "max_moves"):
+            if not 0 <= (getattr(self, name) or 0) < math.inf:
+                raise ValueError(f"{name}: must be 0 or more, not {getattr(self, name)}")
+
+
+class Prediction(NamedTuple):
+    """What to expect of the next epoch, from ``held_out`` transactions.
+
+    Attributes:
+        cross_shard_pct: the share across clusters, likely between ``low_pct`` and ``high_pct``.
+        unmoved_pct: the share if nothing moves.
+        unseen_pct: the share of transactions with an account that the plan has not seen.
+        paid_after: the number of transactions after which the moves have saved their price; None for never.
+    """
+
+    cross_shard_pct: float
+    low_pct: float
+    high_pct: float
+    unmoved_pct: float
+    unseen_pct: float
+    load_imbalance_pct: float
+    held_out: int
+    paid_after: int | None
+
+
+class EpochPlan(NamedTuple):
+    """The new ``owners``, and the vertices that have ``moved``, the busiest first."""
+
+    owners: Ids
+    moved: Ints
+    prediction: Prediction
+
+
+Place = Callable[[Sequence[Sample], Ids], Ids]
+"""A planner: from past epochs and present owners to new owners."""
+
+
+def plan_epoch(
+    epochs: Sequence[Sample],
+    owners: Ids,
+    options: Options,
+    locked: Sequence[int] = (),
+    misses: Sequence[float] = (),
+) -> EpochPlan:
+    """Plan for the epoch after ``epochs``. The same arguments give the same plan.
+
+    Args:
+        epochs: at least one, oldest first, each in order of time.
+        owners: the block of each vertex. It may be ``UNPLACED`` for those that are in no epoch.
+        locked: vertices that must stay.
+        misses: by how many points earlier predictions were off. They widen the range.
+    """
+    epochs = epochs[-EPOCHS_KEPT:]
+
+    def place(past: Sequence[Sample], present: Ids) -> Ids:
+        return placement(past, present, options, epochs[-1].count, locked)
+
+    trial = _Trial.of(epochs, owners, options, place)
+    if len(epochs) > 1 and trial.crosses.any():
+        afresh = _Trial.of(epochs, owners, options, lambda past, present: place(past[-1:], present))
+        if 100 * (trial.crosses.mean() - afresh.crosses.mean()) > DRIFT_POINTS:
+            trial, epochs = afresh, epochs[-1:]
+    target = place(epochs, owners)
+    moved = np.flatnonzero(target != owners)
+    moved = moved[np.argsort(-epochs[-1].uses()[moved], kind="stable")]
+    return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses))
+
+
+def predict(epochs: Sequence[Sample], owners: Ids, options: Options, place: Place, moves: int) -> Prediction:
+    """The prediction for another planner's plan of so many ``moves``."""
+    return _Trial.of(epochs[-EPOCHS_KEPT:], owners, options, place).prediction(moves, options.price, ())
+
+
+def placement(
+    epochs: Sequence[Sample], owners: Ids, options: Options, length: int, locked: Sequence[int] = ()
+) -> Ids:
+    """The owners that cost least in the coming epochs, each of ``length`` transactions."""
+    if options.k == 1 or not any(epoch.count for epoch in epochs):
+        return owners
+    traffic = forecast(epochs, options.fade, length, newcomers=options.newcomers)
+    current = owners[traffic.active].astype(np.int64)
+    problem = _problem(traffic, owners, options)
+    # An account whose ties together are worth less than a move stays, which shrinks the search.
+    at_stake = np.bincount(traffic.ties.tails, traffic.ties.weights, len(current))
+    is_free = (at_stake > SCALE * options.price) & ~np.isin(traffic.active, locked)
+    if not is_free.any():
+        return owners
+    problem, current = _restricted(problem, current, is_free), current[is_free]
+    part = search(problem, current, np.random.default_rng(options.seed))
+    if options.max_moves is not None:
+        part = _within_budget(problem, current, part, options.max_moves)
+    target = owners.copy()
+    target[traffic.active[is_free]] = part
+    return target
+
+
+def _problem(traffic: Forecast, owners: Ids, options: Options) -> Problem:
+    k, current = options.k, owners[traffic.active]
+    pull = SCALE * options.price * np.eye(k)[current]
+    load = OVERLOAD_PRICE * traffic.load
+    weights, rooms = [load], [np.full(k, max((1 + options.load_slack) * load.sum() / k, load.max()))]
+    if options.account_slack is not None:
+        sizes = np.bincount(owners[owners != UNPLACED], minlength=k)
+        idle = sizes - np.bincount(current, minlength=k)
+        limit = max(int((1 + options.account_slack) * sizes.mean()), sizes.max())
+        account_price = load.max() + 2 * SCALE * options.price  # more than any account gains by staying
+        weights.append(np.full(len(load), account_price))
+        rooms.append(account_price * (limit - idle))
+    return Problem(traffic.ties, pull, np.column_stack(weights), np.column_stack(rooms))
+
+
+def _restricted(problem: Problem, part: Ints, is_free: np.ndarray) -> Problem:
+    """The problem of the free vertices. The others take up room, and pull their partners."""
+    tails, heads, weights, inner = problem.ties
+    index, is_kept = np.cumsum(is_free) - 1, is_free[tails] & is_free[heads]
+    fixed = problem._replace(
+        ties=Ties(tails, heads, weights * ~is_free[heads], inner), weight=problem.weight * ~is_free[:, None]
+    )
+    return Problem(
+        Ties(index[tails[is_kept]], index[heads[is_kept]], weights[is_kept], inner[is_free]),
+        fixed.worth(part)[is_free],
+        problem.weight[is_free],
+        problem.room - fixed.used(part),
+    )
+
+
+def _within_budget(problem: Problem, current: Ints, part: Ints, max_moves: int) -> Ints:
+    """Take back the moves that are worth least, a few at a time, since each changes its neighbours' worth."""
+    part = part.copy()
+    while len(moved := np.flatnonzero(part != current)) > max_moves:
+        worth = problem.worth(part)
+        order = np.argsort(worth[moved, part[moved]] - worth[moved, current[moved]], kind="stable")
+        taken_back = moved[order[: math.ceil((len(moved) - max_moves) / 4)]]
+        part[taken_back] = current[taken_back]
+    return part
+
+
+class _Trial(NamedTuple):
+    """For each held-out transaction, whether it crosses after the trial's moves, and without them."""
+
+    crosses: np.ndarray
+    crosses_unmoved: np.ndarray
+    has_unseen: np.ndarray
+    load_imbalance_pct: float
+
+    @classmethod
+    def of(cls, epochs: Sequence[Sample], owners: Ids, options: Options, place: Place) -> _Trial:
+        newest = epochs[-1]
+        is_held_out = np.arange(newest.count) >= int((1 - HELD_OUT_SHARE) * newest.count)
+        past, held_out = [*epochs[:-1], newest.select(~is_held_out)], newest.select(is_held_out)
+        is_seen = np.asarray(sum(epoch.uses() for epoch in past)) > 0
+        target = place(past, owners)
+        if options.newcomers:
+            target = np.where(is_seen, target, UNPLACED).astype(np.int32)
+            load = np.bincount(target[past[-1].accounts], minlength=options.k)
+            target, _ = open_newcomers(held_out, target, load.tolist())
+        load = np.bincount(target[held_out.accounts], minlength=options.k)
+        has_unseen = held_out.crosses(is_seen) | ~is_seen[held_out.accounts[held_out.start[:-1]]]
+        imbalance_pct = 100 * (load.max() / load.mean() - 1) if load.any() else 0.0
+        return cls(held_out.crosses(target), held_out.crosses(owners), has_unseen, float(imbalance_pct))
+
+    def prediction(self, moves: int, price: float, misses: Sequence[float]) -> Prediction:
+        count = len(self.crosses)
+        if not count:
+            return Prediction(0.0, 0.0, 100.0, 0.0, 0.0, 0.0, 0, None)
+        crosses = self.crosses if moves else self.crosses_unmoved
+        share, unmoved = 100 * float(crosses.mean()), 100 * float(self.crosses_unmoved.mean())
+        margin = _margin(crosses, misses)
+        return Prediction(
+            round(share, 2),
+            round(max(share - margin, 0.0), 2),
+            round(min(share + margin, 100.0), 2),
+            round(unmoved, 2),
+            round(100 * float(self.has_unseen.mean()), 2),
+            round(self.load_imbalance_pct, 2),
+            count,
+            math.ceil(100 * moves * price / (unmoved - share)) if unmoved > share else None,
+        )
+
+
+def _margin(crosses: np.ndarray, misses: Sequence[float]) -> float:
+    """Half the range: chance, the swings within the held-out traffic, and the earlier misses."""
+    share = (crosses.sum() + 1) / (len(crosses) + 2)
+    chance = 100 * math.sqrt(share * (1 - share) / len(crosses))
+    slices: Floats = np.array([100 * part.mean() for part in np.array_split(crosses, SLICES) if len(part)])
+    # The median, since one drift says nothing about the next.
+    missed = float(np.median(np.abs(misses[-EPOCHS_KEPT:]))) if len(misses) else 0.0
+    return MARGIN_POINTS + 1.5 * max(chance, float(slices.std()), missed)

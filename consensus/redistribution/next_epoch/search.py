@@ -1,0 +1,172 @@
+"""Finds a placement with a low *cost*: the weight across blocks, the price of the moves, and any overload.
+
+The search is multilevel. Its refinement moves many vertices in each round, which suits NumPy: every vertex
+proposes its best move, and keeps it if it still gains after the better proposals of its neighbours. Blocks
+that have become overloaded then shed what is cheapest (Jet: Gilbert, Madduri, Boman and Rajamanickam 2024).
+
+Overload has a price too, and is no hard limit. Otherwise a hub that fills a block would lose its partners,
+though their transactions load the hub's block wherever they are.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from consensus.redistribution.next_epoch.forecast import Floats
+from consensus.redistribution.partitioner.groups import Ties, coarsen
+from consensus.redistribution.partitioner.traffic import Ints
+
+STALL_ROUNDS: Final = 8
+"""A refinement ends after this many rounds without progress."""
+PROGRESS_MIN: Final = 0.001
+SETBACK: Final = 0.25
+"""A vertex proposes a move that loses up to this share of its ties at home: its neighbours may follow."""
+WORK: Final = 300_000
+"""The budget for searches from scratch, in edges."""
+RESTARTS_MAX: Final = 4
+COARSE_STARTS: Final = 4
+
+
+class Problem(NamedTuple):
+    """What to place.
+
+    Attributes:
+        pull: shape (n, k): the reward for having a vertex in a block, which is how moves get their price.
+        weight: shape (n, c): what each vertex uses up, such as load. A unit beyond the room costs 1.
+        room: shape (k, c).
+    """
+
+    ties: Ties
+    pull: Floats
+    weight: Floats
+    room: Floats
+
+    def used(self, part: Ints) -> Floats:
+        return np.column_stack([np.bincount(part, column, len(self.room)) for column in self.weight.T])
+
+    def cost(self, part: Ints) -> float:
+        overload = np.maximum(self.used(part) - self.room, 0).sum()
+        return float(self.ties.cut(part) - self.pull[np.arange(len(part)), part].sum() + overload)
+
+    def worth(self, part: Ints) -> Floats:
+        """What each block is worth to each vertex. The gain of a move is the difference of two of these."""
+        cells = self.ties.tails * len(self.room) + part[self.ties.heads]
+        return self.pull + np.bincount(cells, self.ties.weights, self.pull.size).reshape(self.pull.shape)
+
+    def contracted(self, onto: Ints, ties: Ties) -> Problem:
+        return Problem(ties, _summed(self.pull, onto), _summed(self.weight, onto), self.room)
+
+
+def search(problem: Problem, current: Ints, rng: np.random.Generator) -> Ints:
+    """The best of ``current`` refined, and of groups that are placed whole and then refined."""
+    results = [refine(problem, current)]
+    for _ in range(min(max(WORK // max(len(problem.ties.tails), 1), 1), RESTARTS_MAX)):
+        levels = coarsen(problem.ties, rng)
+        problems = [problem]
+        for onto, ties in levels:
+            problems.append(problems[-1].contracted(onto, ties))
+        coarsest = problems.pop()
+        starts = [coarsest.pull.argmax(axis=1), *(_grown(coarsest, rng) for _ in range(COARSE_STARTS))]
+        part = min((refine(coarsest, start) for start in starts), key=coarsest.cost)
+        for onto, _ in reversed(levels):
+            part = refine(problems.pop(), part[onto])
+        results.append(part)
+    return min(results, key=problem.cost)
+
+
+def renumbered(part: Ints, pull: Floats) -> Ints:
+    """``part`` with its blocks renumbered, greedily, to collect the most ``pull``."""
+    k = pull.shape[1]
+    overlap = np.zeros((k, k))
+    np.add.at(overlap, part, pull)
+    number = np.zeros(k, dtype=np.int64)
+    for _ in range(k):
+        old, new = divmod(int(overlap.argmax()), k)
+        number[old] = new
+        overlap[old, :] = overlap[:, new] = -np.inf
+    return number[part]
+
+
+def refine(problem: Problem, part: Ints) -> Ints:
+    best, best_cost = part, problem.cost(part)
+    progress_min = PROGRESS_MIN * max(problem.ties.cut(part), 1)
+    may_move, stalled = np.ones(len(part), dtype=np.bool_), 0
+    while stalled < STALL_ROUNDS:
+        moved = _improved(problem, part, may_move)
+        if may_move.all() and (moved == part).all() and stalled:
+            break
+        may_move = moved == part  # or a vertex would swing back and forth
+        part = _relieved(problem, moved)
+        cost = problem.cost(part)
+        stalled = 0 if cost < best_cost - progress_min else stalled + 1
+        if cost < best_cost:
+            best, best_cost = part, cost
+    return best
+
+
+def _improved(problem: Problem, part: Ints, may_move: np.ndarray) -> Ints:
+    everyone, worth = np.arange(len(part)), problem.worth(part)
+    at_home = worth[everyone, part]
+    worth[everyone, part] = -np.inf
+    target = worth.argmax(axis=1)
+    gain = worth[everyone, target] - at_home
+    proposes = may_move & (gain > -SETBACK * (at_home - problem.pull[everyone, part]))
+    edges = np.flatnonzero(proposes[problem.ties.tails] & proposes[problem.ties.heads])
+    tails, heads = problem.ties.tails[edges], problem.ties.heads[edges]
+    goes_first = (gain[heads] > gain[tails]) | ((gain[heads] == gain[tails]) & (heads < tails))
+
+    def advantage(blocks: Ints) -> Ints:
+        return np.asarray(blocks[heads] == target[tails], np.int64) - np.equal(blocks[heads], part[tails])
+
+    change = goes_first * problem.ties.weights[edges] * (advantage(target) - advantage(part))
+    return np.where(proposes & (gain + np.bincount(tails, change, len(part)) > 0), target, part)
+
+
+def _relieved(problem: Problem, part: Ints) -> Ints:
+    """Move vertices out of overloaded blocks, least loss per unit first, while that lowers the cost."""
+    free = problem.room - problem.used(part)
+    excess = np.maximum(-free, 0)
+    relief = np.minimum(problem.weight, excess[part]).sum(axis=1)
+    vertices = np.flatnonzero(relief)
+    if not len(vertices):
+        return part
+    weight, rows = problem.weight[vertices], np.arange(len(vertices))
+    worth = problem.worth(part)[vertices]
+    at_home = worth[rows, part[vertices]]
+    for column, column_free in zip(weight.T, np.maximum(free, 0).T, strict=True):
+        worth -= np.maximum(column[:, None] - column_free, 0)
+    worth[rows, part[vertices]] = -np.inf
+    target = (worth + 1e-9 * free.sum(axis=1)).argmax(axis=1)  # of equal blocks, the emptiest
+    loss = (at_home - worth[rows, target]) / relief[vertices]
+    order = np.argsort(loss, kind="stable")[: np.count_nonzero(loss < 1)]
+    vertices, weight, target = vertices[order], weight[order], target[order]
+    is_needed = (_sums_before(weight, part[vertices]) < excess[part[vertices]]).any(axis=1)
+    vertices, weight, target = vertices[is_needed], weight[is_needed], target[is_needed]
+    fits = (_sums_before(weight, target) <= np.maximum(free[target] - weight, 0)).all(axis=1)
+    part = part.copy()
+    part[vertices[fits]] = target[fits]
+    return part
+
+
+def _grown(problem: Problem, rng: np.random.Generator) -> Ints:
+    """A random start: the vertices are dealt out in runs of equal load."""
+    order = rng.permutation(len(problem.weight))
+    load = problem.weight[order, 0]
+    part = np.zeros(len(order), dtype=np.int64)
+    part[order] = (np.cumsum(load) - load / 2) * len(problem.room) // (load.sum() + 1)
+    return renumbered(refine(problem._replace(pull=np.zeros_like(problem.pull)), part), problem.pull)
+
+
+def _sums_before(weight: Floats, group: Ints) -> Floats:
+    """For each row of ``weight``, the sum of the earlier rows of its group."""
+    order = np.argsort(group, kind="stable")
+    before = np.cumsum(weight[order], axis=0) - weight[order]
+    sums = np.empty_like(weight)
+    sums[order] = before - before[np.searchsorted(group[order], group[order])]
+    return sums
+
+
+def _summed(table: Floats, onto: Ints) -> Floats:
+    return np.column_stack([np.bincount(onto, column) for column in table.T])
