@@ -32,7 +32,7 @@ class Request(msgspec.Struct, rename={"expected": "from"}):
     value: Any = None
     expected: Any = None
     to: Any = None
-    create_if_not_exists: bool = False
+    create_if_not_exists: bool | None = False
 
 
 class Refused(Exception):

@@ -73,6 +73,8 @@ def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation
     ok_or_unknown_payments = ok_or_unknown_payments[-SUSPECTS_MAX:]
     missing_version_count = gap.high - gap.low  # each payment creates one version
     for suspects in (refused_payments, ok_or_unknown_payments + refused_payments):
+        if missing_version_count > len(suspects):
+            continue  # ``combinations`` would first allocate an index for each version
         for subset in combinations(reversed(suspects), missing_version_count):
             if sum(payment.deltas[account] for payment in subset) == gap.change:
                 return subset

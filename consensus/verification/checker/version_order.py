@@ -113,7 +113,7 @@ class Chain:
                     self.writers[high] = matching_transfers[0]
                     unanswered.remove(matching_transfers[0])
                 is_explainable = bool(matching_transfers)
-            elif len(unanswered) <= SUBSET_SEARCH_TRANSFERS_MAX:
+            elif version_count <= len(unanswered) <= SUBSET_SEARCH_TRANSFERS_MAX:
                 matching_subsets = (
                     subset
                     for subset in combinations(unanswered, version_count)

@@ -524,6 +524,8 @@ def test_key_value_services_handle_reads_cas_and_bad_requests() -> None:
         assert bytes(call_store("n1", {"type": "read", "key": "k"})["value"]) == b"3"
         assert call_store("n1", {"type": "grow", "key": "k"})["code"] == NOT_SUPPORTED
         assert call_store("n1", {"type": "cas", "create_if_not_exists": 7})["code"] == MALFORMED
+        null_request = {**create_request, "key": "new", "create_if_not_exists": None}
+        assert call_store("n1", null_request)["code"] == KEY_MISSING
 
 
 def test_sequential_store_serves_stale_but_monotonic_reads() -> None:

@@ -150,6 +150,7 @@ PLANTED_ANOMALIES = {
             *successful_op("r", 30, 40, [], {0: (1, 95)}),
         ],
     ),
+    "a version far ahead": ("aborted_read", successful_op("r", 30, 40, [], {0: (10**12, 95)})),
     "an unknown read twice": (
         "aborted_read",
         [
