@@ -13,6 +13,7 @@ import logging
 import sys
 from typing import Any, Final
 
+from django.core.exceptions import DisallowedHost
 from django.db import Error as DatabaseError
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
@@ -42,6 +43,9 @@ def _error_response(request: HttpRequest, problem_code: str, detail: str, back_u
 
 
 def bad_request(request: HttpRequest, exception: Any = None) -> HttpResponse:
+    if isinstance(exception, DisallowedHost):
+        detail = "the site does not answer to this host name; its operator can add it to PAXOS_BANK_HOSTS"
+        return _error_response(request, "bad_request", detail)
     return _error_response(request, "bad_request", "the request is not acceptable")
 
 
@@ -80,6 +84,13 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
 
     If a signed-in user submitted a transfer, the form is shown again with its values, ready to be resent.
     """
+    if reason.startswith("Origin checking failed"):
+        detail = (
+            f"The form came from {request.headers['Origin']:.200}, but the site was reached as "
+            f"{request.scheme}://{request.get_host()}. Nothing was done. If the first is this site's address "
+            "behind a proxy, start the site with that address in PAXOS_BANK_ORIGINS."
+        )
+        return _error_response(request, "forbidden", detail, originating_page_url(request))
     if getattr(request, "actor", "") and is_transfer(request):
         if request.headers.get("HX-Request"):
             return HttpResponse(status=403, headers={"HX-Redirect": resume_url(request)})

@@ -107,6 +107,10 @@ class Csrf(Inline, CsrfViewMiddleware):
         # If the body was refused as too large, its CSRF token was not read. Report the size error instead.
         if exceeded_limit(request) is not None:
             return refusal(request, callback)
+        # Behind a forwarder that adds HTTPS, Django would take the site's own pages for another origin.
+        # The form's token is still checked.
+        if not request.is_secure() and request.META.get("HTTP_ORIGIN") == f"https://{request.get_host()}":
+            del request.META["HTTP_ORIGIN"]
         return super().process_view(request, callback, args, kwargs)
 
 

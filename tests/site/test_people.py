@@ -161,6 +161,20 @@ async def test_forms_and_the_live_socket_trust_the_same_origins(
     await socket.disconnect(timeout=10)
     answer = await site.form("/sign-out/", {"origin": origin})
     assert answer.status == (302 if is_trusted else 403)
+    assert ("PAXOS_BANK_ORIGINS" in answer.text) != is_trusted
+
+
+async def test_form_works_behind_a_forwarder_that_adds_https(site: Site) -> None:
+    await site.sign_in()
+    headers = {"host": "localhost:8000", "origin": "https://localhost:8000"}
+    without_token = await site.request("POST", "/sign-out/", b"", {**FORM_HEADERS, **headers}, token=None)
+    assert without_token.status == 403
+    assert (await site.form("/sign-out/", headers)).status == 302
+
+
+async def test_unknown_host_name_is_refused_with_the_remedy(site: Site) -> None:
+    answer = await site.get("/", headers={"host": "bank.example"})
+    assert (answer.status, "PAXOS_BANK_HOSTS" in answer.text) == (400, True)
 
 
 async def test_role_change_and_deactivation_apply_to_an_open_session(site: Site) -> None:
