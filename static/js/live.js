@@ -5,6 +5,8 @@
  * page acknowledges each one. A gap message means that events were skipped and that a new keyframe follows.
  */
 
+import { parseJson } from "./json.js";
+
 const RETRY_MS_MIN = 500;
 const RETRY_MS_MAX = 8_000;
 /** Close code for an expired session; retrying would not help. */
@@ -73,7 +75,7 @@ export class Live {
   #onMessage(data) {
     let frame;
     try {
-      frame = JSON.parse(data);
+      frame = parseJson(data);
     } catch {
       console.warn("live: a frame was not JSON; asking for a new key frame");
       this.restart();

@@ -3,6 +3,7 @@
  * It also loads the events that get a mark on the time bar.
  */
 
+import { jsonOf } from "./json.js";
 import { MARKED_KINDS } from "./marks.js";
 import { Player } from "./player.js";
 
@@ -18,7 +19,7 @@ const MARKS_MAX = 5_000;
 
 async function fetchJson(url) {
   const response = await fetch(url, { headers: { accept: "application/json" } });
-  const body = await response.json();
+  const body = await jsonOf(response);
   if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
   return body;
 }

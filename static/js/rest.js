@@ -1,9 +1,11 @@
 /** Reads and polls the site's REST API, authenticated by the page's session cookie. */
 
+import { jsonOf } from "./json.js";
+
 /** Fetch the JSON at a path below /api/. On failure, throws an error with the site's message. */
 export async function read(path, options = { headers: { accept: "application/json" } }) {
   const response = await fetch(`/api/${path}`, options);
-  const body = await response.json();
+  const body = await jsonOf(response);
   if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
   return body;
 }

@@ -5,13 +5,14 @@
 
 import { fromColumns } from "./columns.js";
 import { find } from "./dom.js";
+import { jsonOf } from "./json.js";
 import { Player } from "./player.js";
 
 /** Decode the gzipped JSON that bankweb/observatory/saved_page.py has embedded in `#saved` as Base64. */
 async function unpack() {
   const packed = Uint8Array.from(atob(find("#saved").textContent), (letter) => letter.charCodeAt(0));
   const stream = new Blob([packed]).stream().pipeThrough(new DecompressionStream("gzip"));
-  return new Response(stream).json();
+  return jsonOf(new Response(stream));
 }
 
 class SavedSite {
@@ -54,5 +55,5 @@ globalThis.fetch = async (url) => {
   const body = (await sitePromise).responseBody(new URL(url, "https://saved.invalid/"));
   return body === undefined
     ? Response.json({ detail: "not available in a saved page" }, { status: 404 })
-    : { ok: true, status: 200, json: async () => body };
+    : Response.json(body);
 };

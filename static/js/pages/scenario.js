@@ -5,6 +5,7 @@
  */
 
 import { attribute, find, findAll, text } from "../dom.js";
+import { jsonOf, parseJson } from "../json.js";
 import { BankMap } from "../map/map.js";
 import { mapBeats } from "../parts/storymap.js";
 import { StoryStage } from "../parts/storystage.js";
@@ -32,7 +33,7 @@ const CAPTIONS = {
 
 const panel = () => find("#scenario-panel");
 const views = () => findAll(".story-view", panel());
-const planOf = (view) => (view?.dataset.round ? JSON.parse(view.dataset.round) : null);
+const planOf = (view) => (view?.dataset.round ? parseJson(view.dataset.round) : null);
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** The trace from `from` to just before `until`. */
@@ -42,7 +43,7 @@ async function read(from, until) {
   if (grows === undefined) return slice(await new Recorded(source, { start: 0 }).between(from, until), from, until);
   const response = await fetch(source);
   if (!response.ok) throw new Error(`the site answered ${response.status}`);
-  const [header, ...events] = await response.json();
+  const [header, ...events] = await jsonOf(response);
   if (header) return slice({ state: begin(header), events }, from, until);
   // The run has just ended. The next panel names its recording.
   await pause(REPORTS_MS);

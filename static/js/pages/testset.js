@@ -4,6 +4,7 @@
  */
 
 import { attribute, find, findAll } from "../dom.js";
+import { parseJson } from "../json.js";
 import { StoryStage } from "../parts/storystage.js";
 import { Recorded } from "../recorded.js";
 import { clusterOf } from "../select.js";
@@ -93,7 +94,7 @@ class TestSetPage {
     if (playsOn && !find("#run .print:focus-within, #run .predict[open]") && !find(".run-side").matches(":hover")) button?.scrollIntoView({ block: "nearest" });
     this.stage.playFrom(async () => {
       if (!section.dataset.set) throw new Error("this set was not recorded");
-      const set = JSON.parse(section.dataset.set);
+      const set = parseJson(section.dataset.set);
       if (this.cached.id !== id) {
         await new Promise((resolve) => setTimeout(resolve, waitMs));
         const recorded = await new Recorded(set.source, { start: 0 }).between(set.from, set.to + AFTERMATH_US);
@@ -102,8 +103,8 @@ class TestSetPage {
       const { trace } = this.cached;
       if (index < 0) return [startBeat(trace, nameOf(section))];
       if (!button) return [stillBeat(trace, `${nameOf(section)} is over. A click on a command plays it.`, { note: trace.isTruncated ? "Only the start of this long set is read." : "" })];
-      const command = JSON.parse(button.dataset.command);
-      const isBeside = (other) => other !== button && JSON.parse(other.dataset.command).from < command.to && JSON.parse(other.dataset.command).to > command.from;
+      const command = parseJson(button.dataset.command);
+      const isBeside = (other) => other !== button && parseJson(other.dataset.command).from < command.to && parseJson(other.dataset.command).to > command.from;
       const note = findAll("[data-command]", section).some(isBeside) ? "Concurrent commands are not drawn." : "";
       return commandBeats(trace, set, command).map((beat, position) => ({ ...beat, note: beat.note || (position === 0 ? note : "") }));
     }, `${nameOf(section)} has run.`);

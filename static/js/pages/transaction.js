@@ -1,6 +1,7 @@
 /** The page of one transaction. It polls the transaction's traced steps until all nodes have reported them. */
 
 import { find, show } from "../dom.js";
+import { jsonOf } from "../json.js";
 import { BankStage } from "../parts/bankstage.js";
 import { Steps } from "../parts/steps.js";
 import { begin } from "../reducer.js";
@@ -66,7 +67,7 @@ async function pollSteps(root, stepsPanel, onSettled) {
 async function fetchSteps(url) {
   try {
     const response = await fetch(url, { headers: { accept: "application/json" } });
-    const body = await response.json();
+    const body = await jsonOf(response);
     return response.ok ? body : { problem: body.detail ?? `status ${response.status}` };
   } catch (error) {
     return { problem: error.message };

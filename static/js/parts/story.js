@@ -1,6 +1,7 @@
 /** The steps of a scenario in a recording. Each plays in beats on the page's stage. */
 
 import { attribute, find, findAll, show, text } from "../dom.js";
+import { jsonOf } from "../json.js";
 import { stepAt, stepsOf } from "../recordedstory.js";
 import { AFTERMATH_US, sentenceOf, slice, stepBeats, stillBeat } from "../stage/episodes.js";
 import { toast } from "./toasts.js";
@@ -13,7 +14,7 @@ export async function startStory(bankStage) {
   const root = find("[data-story-recorded]");
   if (!root) return;
   const response = await fetch(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
-  const steps = response.ok ? stepsOf((await response.json()).events) : [];
+  const steps = response.ok ? stepsOf((await jsonOf(response)).events) : [];
   if (steps.length === 0) return;
   const { store, shell, stage } = bankStage;
   const current = () => stepAt(steps, store.timeline.clock);
