@@ -5,7 +5,7 @@ makes it store every kind of data. It then stops the bank and packs the data fol
 also contains ``answers.json``, the responses of the REST API about that data, and ``backup.zip``.
 
 Each ``tests/data/release-*.tar.xz`` was recorded in this way. Release 0.1 had no backups, lessons or stored
-test-set runs.
+test-set runs, and bulks came with 0.3.
 """
 
 from __future__ import annotations
@@ -125,6 +125,14 @@ def create_data(bank: RunningBank) -> list[str]:
     return tx_ids
 
 
+def send_bulk(bank: RunningBank) -> dict[str, Any]:
+    """Transfers within a cluster, across clusters and beyond a balance. A repeat pays nothing again."""
+    columns = {"senders": [6, 7, 8], "receivers": [9, 230, 9], "amounts": [2, 3, 100_000]}
+    status, body = bank.rest("POST", "transactions/bulk/", columns, **{"Idempotency-Key": "key-bulk"})
+    assert status == 200, body
+    return dict(body)
+
+
 def _experiments_are_done(bank: RunningBank) -> bool:
     """Whether all benchmarks and verification runs (``verdicts``) have finished."""
     return all(
@@ -146,7 +154,8 @@ def main(archive: Path) -> None:
         config_path.write_text(topology_yaml, encoding="utf-8")
         with runbank(data_dir, "--config", str(config_path)) as bank:
             tx_ids = create_data(bank)
-            responses = fetch_rest_answers(bank, tx_ids)
+            bulk = send_bulk(bank)
+            responses = {**fetch_rest_answers(bank, tx_ids), "bulk": bulk}
             backup = [sys.executable, "manage.py", "backup", data_dir / "backup.zip", "--bank", data_dir]
             subprocess.run(backup, cwd=ROOT, check=True)
         environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
@@ -164,7 +173,7 @@ def main(archive: Path) -> None:
         (data_dir / "answers.json").write_text(json.dumps(responses), encoding="utf-8")
         with tarfile.open(archive, "w:xz", preset=9) as tar:
             for path in sorted(data_dir.iterdir()):
-                if path.name not in ("logs", "url", "supervisor.pid"):
+                if path.name not in ("logs", "url", "open.html", "supervisor.pid"):
                     tar.add(path, f"bank/{path.name}")
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.compatibility.record_bank import PASSWORD, STORED_COLLECTIONS, fetch_rest_answers
+from tests.compatibility.record_bank import PASSWORD, STORED_COLLECTIONS, fetch_rest_answers, send_bulk
 from tests.process.served import ROOT, runbank, until
 
 
@@ -38,7 +38,7 @@ def find_losses(old: Any, new: Any, path: str = "") -> list[str]:
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.1", "0.2"])
+@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / "tests" / "data" / f"release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -50,7 +50,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         transfer = {"sender": 1, "receiver": 2, "amount": 5}
         status, replayed_result = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": "key-0"})
         assert status == 200 and replayed_result["id"] in before["transactions"], replayed_result
-        after = fetch_rest_answers(bank, list(before["transactions"]), before["recording"])
+        repeated = {"bulk": send_bulk(bank)} if "bulk" in before else {}
+        after = repeated | fetch_rest_answers(bank, list(before["transactions"]), before["recording"])
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert (status, audit["total"]) == (200, audit["expected"])
         if release != "0.1":
@@ -69,6 +70,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
     before["scenarios"] = [{name: row[name] for name in ("name", "title")} for row in before["scenarios"]]
     for transaction in before["transactions"].values():
         del transaction["text"]
+    before["shard-map"].pop("heat", None)  # recent traffic, which nodes keep in memory only
     assert find_losses(before, after) == []
     assert _try_passwords(data_dir, "teacher", [PASSWORD, "another"]) == [True, False]
 
