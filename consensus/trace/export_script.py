@@ -178,15 +178,10 @@ def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> 
 def _requests(act: Act) -> list[tuple[str, dict[str, Any] | None]]:
     if act.name != "link":
         return [_single_request(act)]
+    # A field that is left out would heal the link, so even unknown ones are copied.
+    rest_names = {"source": "from", "target": "to"}
     return [
-        (
-            "links/",
-            {
-                "from": link["source"],
-                "to": link["target"],
-                **{name: link[name] for name in ("cut", "delay_ms", "loss") if name in link},
-            },
-        )
+        ("links/", {rest_names.get(name, name): value for name, value in link.items()})
         for link in act.args["links"]
     ]
 

@@ -250,3 +250,10 @@ def test_script_exports_reject_a_trace_without_user_actions() -> None:
         with pytest.raises(TraceError, match="nothing to copy"):
             export_text(format_name, trace_header, user_session()[2:3])  # only the background transfer
     assert list(export_script.acts(user_session()[4:5])) == []  # only the command that failed
+
+
+def test_link_fault_of_a_new_kind_is_not_exported_as_a_heal() -> None:
+    trace_header, _ = load_trace("failover")
+    link = next(event for event in user_session() if event.get("cmd") == "link")
+    event = {**link, "args": {"links": [{"source": 1, "target": 2, "jitter_ms": 40}]}}
+    assert '{"from": 1, "to": 2, "jitter_ms": 40}' in export_text("rest", trace_header, [event])
