@@ -5,9 +5,10 @@ A node closes the connection on a malformed message, which would also hit the ot
 
 from __future__ import annotations
 
+import itertools
 import math
 import operator
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set, Sized
 from typing import Any, Final
 
 from consensus.protocol.messages.client import Level
@@ -23,6 +24,8 @@ from consensus.protocol.types import (
 
 INT_MAX: Final = 2**62
 """The largest absolute value that a message can carry as an account id or as the change of a balance."""
+UNSIZED_ROWS_MAX: Final = 10_000_000
+"""If no column of ``transfer_many`` has a length, they count as endless beyond this many rows."""
 _LEVELS: Final[dict[object, Level]] = {key: level for level in Level for key in (level, level.name.lower())}
 
 
@@ -50,6 +53,7 @@ def flatten(rows: object, width: int, name: str) -> tuple[int, ...]:
         ValueError: a row has the wrong width, a value fails :func:`check_integer`, or there are more than
             ``LEGS_MAX`` rows of a ``width`` above 1.
     """
+    _refuse_table(rows, name)
     rows = plain(rows)
     # Iterating over a dict of legs would silently drop its deltas.
     if not isinstance(rows, Iterable) or isinstance(
@@ -87,11 +91,8 @@ def check_columns(
     senders: object, receivers: object, amounts: object
 ) -> tuple[list[int], list[int], list[int]]:
     """Copies of the columns of ``transfer_many``. A TransferError names a bad value, as ``amounts[17]``."""
-    froms, tos = _column(senders, "senders"), _column(receivers, "receivers")
-    sums = _column(amounts, "amounts")
-    if not len(froms) == len(tos) == len(sums):
-        lengths = f"{len(froms)}, {len(tos)} and {len(sums)}"
-        raise ValueError(f"senders, receivers and amounts must have the same length, not {lengths}")
+    columns = {"senders": senders, "receivers": receivers, "amounts": amounts}
+    froms, tos, sums = map(_integers, _lists_of_one_length(columns), columns)
     if sums and (min(sums) < 1 or max(sums) > AMOUNT_MAX or any(map(operator.eq, froms, tos))):
         for row, transfer in enumerate(zip(froms, tos, sums, strict=True)):
             try:
@@ -101,12 +102,39 @@ def check_columns(
     return froms, tos, sums
 
 
-def _column(values: object, name: str) -> list[int]:
+def _lists_of_one_length(columns: dict[str, Any]) -> list[list[Any]]:
+    """An iterator may be endless, so it is read no further than the other columns reach."""
+    iterables = [_column(values, name) for name, values in columns.items()]
+    limit = min((len(each) for each in iterables if isinstance(each, Sized)), default=UNSIZED_ROWS_MAX)
+    lists = [list(itertools.islice(each, limit + 1)) for each in iterables]
+    if len({*map(len, lists)}) > 1 or len(lists[0]) > limit:
+        lengths = [
+            str(len(each)) if isinstance(each, Sized) else "more" if len(read) > limit else str(len(read))
+            for each, read in zip(iterables, lists, strict=True)
+        ]
+        found = f"{lengths[0]}, {lengths[1]} and {lengths[2]}"
+        if len(lists[0]) > limit and lengths == ["more"] * 3:
+            raise ValueError(f"senders, receivers and amounts: iterators must end within {limit:,} rows")
+        raise ValueError(f"senders, receivers and amounts must have the same length, not {found}")
+    return lists
+
+
+def _column(values: Any, name: str) -> Iterable[Any]:
+    _refuse_table(values, name)
     values = plain(values)
     # A set has no order, so its values would be paired with the wrong rows.
     if not isinstance(values, Iterable) or isinstance(values, str | bytes | bytearray | Mapping | Set):
         raise ValueError(f"{name}: must be a list or an array, not {values!r:.40}")
-    column = list(values)
+    return values
+
+
+def _refuse_table(values: object, name: str) -> None:
+    """Iterating over a data frame gives the labels of its columns, which may well be numbers."""
+    if hasattr(values, "columns") and hasattr(values, "shape"):
+        raise ValueError(f"{name}: must be a list or an array, not a table; pass table[label], one column")
+
+
+def _integers(column: list[Any], name: str) -> list[int]:
     if {*map(type, column)} == {int} and min(column) >= -INT_MAX and max(column) <= INT_MAX:
         return column
     for row, value in enumerate(column):

@@ -31,6 +31,7 @@ from consensus.client.errors import (
     UnknownAccountError,
     UnknownTransactionError,
 )
+from consensus.client.operator import Operator
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.reads import BOUND_MS_DEFAULT, WAIT_SHARE, PendingRead, Reads
 from consensus.client.resolves import PendingResolve, Resolves
@@ -50,6 +51,7 @@ from consensus.client.session import OnDone, Pending, Session, Sessions, Unsettl
 from consensus.protocol.messages.client import (
     Leads,
     Level,
+    Open,
     Opened,
     ReadItem,
     ReadRefused,
@@ -191,6 +193,10 @@ class BankClient:
         """Wait until a node answers. Returns False after ``timeout_s``, or if the secret is refused."""
         return await self._wait_until(lambda: any(link.up for link in self._links.values()), timeout_s)
 
+    async def wait_for_incarnation(self, at_least: int, timeout_s: float | None = None) -> bool:
+        """Wait until a node of that incarnation, or a later one, has answered. False after ``timeout_s``."""
+        return await self._wait_until(lambda: self.incarnation >= at_least, self._timeout_s(timeout_s))
+
     async def wait_open(
         self, tx_id: TxId | str, payers: Iterable[AccountId], *, timeout_s: float | None = None
     ) -> bool:
@@ -300,7 +306,8 @@ class BankClient:
             deadline_s: limits the whole call. Without it, the call lasts as long as the bank makes progress.
             save: awaited with the call's progress before each step and at the end, to store it durably.
             resume: the latest progress of a call with the same transfers, which must have ended. Only what
-                that call did not run is run now.
+                that call did not run is run now, and nothing if the progress has been resumed before, or if
+                the bank was reset or restored since.
             keep: make the nodes trace every bulk.
 
         Raises:
@@ -315,7 +322,7 @@ class BankClient:
         return checks.require_complete(result) if self._raises else result
 
     async def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
-        """Make final what a :meth:`transfer_many` of any client had in flight. Runs nothing new."""
+        """What the bank now holds of a :meth:`transfer_many` of any client. Runs nothing new."""
         from consensus.client.bulk_call import Call
 
         self.require_running()
@@ -460,6 +467,8 @@ class BankClient:
                 now,
                 give_up_at,
                 payer=payer_account,
+                # Only the payer's owner can conclude from a missing session that the transaction never ran.
+                opener=Open(tx_id.session, in_doubt=True) if payer_account else None,
             )
         )
         return await future
@@ -756,13 +765,25 @@ class BankClient:
         link = self._links.get(node)
         if link is None:
             address = self.topology.nodes[node]
-            link = NodeLink(address, self._secret, Role.CLIENT, self, name=self._name)
+            link = NodeLink(
+                address, self._secret, Role.CLIENT, self, name=self._name, is_wanted=self._is_own_node
+            )
             self._links[node] = link
             if node in self._new_addresses:
                 link.move(self._new_addresses[node].host, self._new_addresses[node].port)
             if self._running:
                 link.open()
         return link
+
+    def _is_own_node(self, link: NodeLink) -> bool:
+        """Whether the process at the link's address belongs to this bank, and not to a copy of it."""
+        return True
+
+    def _outage_message(self, cluster: ClusterId) -> str:
+        return self._channels[cluster].outage.no_majority_message(self.now())
+
+    def operator(self, node: NodeId) -> Operator:
+        return Operator(*self.link(node).address, self._secret, name=self._name, tls=self.topology.tls)
 
     def session(self, session_id: SessionId) -> Session | None:
         return self._sessions.get(session_id)
@@ -858,6 +879,7 @@ class BankClient:
                 self._channel_by_node[link.node.id].on_leads(link, message)
             elif message_type is Opened:
                 self._channel_by_node[link.node.id].on_opened(message)
+                self._resolves.on_opened(message)
             elif message_type is Welcome:
                 self._update_members(message)
 
@@ -920,6 +942,7 @@ class BankClient:
             return False
         if incarnation > self.incarnation:
             old_incarnation, self.incarnation = self.incarnation, incarnation
+            self._readiness_changed.set()
             if old_incarnation:  # 0 means that this is the first contact, not a reset
                 self._reset()
         return True
@@ -947,7 +970,7 @@ class BankClient:
             return
         pending.done = True
         reason = refusal_name(pending.refusal)  # `refusal` is 0 if no node has refused the transaction
-        detail = self._channels[pending.clusters[0]].outage.no_majority_message(self.now())
+        detail = self._outage_message(pending.clusters[0])
         if self.secret_refused:
             reason, detail = WRONG_SECRET, SECRET_REFUSED
         elif detail and pending.refusal in (0, Refusal.NOT_LEADER):

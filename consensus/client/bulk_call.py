@@ -7,6 +7,8 @@ which keeps its order. A transfer is sent under a new id only once its last id i
 from __future__ import annotations
 
 import asyncio
+import hashlib
+import secrets
 import time
 import zlib
 from array import array
@@ -18,16 +20,35 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from consensus.client import restored
 from consensus.client.arguments import INT_MAX, check_columns, check_seconds
-from consensus.client.bulks import Bulks, Flight, Progress, Save, codes_of, decode_progress
+from consensus.client.bulks import (
+    Bulks,
+    Flight,
+    Progress,
+    Resumes,
+    Save,
+    codes_of,
+    decode_progress,
+    encode_progress,
+)
 from consensus.client.errors import ClientError
 from consensus.client.resolves import PendingResolve
-from consensus.client.results import UNKNOWN, WRONG_SECRET, BulkResult, Run, TxResult
+from consensus.client.results import (
+    IN_DOUBT,
+    RESET,
+    RESUMED,
+    UNKNOWN,
+    WRONG_SECRET,
+    BulkResult,
+    Run,
+    TxResult,
+)
 from consensus.client.session import OnDone, Pending, Session
 from consensus.protocol.messages.bulk import BULK_MAX, NOT_RUN, SubmitBulk
-from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.client import Open, Status
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.types import AMOUNT_MAX, KEPT_PREFIX, AccountId, ClusterId, TxId
+from consensus.protocol.types import AMOUNT_MAX, KEPT_PREFIX, SESSION_BYTES, AccountId, ClusterId, TxId
 
 WINDOW: Final = 65_536
 """A call sorts this many transfers into lanes at a time."""
@@ -37,7 +58,11 @@ SMALL: Final = 256
 SINGLES_S: Final = 1.0
 """After a cluster has refused bulks, it gets single transfers for this long."""
 PAUSE_S: Final = 0.005
-_FINAL: Final = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, Status.INVALID)
+OVERTIME_S: Final = 1.0
+"""A call whose time is up still takes this long to ask what a restore has left of it."""
+BID_MIN: Final = 2**52
+"""Above every account, so that no cluster takes a bid for a payer that it does not own."""
+_OUTLIVED: Final = (RESET, "the bank was reset or restored after the call began")
 
 Integers = NDArray[np.int64]
 
@@ -90,7 +115,8 @@ class Call:
         self._senders, self._receivers = (array("q", column.tobytes()) for column in self._pairs.T)
         checksum = zlib.crc32(np.append(self._pairs, self._amounts).astype("<i8").data)
         if transfers is not None and progress is None:
-            start = Progress(checksum, bytes([NOT_RUN]) * len(self._amounts), [])
+            resumes = Resumes(secrets.token_bytes(SESSION_BYTES))
+            start = Progress(checksum, bytes([NOT_RUN]) * len(self._amounts), [], resumes=resumes)
         else:
             start = decode_progress(progress)
             if transfers is not None and (start.checksum, len(start.codes)) != (checksum, len(self._amounts)):
@@ -98,10 +124,15 @@ class Call:
         self._checksum = start.checksum
         self._codes = np.frombuffer(start.codes, np.uint8).copy()
         self._flights = {flight.id: flight for flight in start.flights}
+        self._decisions = list(start.decisions)
+        self._resumes = start.resumes
+        if progress is not None and not start.resumes.session:
+            self._resumes = Resumes(hashlib.sha256(progress).digest()[:SESSION_BYTES])
+        self._is_continued = progress is not None
         self._runs: list[Run] = []
         self._failure: tuple[str | None, str] = (None, "")
         """The reason and the detail, once a lane has given up. Then none begins: a flight may be open."""
-        self._incarnation = host.incarnation
+        self._incarnation = start.incarnation or host.incarnation
         self._prefix = KEPT_PREFIX if keep else b"bulk"
         self._started_s = host.now()
         self._patience_s = host.topology.timings.client_deadline_ms / 1e3
@@ -118,7 +149,8 @@ class Call:
 
     async def run(self) -> BulkResult:
         try:
-            await asyncio.gather(*map(self._resolve, list(self._flights.values())))
+            if self._is_continued:
+                await self._take_over()
             for start in range(0, len(self._senders), WINDOW):
                 await self._run_window(start)
             await self._save_progress()
@@ -128,8 +160,58 @@ class Call:
                 if (session := self._host.session(session_id)) is not None:
                     self._bulks.sessions.retire(session)
         progress = self._progress()
+        codes = await self._codes_now(progress)
         latency_ms = (self._host.now() - self._started_s) * 1e3
-        return BulkResult(codes_of(progress), *self._failure, progress, self._runs, latency_ms)
+        return BulkResult(codes, *self._failure, progress, self._runs, latency_ms)
+
+    async def _codes_now(self, progress: bytes) -> bytes:
+        host, codes = self._host, codes_of(progress)
+        if self._failure[0] == RESUMED:
+            return codes.replace(bytes([NOT_RUN]), bytes([IN_DOUBT]))
+        if host.incarnation < self._incarnation:  # no node has said whether it is still the same bank
+            return codes.replace(bytes([Status.COMMITTED]), bytes([IN_DOUBT]))
+        as_of = self._incarnation
+        while as_of != host.incarnation:
+            as_of, decoded = host.incarnation, decode_progress(progress)
+            self._until_s = max(self._until_s, host.now() + OVERTIME_S)
+            origins = await self._bulks.origins({decision.cluster for decision in decoded.decisions})
+            codes = await restored.codes_now(decoded, origins, self._ask)
+            self._failure = (None, "") if BulkResult(codes).complete else _OUTLIVED
+        return codes
+
+    async def _take_over(self) -> None:
+        """Settle what the earlier call had in flight, and obtain the right to run the rest."""
+        if not await self._host.wait_for_incarnation(self._incarnation or 1, max(0.0, self._timeout_s())):
+            self._failure = ("no_answer", "no node answers for the bank in which the call began")
+        elif self._is_outlived():
+            self._failure = _OUTLIVED
+        else:
+            await asyncio.gather(*map(self._resolve, list(self._flights.values())))
+            if self._senders and not self._failure[0] and NOT_RUN in self._codes:
+                await self._bid()
+
+    async def _bid(self) -> None:
+        """A test-and-set in the bank: resolve an id that nobody submits, with a random number as its payer.
+
+        The first such request logs an abort that names its payer, and every later one gets that abort. The
+        bid is saved first, so that a caller that crashes now can recognize it as its own.
+        """
+        session, won, bids = self._resumes
+        bids = (*bids, BID_MIN + secrets.randbelow(BID_MIN))
+        self._resumes, self._is_saved = Resumes(session, won, bids), False
+        await self._save_progress()
+        topology = self._host.topology
+        cluster = (topology.initial_owner(self._senders[0]) or topology.clusters[0]).id
+        for bid in bids:
+            result = await self._ask(Flight(TxId(session, won + 1), cluster, bid, ()), in_doubt=False)
+            if result.stored is None:
+                self._failure = _why(result)
+                return
+            if result.stored.payer != bid:
+                self._failure = (RESUMED, "another call has already continued from this progress")
+                return
+            won += 1
+        self._resumes, self._is_saved = Resumes(session, won), False
 
     async def _run_window(self, start: int) -> None:
         """Sort the transfers into lanes and run these, again if accounts turn out to have moved."""
@@ -230,15 +312,15 @@ class Call:
         guard = (session, session.reserve(), lane.home)
         parts = [(0, rows)] if bulk else [(self._senders[row], [row]) for row in rows]
         flights = [Flight(TxId(session.id, session.reserve()), lane.home, *part) for part in parts]
-        self._flights |= {flight.id: flight for flight in flights}
-        self._is_saved = False
         futures: list[asyncio.Future[TxResult]] = []
-        # Another process can resolve an id only in a cluster that has opened its session.
+        # A progress must not name an id whose cluster lacks the session, also when another lane saves it.
         payers, timeout_s = [self._senders[rows[0]]], self._timeout_s()
         if self._save and not await self._host.wait_open(flights[0].id, payers, timeout_s=timeout_s):
             outage = self._bulks.channels[lane.home].outage
             self._failure = ("unavailable", outage.no_majority_message(self._host.now()))
         else:
+            self._flights |= {flight.id: flight for flight in flights}
+            self._is_saved = False
             await self._save_progress()
             async with AsyncExitStack() as turn:
                 if bulk and lane.home != lane.to:
@@ -251,7 +333,7 @@ class Call:
                     await asyncio.wait(futures, timeout=TURN_S)
         results = [await future for future in futures]
         for flight in flights[len(results) :]:  # never sent
-            del self._flights[flight.id]
+            self._flights.pop(flight.id, None)
             session.settle(flight.id.number)
         for flight, result in zip(flights, results, strict=False):
             self._record(flight, result)
@@ -269,14 +351,17 @@ class Call:
         except ClientError:
             self._failure = ("closed", "the client was closed")
             return True
-        self._incarnation = self._incarnation or host.incarnation
-        if host.incarnation != self._incarnation:
-            self._failure = ("reset", "the bank was reset or restored during the call")
+        if self._is_outlived():
+            self._failure = _OUTLIVED
         elif host.now() >= self._until_s:
             self._failure = self._failure if self._failure[0] else ("deadline", "the time was up")
         else:
             return False
         return True
+
+    def _is_outlived(self) -> bool:
+        self._incarnation = self._incarnation or self._host.incarnation
+        return self._host.incarnation > self._incarnation
 
     def _timeout_s(self) -> float:
         return min(self._patience_s, self._until_s - self._host.now())
@@ -298,17 +383,23 @@ class Call:
         self._host.route(pending)
         return future
 
-    async def _resolve(self, flight: Flight) -> None:
-        future, on_done = _future()
-        now = self._host.now()
+    async def _ask(self, flight: Flight, *, in_doubt: bool = True) -> TxResult:
+        tx, clusters, now = flight.id, (flight.cluster,), self._host.now()
+        try:
+            self._host.require_running()
+        except ClientError:
+            return TxResult(tx, UNKNOWN, "closed", clusters, (), None, 0, 0.0, "the client was closed")
         if flight.cluster not in self._bulks.channels:  # added to the bank, which this client has yet to hear
-            self._failure = ("unavailable", f"this client does not know cluster {flight.cluster}")
-            return
-        until_s = now + self._timeout_s()
-        self._bulks.resolves.submit(
-            PendingResolve(flight.id, (flight.cluster,), (), [on_done], now, until_s, payer=flight.payer)
-        )
-        result = await future
+            detail = f"this client does not know cluster {flight.cluster}"
+            return TxResult(tx, UNKNOWN, "unavailable", clusters, (), None, 0, 0.0, detail)
+        future, on_done = _future()
+        resolve = PendingResolve(tx, clusters, (), [on_done], now, now + self._timeout_s())
+        resolve.payer, resolve.opener = flight.payer, Open(tx.session, in_doubt)
+        self._bulks.resolves.submit(resolve)
+        return await future
+
+    async def _resolve(self, flight: Flight) -> None:
+        result = await self._ask(flight)
         self._record(flight, result)
         if result.outcome == UNKNOWN:
             self._failure = _why(result)
@@ -318,18 +409,22 @@ class Call:
             return
         del self._flights[flight.id]
         self._is_saved = False
-        outcome, codes, rows = result.stored, self._codes, np.asarray(flight.rows)
-        if outcome is None:  # refused
+        if result.stored is None:  # refused
             return
-        codes[rows[: len(outcome.statuses)]] = np.frombuffer(outcome.statuses, np.uint8)
-        if flight.payer and outcome.status in _FINAL:
-            codes[flight.rows[0]] = outcome.status
+        self._codes[np.asarray(flight.rows)] = restored.statuses_of(flight, result.stored)
+        self._decisions.append(
+            restored.decision_of(flight._replace(cluster=result.clusters[0]), result.stored.slot)
+        )
         self._runs.append(Run(flight.rows, result, not flight.payer, self._senders, self._receivers))
 
     def _progress(self) -> bytes:
+        self._incarnation = self._incarnation or self._host.incarnation
         flights = [flight._replace(rows=list(flight.rows)) for flight in self._flights.values()]
-        data = msgspec.msgpack.encode(Progress(self._checksum, bytes(self._codes), flights))
-        return zlib.crc32(data).to_bytes(4) + data
+        return encode_progress(
+            Progress(
+                self._checksum, bytes(self._codes), flights, self._incarnation, self._decisions, self._resumes
+            )
+        )
 
     async def _save_progress(self) -> None:
         """Save, together with the lanes that wait for the same, and release the outcomes that are saved."""
@@ -347,7 +442,7 @@ class Call:
                     raise
             for session, number, cluster in self._guards[:guard_count]:
                 session.settle(number)
-                self._bulks.release_later(session, cluster)
+                self._bulks.release_later(session, cluster, self._incarnation)
             del self._guards[:guard_count]
 
 

@@ -13,17 +13,21 @@ import msgspec
 
 from consensus.client import cluster_channel
 from consensus.client.cluster_channel import ClusterChannel
+from consensus.client.errors import OperatorError
+from consensus.client.operator import Operator
 from consensus.client.resolves import Resolves
 from consensus.client.results import IN_DOUBT
 from consensus.client.routing import Directory
 from consensus.client.session import Session, Sessions
+from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, ClusterId, TxId
+from consensus.protocol.types import AccountId, ClusterId, NodeId, SessionId, Slot, TxId
 
 LOCAL_BULKS_MAX: Final = 3
 """Large bulks in flight within one cluster. More would only wait at the leader, or be refused."""
 RELEASE_S: Final = 1.0
+ORIGIN_TIMEOUT_S: Final = 2.0
 
 Save = Callable[[bytes], Awaitable[object]]
 
@@ -34,6 +38,10 @@ class Host(cluster_channel.Host, Protocol):
     directory: Directory
 
     def require_running(self) -> None: ...
+
+    async def wait_for_incarnation(self, at_least: int, timeout_s: float | None = None) -> bool: ...
+
+    def operator(self, node: NodeId) -> Operator: ...
 
     def session_for(self, prefix: bytes) -> Session: ...
 
@@ -51,12 +59,40 @@ class Flight(NamedTuple):
     rows: Sequence[int]
 
 
+class Decision(NamedTuple):
+    """A flight whose outcome was logged in ``slot``. ``row_bits`` has a bit for each row from the first."""
+
+    id: TxId
+    cluster: ClusterId
+    payer: AccountId
+    slot: Slot
+    first_row: int
+    row_bits: bytes
+
+
+class Resumes(NamedTuple):
+    """How often a call was continued. The n-th continuation must win the n-th number of ``session``.
+
+    ``bids`` are the random numbers with which it has asked for the next ones, without an answer so far.
+    """
+
+    session: SessionId = b""
+    won: int = 0
+    bids: tuple[int, ...] = ()
+
+
 class Progress(NamedTuple):
-    """Callers store this, so its encoding must stay readable. The rows of ``flights`` count as not run."""
+    """Callers store this, so its encoding must stay readable. The rows of ``flights`` count as not run.
+
+    Release 0.3 wrote the first three fields.
+    """
 
     checksum: int
     codes: bytes
     flights: list[Flight]
+    incarnation: int = 0
+    decisions: Sequence[Decision] = ()
+    resumes: Resumes = Resumes()
 
 
 class Bulks:
@@ -74,7 +110,8 @@ class Bulks:
         self.places: dict[ClusterId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(LOCAL_BULKS_MAX)
         )
-        self._unreleased: set[tuple[Session, ClusterId]] = set()
+        self._unreleased: set[tuple[Session, ClusterId, int]] = set()
+        self._origins: dict[tuple[int, ClusterId], Origin] = {}
 
     @asynccontextmanager
     async def turn(self, accounts: set[AccountId]) -> AsyncIterator[None]:
@@ -90,16 +127,36 @@ class Bulks:
             del self._turns[own_end]
             own_end.set()
 
-    def release_later(self, session: Session, cluster: ClusterId) -> None:
+    def release_later(self, session: Session, cluster: ClusterId, incarnation: int = 0) -> None:
         if not self._unreleased:
             self.host.call_later(RELEASE_S, self.release_outcomes)
-        self._unreleased.add((session, cluster))
+        self._unreleased.add((session, cluster, incarnation or self.host.incarnation))
 
     def release_outcomes(self) -> None:
         """Let the clusters delete the outcomes of bulks, which are large, even if no further bulk follows."""
         unreleased, self._unreleased = self._unreleased, set()
-        for session, cluster in unreleased:
-            self.channels[cluster].send_bulk(session, SubmitBulk(session.id, 0, 0, cluster, 0))
+        for session, cluster, incarnation in unreleased:
+            if incarnation == self.host.incarnation:  # a restored cluster may have other outcomes for the ids
+                self.channels[cluster].send_bulk(session, SubmitBulk(session.id, 0, 0, cluster, 0))
+
+    async def origins(self, clusters: set[ClusterId]) -> dict[ClusterId, Origin]:
+        """What ``clusters`` have inherited. One that does not answer is left out."""
+        incarnation = self.host.incarnation
+        await asyncio.gather(*(self._learn_origin(incarnation, each) for each in clusters & {*self.channels}))
+        return {each: origin for (told_in, each), origin in self._origins.items() if told_in == incarnation}
+
+    async def _learn_origin(self, incarnation: int, cluster: ClusterId) -> None:
+        members, leader = self.host.topology.cluster_by_id[cluster].members, self.channels[cluster].leadership
+        for node in sorted(members, key=lambda node: node != leader.leader):
+            if (incarnation, cluster) in self._origins:
+                return
+            try:
+                async with self.host.operator(node) as operator:
+                    reply = await operator.call("origin", timeout_s=ORIGIN_TIMEOUT_S)
+            except (TimeoutError, ConnectionError, OperatorError):
+                continue
+            if reply["origin"] is not None:
+                self._origins[reply["incarnation"], cluster] = msgspec.convert(reply["origin"], Origin)
 
 
 def codes_of(progress: bytes) -> bytes:
@@ -110,6 +167,11 @@ def codes_of(progress: bytes) -> bytes:
         for row in flight.rows:
             codes[row] = IN_DOUBT
     return bytes(codes)
+
+
+def encode_progress(progress: Progress) -> bytes:
+    data = msgspec.msgpack.encode(progress)
+    return zlib.crc32(data).to_bytes(4) + data
 
 
 def decode_progress(progress: object) -> Progress:

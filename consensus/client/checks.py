@@ -18,6 +18,8 @@ from consensus.client.results import (
     COMMITTED,
     NO_MAJORITY,
     REFUSED,
+    RESET,
+    RESUMED,
     TRANSIENT,
     UNKNOWN,
     WRONG_SECRET,
@@ -32,6 +34,14 @@ from consensus.protocol.types import payer_of
 _RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
     refusal_name(0): " once its nodes run",  # code 0 means that no node answered
+}
+_NEW_CALL: Final = "send those that were not run in a new call"
+_REMEDIES: Final = {
+    RESET: _NEW_CALL,
+    "restored": _NEW_CALL,  # the site's words for it
+    "undone": _NEW_CALL,
+    "dropped": _NEW_CALL,
+    RESUMED: "the result of that call has their statuses",
 }
 
 
@@ -66,10 +76,11 @@ def require_complete(result: BulkResult) -> BulkResult:
     if result.complete:
         return result
     counts = result.counts
+    remedy = _REMEDIES.get(result.reason or "", "repeat the call with resume=error.result.progress")
     raise IncompleteError(
         f"of {len(result):,} transfers, {counts.get('not_run', 0):,} were not run and "
         f"{counts.get(UNKNOWN, 0):,} may have run: {result.detail or _reason_text(result.reason or '')}; "
-        "repeat the call once with resume=error.result.progress",
+        + remedy,
         result,
     )
 

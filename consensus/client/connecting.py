@@ -10,9 +10,12 @@ from typing import Any, Final
 
 from consensus import bank_folder, project
 from consensus.client.bank import BankClient
+from consensus.client.connection import NodeLink
 from consensus.client.errors import SecretError, UnreachableError
 from consensus.client.sync import SyncBankClient
 from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
 
 DATA_VARIABLE: Final = "PAXOS_BANK_DATA"
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
@@ -103,6 +106,48 @@ class Connector:
             self._sync_client.close()
 
 
+class _FolderClient(BankClient):
+    """Stays with the bank of one folder. Once that stops, a copy can start with the same ports and secret."""
+
+    def __init__(self, folder: Path, topology: Topology, secret: str, name: str) -> None:
+        super().__init__(topology, secret, name=name, raises=True)
+        self._folder = folder
+        self._is_local = (folder / bank_folder.PID_FILE).exists()
+        self._topology_in_folder = (0, topology)
+        """With the time at which the file was modified."""
+
+    def _is_stopped(self) -> bool:
+        return bank_folder.is_stopped(self._folder) or (self._is_local and not self._folder.exists())
+
+    def _is_own_node(self, link: NodeLink) -> bool:
+        if self._is_stopped():
+            return False
+        if not self._is_local:
+            return True
+        # If a copy has its ports, the bank starts on others.
+        path = self._folder / "nodes.yaml"
+        try:
+            if (modified_ns := path.stat().st_mtime_ns) != self._topology_in_folder[0]:
+                self._topology_in_folder = modified_ns, topology_file.load(path)
+        except (topology_file.TopologyError, OSError):
+            return False
+        node = self._topology_in_folder[1].nodes.get(link.node.id)
+        replacement = self._new_addresses.get(link.node.id)
+        if (
+            node is None
+            or (node.host, node.port) == link.address
+            or (replacement and replacement.life > node.life)
+        ):
+            return True
+        link.move(node.host, node.port)
+        return False
+
+    def _outage_message(self, cluster: ClusterId) -> str:
+        if not any(link.up for link in self._links.values()) and self._is_stopped():
+            return f"no bank runs in {self._folder}"
+        return super()._outage_message(cluster)
+
+
 async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
     deadline = asyncio.get_running_loop().time() + timeout_s
     topology_path = folder / "nodes.yaml"
@@ -126,7 +171,7 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
             secret = os.environ.get(SECRET_VARIABLE) or (folder / "secret").read_text("utf-8").strip()
         except (topology_file.TopologyError, OSError) as error:
             raise UnreachableError(f"the bank in {folder} cannot be used: {error}") from error
-        client = BankClient(topology, secret, name=name, raises=True)
+        client = _FolderClient(folder, topology, secret, name)
         await client.start()
         try:
             # Wait for an answer. If the topology file changes meanwhile, start over with the new one.

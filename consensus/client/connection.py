@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import client_context
-from consensus.net.wire import Wire
+from consensus.net.wire import NORMAL, Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
 from consensus.protocol.topology import Node
@@ -44,6 +45,8 @@ class LinkOwner(Protocol):
 class NodeLink:
     """A connection to ``node`` that is kept open until :meth:`close`.
 
+    ``is_wanted`` is asked whenever something answers at the address. If it says no, the link dials again.
+
     Attributes:
         up: whether messages can be sent now.
         last_frame_at: when the last frame arrived, on the monotonic clock.
@@ -51,8 +54,19 @@ class NodeLink:
         welcome: the node's answer to the last ``Hello`` message.
     """
 
-    def __init__(self, node: Node, secret: str, role: Role, owner: LinkOwner, *, name: str) -> None:
+    def __init__(
+        self,
+        node: Node,
+        secret: str,
+        role: Role,
+        owner: LinkOwner,
+        *,
+        name: str,
+        is_wanted: Callable[[NodeLink], bool] = lambda _: True,
+    ) -> None:
+        self._is_wanted = is_wanted
         self.node = node
+        self.address = node.host, node.port
         self.up = False
         self.last_frame_at = 0.0
         self.unauthorized = False
@@ -81,6 +95,7 @@ class NodeLink:
 
     def move(self, host: str, port: int) -> None:
         """Connect to another address from now on, because the node was replaced."""
+        self.address = host, port
         self._connection.move(host, port)
 
     def open(self) -> None:
@@ -105,6 +120,9 @@ class NodeLink:
         await self._connection.stop(CLOSE_TIMEOUT_S)
 
     def _send_hello(self, wire: Wire) -> None:
+        if not self._is_wanted(self):
+            wire.close(NORMAL, "this is a node of another bank")
+            return
         wire.incarnation = self._owner.incarnation
         # The sender is not a node, so its node id is 0.
         hello = Hello(PROTOCOL_VERSION, self._role, node=0, incarnation=wire.incarnation, name=self._name)

@@ -8,10 +8,11 @@ from typing import Final
 import msgspec
 
 from consensus.client.cluster_channel import RESEND_S, ClusterChannel, Host
-from consensus.client.results import NO_MAJORITY, UNKNOWN, TxResult, from_outcome, refusal_name
+from consensus.client.connection import NodeLink
+from consensus.client.results import NEVER_ARRIVED, NO_MAJORITY, UNKNOWN, TxResult, from_outcome, refusal_name
 from consensus.protocol import codec
-from consensus.protocol.messages.client import Outcome, Refusal, Refused, ResolveRequest
-from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
+from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest
+from consensus.protocol.types import OPEN_NUMBERS_MAX, AccountId, ClusterId, SessionId, TxId
 
 NUMBERS_MAX: Final = 1_000
 NEXT_CLUSTER_DELAY_S: Final = 0.02
@@ -33,6 +34,9 @@ class PendingResolve(msgspec.Struct, eq=False):
         refusal: the code of the last :class:`Refusal`; 0 if there was none.
         payer: the account whose owner stores the outcome; 0 if unknown.
         owner: the payer's cluster, as last seen in the client's shard map. It is used to notice a move.
+        opener: sent, once, if the cluster lacks the session. With ``in_doubt``, a cluster accepts it only if
+            it has evicted no session. Then it never had this one, and can abort the transaction.
+        is_opening: whether the request waits for the answer to ``opener``.
     """
 
     tx_id: TxId
@@ -45,6 +49,8 @@ class PendingResolve(msgspec.Struct, eq=False):
     refusal: int = 0
     payer: AccountId = 0
     owner: ClusterId | None = None
+    opener: Open | None = None
+    is_opening: bool = False
 
 
 class Resolves:
@@ -89,13 +95,20 @@ class Resolves:
         now = self._host.now()
         # (cluster, session) -> {transaction number: payer}
         batches: dict[tuple[ClusterId, SessionId], dict[int, AccountId]] = {}
+        openers: dict[tuple[NodeLink, Open], None] = {}
         for resolve in self._pending.values():
             self._redirect_if_moved(resolve)
             cluster = resolve.clusters[0]
-            if resolve.resend_s <= now and self._channels[cluster].leader_link is not None:
-                resolve.resend_s = now + RESEND_S
+            if resolve.resend_s > now or (link := self._channels[cluster].leader_link) is None:
+                continue
+            resolve.resend_s = now + RESEND_S
+            if resolve.is_opening and resolve.opener is not None:
+                openers[link, resolve.opener] = None
+            else:
                 payer_by_number = batches.setdefault((cluster, resolve.tx_id.session), {})
                 payer_by_number[resolve.tx_id.number] = resolve.payer
+        for link, opener in openers:
+            link.send(codec.encode(opener))
         for (cluster, session), payer_by_number in batches.items():
             link = self._channels[cluster].leader_link
             numbers = list(payer_by_number)
@@ -128,15 +141,41 @@ class Resolves:
 
     def on_refused(self, message: Refused) -> None:
         """Give up requests that can never be answered, and redirect those that went to the wrong cluster."""
+        if not message.numbers and message.reason in _FINAL_REFUSALS:
+            for opening in self._opening(message.session):
+                self._give_up_unanswered(opening)
         for number in message.numbers:
             resolve = self._pending.get(TxId(message.session, number))
             if resolve is None:
                 continue
             resolve.refusal = message.reason
-            if message.reason in _FINAL_REFUSALS:
+            if message.reason == Refusal.SESSION_EXPIRED and self._may_open(resolve):
+                resolve.is_opening, resolve.resend_s = True, 0.0
+                self._send_soon()
+            elif message.reason in _FINAL_REFUSALS:
                 self._give_up_unanswered(resolve)
             elif message.reason == Refusal.WRONG_OWNER:
                 self._on_wrong_owner(resolve)
+
+    def _may_open(self, resolve: PendingResolve) -> bool:
+        own_session = self._host.session(resolve.tx_id.session)
+        was_evicted = own_session is not None and resolve.clusters[0] in own_session.opened
+        return resolve.opener is not None and not was_evicted
+
+    def on_opened(self, message: Opened) -> None:
+        for resolve in self._opening(message.session):
+            if resolve.clusters[0] != message.cluster:
+                continue
+            if resolve.tx_id.number < message.settled_below:
+                self._give_up_unanswered(resolve)
+            elif resolve.tx_id.number >= message.settled_below + OPEN_NUMBERS_MAX:
+                self._give_up(resolve, NEVER_ARRIVED, "")
+            else:
+                resolve.opener, resolve.is_opening, resolve.resend_s = None, False, 0.0
+                self._send_soon()
+
+    def _opening(self, session: SessionId) -> list[PendingResolve]:
+        return [each for each in self._pending.values() if each.is_opening and each.tx_id.session == session]
 
     def _redirect_if_moved(self, resolve: PendingResolve) -> bool:
         """Redirect ``resolve`` if the shard map has a new owner for the payer; returns True if so."""
@@ -164,6 +203,7 @@ class Resolves:
     def _redirect(self, resolve: PendingResolve, cluster: ClusterId) -> None:
         """Put ``cluster`` first in ``resolve.clusters``, so that the next attempt goes there."""
         participants = self._host.clusters_of(resolve.legs)[1:] if resolve.legs else ()
+        resolve.is_opening = False
         resolve.clusters = (cluster, *[other for other in participants if other != cluster])
 
     def _give_up_unanswered(self, resolve: PendingResolve) -> None:

@@ -27,6 +27,12 @@ They locate the participant's prepare entry: cluster, slot, index, ballot round,
 NO_MAJORITY: Final = "no_majority"
 """The cluster cannot elect a leader. This reason comes from the client, not from a node."""
 WRONG_SECRET: Final = "wrong_secret"
+NEVER_ARRIVED: Final = "never_arrived"
+"""The id is so far ahead of its session that the cluster can neither have run it nor log an abort for it."""
+RESET: Final = "reset"
+"""A ``transfer_many`` cannot continue, because the bank was reset or restored since it began."""
+RESUMED: Final = "resumed"
+"""Another ``transfer_many`` has continued from the same progress."""
 TRANSIENT: Final = frozenset(("lock_conflict", "lock_timeout", "participant_unavailable"))
 
 VERSION_UNKNOWN: Final = Refusal.VERSION_UNKNOWN.name.lower()
@@ -190,7 +196,7 @@ class BulkResult(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def statuses(self) -> list[str]:
-        """``committed``, the reason of an abort, ``not_run`` (and never will) or ``unknown``."""
+        """``committed``, the reason of an abort, ``not_run`` (or undone by a restore) or ``unknown``."""
         return [STATUS_NAMES[code] for code in self.codes]
 
     @property

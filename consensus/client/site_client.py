@@ -55,6 +55,7 @@ BULK_TIMEOUT_S: Final = 30.0
 RESUMABLE_S: Final = 23 * 3_600.0
 """The site forgets an Idempotency-Key after 24 hours, and would then run its transfers again."""
 _CODES: Final = {name: code for code, name in STATUS_NAMES.items()} | {"undone": NOT_RUN}
+_OUTLIVED: Final = {"restored", "undone"}
 TOKEN_REFUSED: Final = (
     "the site refuses the token; the URL printed when the bank starts has the right one, and so does the "
     "file 'token' of the data folder"
@@ -70,6 +71,24 @@ class _BulkProgress(NamedTuple):
     began_s: float
     checksum: int
     requests: int
+
+
+class _Part(NamedTuple):
+    """What the site has said about one request of a call. ``reason`` is why not all ``codes`` are final."""
+
+    codes: bytes
+    reason: str | None = None
+    detail: str = ""
+    id: str = ""
+    incarnation: int = 0
+
+
+def _part_of(result: dict[str, Any]) -> _Part:
+    reason, detail = result["reason"], result["detail"] or ""
+    if "undone" in result["counts"]:
+        reason, detail = "undone", "a reset or a restore has undone transfers"
+    codes = bytes(map(_CODES.__getitem__, result["statuses"]))
+    return _Part(codes, reason, detail, result.get("id", ""), result.get("incarnation", 0))
 
 
 async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteClient:
@@ -204,19 +223,27 @@ class SiteClient(BankClient):
             math.inf if deadline_s is None else self._absolute_deadline(deadline_s),
         )
         progress = _start_progress(zlib.crc32(msgspec.msgpack.encode(columns)), resume)
-        codes, reason, detail = b"", None, ""
+        parts: list[_Part] = []
         for number, start in enumerate(range(0, len(columns[0]), BULK_REQUEST_MAX)):
-            parts = [column[start : start + BULK_REQUEST_MAX] for column in columns]
+            part_columns = [column[start : start + BULK_REQUEST_MAX] for column in columns]
             was_sent = number < progress.requests
-            if reason is not None:
-                codes += bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(parts[0])
+            reasons = {part.reason for part in parts} - {None}
+            # A restore ends the call, but what it has left of the later requests can still be asked.
+            if reasons and not (was_sent and reasons <= _OUTLIVED):
+                parts.append(_Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(part_columns[0])))
                 continue
             if not was_sent:
                 progress = progress._replace(requests=number + 1)
                 if save is not None:
                     await save(msgspec.msgpack.encode(progress))
-            more, reason, detail = await self._send_bulk(f"{progress.key}-{number}", parts, until_s, was_sent)
-            codes += more
+            parts.append(await self._send_bulk(f"{progress.key}-{number}", part_columns, until_s, was_sent))
+        newest = max((part.incarnation for part in parts), default=0)
+        parts = [
+            await self._look_up_bulk(part.id, len(part.codes)) if 0 < part.incarnation < newest else part
+            for part in parts
+        ]
+        codes = b"".join(part.codes for part in parts)
+        reason, detail = next(((part.reason, part.detail) for part in parts if part.reason), (None, ""))
         latency_ms = (self.now() - started_s) * 1e3
         return require_complete(
             BulkResult(codes, reason, detail, msgspec.msgpack.encode(progress), (), latency_ms)
@@ -225,39 +252,39 @@ class SiteClient(BankClient):
     async def resolve_many(self, progress: bytes, **options: Any) -> BulkResult:
         raise ClientError("a site resolves its bulks by itself; repeat transfer_many with resume=progress")
 
-    async def _send_bulk(
-        self, key: str, columns: list[list[int]], until_s: float, was_sent: bool
-    ) -> tuple[bytes, str | None, str]:
-        """Repeat one request while it makes progress. Returns its codes, and why they are not all final."""
+    async def _send_bulk(self, key: str, columns: list[list[int]], until_s: float, was_sent: bool) -> _Part:
+        """Repeat one request while it makes progress."""
         body, counts = dict(zip(("senders", "receivers", "amounts"), columns, strict=True)), None
         while True:
             answer, maybe_received = await self._request_with_retries(
                 min(until_s, self.now() + BULK_TIMEOUT_S), "POST", "transactions/bulk/", body,
-                {"Idempotency-Key": key},
+                {"Idempotency-Key": key}, busy=(503,),
             )  # fmt: skip
             was_sent = was_sent or maybe_received
             if not isinstance(answer, Answer):
                 reason, detail = "no_answer", str(answer)
                 break
+            if answer.status == 409 and "id" in answer.body:  # it has run in part, and cannot continue
+                return await self._look_up_bulk(answer.body["id"], len(columns[0]))
             if answer.status not in (200, 202):
                 reason, detail = _error_reason(answer), _error_detail(answer)
-                was_sent = was_sent or answer.status >= 500
+                was_sent = was_sent or answer.status >= 500 or answer.status == 409
                 break
             result, was_sent = answer.body, True
             if result["state"] != "running":
-                codes = bytes(map(_CODES.__getitem__, result["statuses"]))
-                if "undone" in result["counts"]:
-                    return (
-                        codes,
-                        "undone",
-                        "a reset or a restore has undone transfers; send them in a new call",
-                    )
-                return codes, result["reason"], result["detail"] or ""
+                return _part_of(result)
             if result["counts"] == counts or self.now() >= until_s:
                 reason, detail = "no_answer", "the site is still sending the transfers"
                 break
             counts = result["counts"]
-        return bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), reason, detail
+        return _Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), reason, detail)
+
+    async def _look_up_bulk(self, bulk_id: str, size: int) -> _Part:
+        path = f"transactions/bulk/{bulk_id}/"
+        answer, _ = await self._request_with_retries(self.now() + BULK_TIMEOUT_S, "GET", path)
+        if isinstance(answer, Answer) and answer.status == 200 and answer.body["state"] != "running":
+            return _part_of(answer.body)
+        return _Part(bytes([IN_DOUBT]) * size, "no_answer", f"/api/{path} does not give the statuses")
 
     async def _transact(
         self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent_before: bool = False
@@ -369,7 +396,13 @@ class SiteClient(BankClient):
         task.add_done_callback(on_task_done)
 
     async def _request_with_retries(
-        self, until_s: float, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
+        self,
+        until_s: float,
+        method: str,
+        path: str,
+        body: Any = None,
+        headers: dict[str, str] | None = None,
+        busy: tuple[int, ...] = (409, 503),
     ) -> tuple[Answer | UnreachableError, bool]:
         """Repeat a request while the site is unreachable or busy, until ``until_s``.
 
@@ -381,9 +414,10 @@ class SiteClient(BankClient):
             try:
                 timeout_s = min(max(until_s - self.now(), RETRY_DELAY_S), REQUEST_TIMEOUT_MAX_S)
                 answer = await self._api.ask(method, path, body, headers, timeout_s=timeout_s)
-                # 409 and 503 mean that the site is busy, so the request is retried. The exception is the code
-                # "refused": the bank refused the request, and the site has already retried it.
-                if answer.status not in (409, 503) or answer.body.get("code") == "refused":
+                # With the code "refused", the site has already retried the request. A conflict
+                # is about an earlier request with this key, which may have run.
+                maybe_received = maybe_received or answer.status == 409
+                if answer.status not in busy or answer.body.get("code") == "refused":
                     return answer, maybe_received
             except UnreachableError as error:
                 answer = error

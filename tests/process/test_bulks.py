@@ -146,7 +146,8 @@ async def test_a_call_ends_with_its_client_or_its_bank(bank: LocalBank, reason: 
         result = await client.transfer_many(
             [1, 2] * 4_500, [2, 1] * 4_500, [1] * 9_000, deadline_s=SETTLE_S, save=save
         )
-    assert (result.reason, result.statuses) == (reason, ["committed"] * 8_000 + ["not_run"] * 1_000)
+    paid = 8_000 if reason == "closed" else 0
+    assert (result.reason, result.statuses) == (reason, ["committed"] * paid + ["not_run"] * (9_000 - paid))
 
 
 @pytest.fixture

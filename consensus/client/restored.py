@@ -1,0 +1,79 @@
+"""What is left of a ``transfer_many`` after a reset or a restore (docs/protocol/bulks.md). Internal.
+
+The progress stays as the call left it. The statuses are worked out from it anew each time, so they are also
+right after the next restore, which may bring transfers back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from consensus.client.bulks import Decision, Flight, Progress
+from consensus.client.results import IN_DOUBT, NEVER_ARRIVED, TxResult
+from consensus.core.bank.origin import Origin
+from consensus.protocol.messages.bulk import NOT_RUN
+from consensus.protocol.messages.client import Outcome, Status
+from consensus.protocol.types import ClusterId, Slot
+
+_FINAL = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, Status.INVALID)
+
+
+def decision_of(flight: Flight, slot: Slot) -> Decision:
+    rows = np.asarray(flight.rows)
+    first = int(rows.min())
+    is_included = np.zeros(rows.max() - first + 1, np.bool_)
+    is_included[rows - first] = True
+    return Decision(flight.id, flight.cluster, flight.payer, slot, first, np.packbits(is_included).tobytes())
+
+
+def rows_of(decision: Decision) -> NDArray[np.int64]:
+    return decision.first_row + np.flatnonzero(np.unpackbits(np.frombuffer(decision.row_bits, np.uint8)))
+
+
+def statuses_of(flight: Flight, outcome: Outcome) -> NDArray[np.uint8]:
+    """The code of each row of ``flight``."""
+    codes = np.full(len(flight.rows), NOT_RUN, np.uint8)
+    codes[: len(outcome.statuses)] = np.frombuffer(outcome.statuses, np.uint8)
+    if flight.payer and outcome.status in _FINAL:
+        codes[0] = outcome.status
+    return codes
+
+
+async def codes_now(
+    progress: Progress, origins: Mapping[ClusterId, Origin], resolve: Callable[[Flight], Awaitable[TxResult]]
+) -> bytes:
+    """The codes of a call of a past incarnation. A commit that the bank has lost is ``NOT_RUN``.
+
+    A row may have been in several transactions, of which the restore can have revived an aborted one. So the
+    row is committed if the bank holds any of them as committed, and in doubt if any cannot be asked.
+    """
+    before = np.frombuffer(progress.codes, np.uint8)
+    was_committed = before == Status.COMMITTED
+    last_holds = np.full(len(before), IN_DOUBT, np.uint8)  # a progress of release 0.3 has no decisions
+    to_ask = list(progress.flights)
+    is_in_doubt = np.zeros(len(before), np.bool_)
+    for decision in progress.decisions:
+        rows = rows_of(decision)
+        origin = origins.get(decision.cluster, Origin())
+        holds = origin.holds(str(decision.id), progress.incarnation, decision.slot)
+        last_holds[rows] = Status.COMMITTED if holds else NOT_RUN
+        if holds is None and decision.cluster in origins:
+            to_ask.append(Flight(decision.id, decision.cluster, decision.payer, rows.tolist()))
+        elif holds is None:
+            is_in_doubt[rows] = True
+    codes = np.where(was_committed, last_holds, before)
+    results: Sequence[TxResult] = await asyncio.gather(*map(resolve, to_ask))
+    for flight, result in zip(to_ask, results, strict=True):
+        rows = np.asarray(flight.rows)
+        if result.stored is not None:
+            statuses = statuses_of(flight, result.stored)
+            has_run = (statuses != NOT_RUN) & (codes[rows] != Status.COMMITTED)
+            codes[rows[has_run]] = statuses[has_run]
+        elif result.reason != NEVER_ARRIVED:
+            is_in_doubt[rows] = True
+    codes[is_in_doubt & (codes != Status.COMMITTED)] = IN_DOUBT
+    return codes.tobytes()
