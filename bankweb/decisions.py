@@ -61,11 +61,11 @@ async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
             return
 
 
-async def carry_out_decision(work: Coroutine[Any, Any, T]) -> T:
+async def carry_out_decision(work: Coroutine[Any, Any, T], run_id: str = "") -> T:
     """Run ``work``, which stores a decision and then acts on it, and return its result.
 
     If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in
-    the background.
+    the background. The problem then names ``run_id``, under which the result can be looked up.
     """
     task = start(work)
     finished_tasks, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)
@@ -73,5 +73,5 @@ async def carry_out_decision(work: Coroutine[Any, Any, T]) -> T:
         # If the task fails later, retrieve its exception, so that asyncio does not log it as never retrieved.
         task.add_done_callback(lambda finished_task: finished_task.cancelled() or finished_task.exception())
         detail = "the site's database has not confirmed this request; it will be carried out if it was stored"
-        raise Problem("unavailable", detail)
+        raise Problem("unconfirmed", detail, extra={"id": run_id} if run_id else None)
     return task.result()

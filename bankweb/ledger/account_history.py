@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from bankweb.ledger import history, records
-from bankweb.ledger.account_order import Gap
+from bankweb.ledger.change_sources import Stretch, known_changes, stretches_of
 from bankweb.ledger.gateway import incarnation
 from bankweb.store import read
 from consensus.client.results import COMMITTED
@@ -41,14 +41,19 @@ class History(NamedTuple):
         next: the cursor for older rows, or "" if there are none.
         changes: the committed changes since the bank was last reset, oldest first.
         oldest: the time of the site's oldest stored transaction, on any account; None if there is none.
-        latest_gap: the changes after the newest stored one.
+        latest_stretches: the changes after the newest stored one, by source. A row's ``stretches`` are
+            those directly before it.
     """
 
     rows: list[dict[str, Any]]
     next: str
     changes: list[Change]
     oldest: datetime.datetime | None
-    latest_gap: Gap | None = None
+    latest_stretches: Sequence[Stretch] = ()
+
+    @property
+    def has_known_sources(self) -> bool:
+        return any(stretch.source for stretch in self.latest_stretches)
 
     def missing_change_count(self, version: int | None) -> int:
         return max(0, (version or 0) - len({change.version for change in self.changes}))
@@ -59,7 +64,11 @@ async def history_of(account: AccountId, version: int | None = None) -> History:
     rows = [with_effect_on(account, row) for row in page.rows]
     _note_resets(rows)
     oldest = await read(records.oldest_answered_at)
-    return History(rows, page.next, _changes_since_reset(rows), oldest, page.gap_up_to(version))
+    known = await known_changes(account)
+    for row in rows:
+        row["stretches"] = stretches_of(row["gap"], known)
+    latest = stretches_of(page.gap_up_to(version), known)
+    return History(rows, page.next, _changes_since_reset(rows), oldest, latest)
 
 
 def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:

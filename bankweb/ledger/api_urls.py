@@ -14,7 +14,7 @@ urlpatterns = [
         open_to_operators(transactions.TransactionBatch.as_view()),
         name="api-transaction-batch",
     ),
-    path("transactions/bulk/", open_to_operators(bulk_views.BulkTransfers.as_view()), name="api-bulks"),
+    path("transactions/bulk/", open_to_viewers(bulk_views.BulkTransfers.as_view()), name="api-bulks"),
     path(
         "transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_views.BulkDetail.as_view()), name="api-bulk"
     ),

@@ -45,6 +45,7 @@ async def _send(actor: str, items: list[Legs], key: Key | None) -> Answer:
         claim = await keys.claim(key, reservation, items)
         if not claim.is_new:
             answer = await _answer_repeated_batch(claim, items, actor)
+            await undone.hear_of(claim.incarnation)
             if not undone.is_past(claim.incarnation):
                 return answer
             corrected = await undone.correct(json.decode(answer.body)["results"], claim, items)

@@ -12,43 +12,42 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import datetime
 import secrets
 import zlib
-from array import array
-from collections import Counter
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 import msgspec
 from django.conf import settings
-from django.urls import reverse
+from django.db import Error as DatabaseError
+from django.db.models import Q
 
 from bankweb import store
-from bankweb.decisions import write_until_stored
+from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
 from bankweb.identity import action_log
-from bankweb.ledger import keys, resolver, undone
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, incarnation
+from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, undone
+from bankweb.ledger.bulk_statuses import INTERRUPTED, OUTLIVED, progress_of, saved_codes
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.keys import Key
-from bankweb.ledger.models import Bulk, BulkTransfers
+from bankweb.ledger.models import Bulk, BulkChanges, BulkTransfers
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.runs.records import now
-from consensus.client.bulks import codes_of
-from consensus.client.results import COMMITTED, IN_DOUBT, STATUS_NAMES, UNKNOWN, BulkResult
-from consensus.protocol.messages import bulk
+from consensus.client.bulks import decode_progress
+from consensus.client.results import IN_DOUBT, BulkResult
 
-RUNNING: Final = "running"
-COMPLETE: Final = "complete"
-INCOMPLETE: Final = "incomplete"
-NOT_RUN: Final = "not_run"
-OUTLIVED: Final = "the bank was reset or restored after this request began, so the rest of it is not sent"
-INTERRUPTED: Final = "the site stopped while it sent the transfers"
+UPLOAD_DAYS: Final = 90
+"""How long an upload is stored, so that the same file is recognized."""
+UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True) | ~Q(reason=""))
 
 _runners = Jobs("bulk request")
 _settlers = Jobs("settling the bulk request")
-_task_by_row: dict[str, asyncio.Task[Bulk]] = {}
+_running: dict[str, tuple[Bulk, asyncio.Task[Bulk]]] = {}
+"""By id. The runner keeps its row up to date, so these can be answered while the database is away."""
 
 
 class Transfers(NamedTuple):
@@ -57,113 +56,148 @@ class Transfers(NamedTuple):
     amounts: list[int]
 
 
-class _Decision(NamedTuple):
-    """Where the transfers in ``rows`` were decided, which tells whether a restore has undone them."""
+class _Request(NamedTuple):
+    """The row to insert if the key is new, with what :class:`BulkTransfers` stores, not yet compressed."""
 
-    tx: str
-    cluster: int
-    slot: int
-    rows: bytes
+    row: Bulk
+    columns: bytes
+    file: bytes | None
 
 
 class _TakenOverError(Exception):
     """Another runner has the row now."""
 
 
-class _OutlivedError(Exception):
-    """The bank is no longer in the incarnation in which the request began."""
-
-
 # --- sending -------------------------------------------------------------------------------------
 
 
-async def send(actor: str, owner: str, key: str, transfers: Transfers, name: str, wait_s: float) -> Bulk:
+def _request_of(
+    actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes | None
+) -> _Request:
+    columns = msgspec.msgpack.encode(transfers)
+    row = Bulk(
+        id=secrets.token_hex(8), owner=owner, key=key, body_hash=keys.digest("bulk", columns), actor=actor,
+        name=name, size=len(transfers.senders), created=now(),
+    )  # fmt: skip
+    return _Request(row, columns, file)
+
+
+async def draft(actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes) -> Bulk:
+    """Store a request that :func:`send_rest` will start. If the key is in use, returns that request."""
+    request = _request_of(actor, owner, key, transfers, name, file)
+    request.row.is_draft, request.row.ended = True, now()
+    return await store.writer().write(_claim, (request, "", actor))
+
+
+async def send(
+    actor: str,
+    owner: str,
+    key: str,
+    transfers: Transfers,
+    name: str,
+    wait_s: float,
+    file: bytes | None = None,
+) -> Bulk:
     """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
 
     Raises:
         Problem: the key belongs to another request (422), or the request could not be stored (503).
+            Nothing was done then.
     """
-    packed = msgspec.msgpack.encode(transfers)
-    full_key = Key.of(owner, key, "bulk", packed)
-    assert full_key is not None
-    row = Bulk(
-        id=secrets.token_hex(8), owner=owner, key=key, body_hash=full_key.digest, actor=actor, name=name,
-        size=len(transfers.senders), created=now(),
-    )  # fmt: skip
-    row = await keys.run_once(full_key, _begin(row, actor, transfers, packed))
-    task = _task_by_row.get(row.id)
-    if task is None:
+    request = _request_of(actor, owner, key, transfers, name, file)
+    row = await keys.run_once(Key(owner, key, request.row.body_hash), _begin(request, actor, transfers))
+    if row.id not in _running:
         return row
+    row, task = _running[row.id]
     await asyncio.wait((task,), timeout=wait_s)
-    return task.result() if task.done() else await find(row.id)
+    return task.result() if task.done() else row
 
 
 async def send_rest(row: Bulk, actor: str, wait_s: float) -> Bulk:
     return await send(actor, row.owner, row.key, await transfers_of(row), row.name, wait_s)
 
 
-async def _begin(wanted: Bulk, actor: str, transfers: Transfers, packed: bytes) -> Bulk:
-    job = (wanted.owner, wanted.key)
-    token = "" if job in _runners else secrets.token_hex(8)
-    try:
-        row = await store.writer().write(_claim, (wanted, packed, token, actor))
-    except store.StoreError as error:
-        raise Problem("unavailable", f"{error}; send it again under its Idempotency-Key") from error
-    if token and row.runner == token:
-        _settlers.cancel(job)
-        task = _task_by_row[row.id] = _runners.start(_run(row, transfers), key=job)
-        task.add_done_callback(lambda _: _task_by_row.pop(row.id, None))
-    if row.body_hash != wanted.body_hash:
+async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
+    job = (request.row.owner, request.row.key)
+    row = next(
+        (row for row, task in _running.values() if (row.owner, row.key) == job and not task.done()), None
+    )
+    if row is None:
+        token = secrets.token_hex(8)
+        try:
+            row = await store.writer().write(_claim, (request, token, actor))
+        except store.StoreError as error:
+            raise Problem("unavailable", f"{error}; send it again under its Idempotency-Key") from error
+        if row.runner == token:
+            _start(row, transfers)
+    if row.body_hash != request.row.body_hash:
         raise keys.reused_problem()
     return row
+
+
+def _start(row: Bulk, transfers: Transfers) -> None:
+    job = (row.owner, row.key)
+    _settlers.cancel(job)
+    task = _runners.start(_run(row, transfers), key=job)
+    _running[row.id] = row, task
+    task.add_done_callback(lambda _: _running.pop(row.id, None))
 
 
 async def _run(row: Bulk, transfers: Transfers) -> Bulk:
     client = await gateway().client()
     try:
-        # Only a node can say whether the bank is still the one in which the request began.
-        if not await client.reachable(_deadline_s()):
-            await _end(row, None, "no_answer", "no node of the bank answers")
-        elif undone.is_past(row.incarnation):
-            raise _OutlivedError
-        else:
-            resume = _progress_of(row)
-            result = await client.transfer_many(*transfers, save=partial(_save, row), resume=resume)
-            await _end(row, result, result.reason or "", result.detail)
-    except _OutlivedError:
-        await _end(row, None, undone.RESTORED, OUTLIVED)
+        result = await client.transfer_many(*transfers, save=partial(_save, row), resume=progress_of(row))
+        await _end(row, result, result.reason or "", result.detail)
     except _TakenOverError:
-        return await find(row.id)
+        with contextlib.suppress(DatabaseError):  # what this runner last saw is true as well
+            return await _find_stored(row.id) or row
+        return row
     _settle_later(row)
     return row
 
 
 async def _save(row: Bulk, progress: bytes) -> None:
     """While the database is full or away, this waits, and nothing more is sent."""
-    if undone.is_past(row.incarnation):
-        raise _OutlivedError
-    await _update(
-        row, progress=zlib.compress(progress, level=1), incarnation=row.incarnation or incarnation() or None
-    )
+    began_in = decode_progress(progress).incarnation or None
+    await _update(row, progress=zlib.compress(progress, level=1), incarnation=began_in)
 
 
 async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -> None:
-    decisions = _decisions_of(row)
-    for run in result.runs if result is not None else ():
-        if run.result.stored is not None:
-            tx, rows = run.result, array("I", run.rows).tobytes()
-            decisions.append(_Decision(str(tx.id), tx.clusters[0], run.result.stored.slot, rows))
-    if BulkResult(_codes(row)).complete:
+    if (BulkResult(saved_codes(row)) if result is None else result).complete:
         reason = detail = ""
-    packed = zlib.compress(msgspec.msgpack.encode(decisions), level=1)
-    await _update(row, ended=now(), reason=reason, detail=detail, decisions=packed)
+    elif undone.is_past(row.incarnation):
+        reason, detail = undone.RESTORED, OUTLIVED
+    changes = [] if result is None else change_sources.rows_of(row.id, result.runs)
+    await _update(row, changes, ended=now(), reason=reason, detail=detail)
 
 
-async def _update(row: Bulk, **values: Any) -> None:
+async def drop_rest(row: Bulk, actor: str) -> Bulk:
+    """End an unfinished request for good. What is in doubt is still settled.
+
+    Raises:
+        Problem: it is running (409).
+    """
+    if row.ended is None:
+        raise Problem("conflict", "it is still running; its rest can be dropped once it has stopped")
+    is_dropped = Bulk.objects.filter(id=row.id, is_dropped=True).exists
+    write = store.writer().write(_drop, (row.id, actor))
+    await carry_out_decision(write_and_confirm(write, is_dropped), row.id)
+    try:
+        row = await find(row.id)
+    except DatabaseError as error:
+        raise Problem(
+            "unconfirmed", "the site's database has failed; ask again", extra={"id": row.id}
+        ) from error
+    if is_unfinished(row):
+        raise Problem("conflict", "it has been continued meanwhile")
+    return row
+
+
+async def _update(row: Bulk, changes: Sequence[BulkChanges] = (), **values: Any) -> None:
     values["updated"] = now()
 
     async def write() -> None:
-        if not await store.writer().write(_update_own, (row.id, row.runner, values)):
+        if not await store.writer().write(_update_own, (row.id, row.runner, values, changes)):
             raise _TakenOverError
 
     await write_until_stored(write)
@@ -184,7 +218,7 @@ def _settle_later(row: Bulk) -> None:
 
 
 def _is_in_doubt(row: Bulk) -> bool:
-    return IN_DOUBT in _codes(row) and not undone.is_past(row.incarnation)
+    return IN_DOUBT in saved_codes(row) and not undone.is_past(row.incarnation)
 
 
 async def _settle(row: Bulk) -> None:
@@ -196,14 +230,14 @@ async def _settle(row: Bulk) -> None:
         if not await store.writer().write(_take_over_if_silent, (row.id, row.updated, token)):
             return
         row.runner, row.reason, row.detail = token, "interrupted", INTERRUPTED
-    with contextlib.suppress(_TakenOverError, _OutlivedError):
+    with contextlib.suppress(_TakenOverError):
         if row.ended is None:
             await _end(row, None, row.reason, row.detail)
         while _is_in_doubt(row) and row.reason not in OUTCOME_DELETED_REASONS:
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, resolver.WAIT_MAX_S)
             client = await gateway().client()
-            result = await client.resolve_many(zlib.decompress(row.progress))
+            result = await client.resolve_many(progress_of(row) or b"")
             await _save(row, result.progress)
             is_lost = result.reason in OUTCOME_DELETED_REASONS
             reason, detail = (result.reason, result.detail) if is_lost else (row.reason, row.detail)
@@ -232,111 +266,107 @@ async def close() -> None:
 
 
 async def find(bulk_id: str) -> Bulk:
-    row: Bulk | None = await store.read(Bulk.objects.filter(id=bulk_id).first)
+    row = _running[bulk_id][0] if bulk_id in _running else await _find_stored(bulk_id)
     if row is None:
-        raise Problem(
-            "not_found", f"no bulk request has this id; they are stored for {settings.KEY_HOURS} hours"
-        )
+        raise not_found_problem()
     return row
 
 
-async def newest(limit: int) -> list[Bulk]:
-    return await store.read(list, Bulk.objects.defer("progress", "decisions").order_by("-created")[:limit])
+async def _find_stored(bulk_id: str) -> Bulk | None:
+    return await store.read(Bulk.objects.filter(id=bulk_id).first)
+
+
+def not_found_problem() -> Problem:
+    detail = f"no bulk request has this id; a finished one is stored for {settings.KEY_HOURS} hours"
+    return Problem("not_found", detail)
+
+
+async def newest(which: Q, limit: int) -> list[Bulk]:
+    """The rows lack their progress."""
+    rows = Bulk.objects.filter(which, is_draft=False).defer("progress", "decisions")
+    return await store.read(list, rows.order_by("-created")[:limit])
 
 
 async def transfers_of(row: Bulk) -> Transfers:
-    stored = await store.read(lambda: BulkTransfers.objects.get(bulk=row).columns)
+    stored = await store.read(BulkTransfers.objects.values_list("columns", flat=True).filter(bulk=row.id).get)
     return msgspec.msgpack.decode(zlib.decompress(stored), type=Transfers)
 
 
+async def file_of(row: Bulk) -> bytes | None:
+    stored = await store.read(BulkTransfers.objects.values_list("file", flat=True).filter(bulk=row.id).get)
+    return None if stored is None else zlib.decompress(stored)
+
+
+def is_running(row: Bulk) -> bool:
+    return row.ended is None and ((row.owner, row.key) in _runners or _silence_left_s(row) > 0)
+
+
+def is_unfinished(row: Bulk) -> bool:
+    """Whether :data:`UNFINISHED` selects it."""
+    return not row.is_draft and not row.is_dropped and (row.ended is None or bool(row.reason))
+
+
 async def describe(row: Bulk) -> dict[str, Any]:
-    """The REST body, :class:`bankweb.ledger.schemas.BulkResult`, as of now.
-
-    Raises:
-        Problem: the bank was reset or restored, and a cluster does not say what it inherited (503).
-    """
-    statuses = [STATUS_NAMES[code] for code in _codes(row)]
-    reason, detail = (row.reason, row.detail) if row.ended else ("interrupted", INTERRUPTED)
-    if undone.is_past(row.incarnation):
-        await _correct(row, statuses)
-        reason, detail = undone.RESTORED, OUTLIVED
-    counts = Counter(statuses)
-    if row.ended is None and ((row.owner, row.key) in _runners or _silence_left_s(row) > 0):
-        state = RUNNING
-    else:
-        state = INCOMPLETE if counts[NOT_RUN] or counts[UNKNOWN] else COMPLETE
-    return {
-        "id": row.id,
-        "name": row.name,
-        "state": state,
-        "reason": reason if state == INCOMPLETE else None,
-        "detail": detail or None if state == INCOMPLETE else None,
-        "transfers": row.size,
-        "counts": dict(counts),
-        "actor": row.actor,
-        "created": row.created,
-        "ended": row.ended,
-        "url": reverse("bulk", args=[row.id]),
-        "statuses": statuses,
-    }
-
-
-async def _correct(row: Bulk, statuses: list[str]) -> None:
-    """Change ``committed`` to ``undone`` or ``unknown``, unless the bank has inherited the commit."""
-    origins = await undone.origins()
-    holds: list[bool | None] = [None] * row.size
-    for decision in _decisions_of(row):
-        if decision.cluster not in origins:
-            raise undone.origin_problem()
-        verdict = origins[decision.cluster].holds(decision.tx, row.incarnation, decision.slot)
-        for index in array("I", decision.rows):
-            holds[index] = verdict  # a transfer that was sent again has its last decision last
-    for index, status in enumerate(statuses):
-        if status == COMMITTED and not holds[index]:
-            statuses[index] = UNKNOWN if holds[index] is None else undone.UNDONE
-
-
-def _progress_of(row: Bulk) -> bytes | None:
-    return None if row.progress is None else zlib.decompress(row.progress)
-
-
-def _codes(row: Bulk) -> bytes:
-    progress = _progress_of(row)
-    return bytes([bulk.NOT_RUN]) * row.size if progress is None else codes_of(progress)
-
-
-def _decisions_of(row: Bulk) -> list[_Decision]:
-    if row.decisions is None:
-        return []
-    return msgspec.msgpack.decode(zlib.decompress(row.decisions), type=list[_Decision])
+    row = copy.copy(row)  # its runner may go on meanwhile
+    return await bulk_statuses.describe(row, is_running=is_running(row))
 
 
 # --- handlers of the database writer -------------------------------------------------------------
 
 
-def _claim(attempts: list[tuple[Bulk, bytes, str, str]]) -> list[Bulk]:
+def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
     """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner."""
-    Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS)).delete()
+    _delete_expired()
     rows = []
-    for wanted, packed, token, actor in attempts:
+    for (wanted, columns, file), token, actor in attempts:
         row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
         if row is None:
             row = wanted
             row.runner, row.updated = token, now()
             row.save(force_insert=True)
-            BulkTransfers.objects.create(bulk=row, columns=zlib.compress(packed, level=1))
-        elif token and row.body_hash == wanted.body_hash and (row.ended is None or row.reason):
+            BulkTransfers.objects.create(
+                bulk=row, columns=zlib.compress(columns, level=1), file=file and zlib.compress(file, level=1)
+            )
+        elif token and row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)):
+            if row.is_draft:
+                row.is_draft, row.actor, row.created = False, actor, now()
             row.runner, row.updated, row.ended = token, now(), None
-            row.save(update_fields=("runner", "updated", "ended"))
+            row.save(update_fields=("runner", "updated", "ended", "is_draft", "actor", "created"))
         if token and row.runner == token:
-            write_log, entry = action_log.entry(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
-            write_log([entry])
+            _log_action(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
         rows.append(row)
     return rows
 
 
-def _update_own(changes: list[tuple[str, str, dict[str, Any]]]) -> list[int]:
-    return [Bulk.objects.filter(id=id, runner=token).update(**values) for id, token, values in changes]
+def _delete_expired() -> None:
+    old = Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
+    is_recent_upload = ~Q(name="") & Q(is_draft=False, updated__gte=now() - datetime.timedelta(UPLOAD_DAYS))
+    old.exclude(UNFINISHED | is_recent_upload).only("id").delete()
+
+
+def _log_action(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:
+    write_log, entry = action_log.entry(actor, command, arguments, result)
+    write_log([entry])
+
+
+def _drop(requests: list[tuple[str, str]]) -> list[None]:
+    for bulk_id, actor in requests:
+        if Bulk.objects.filter(UNFINISHED, id=bulk_id, ended__isnull=False).update(
+            is_dropped=True, updated=now()
+        ):
+            _log_action(actor, "bulk-drop", {"id": bulk_id}, "ok")
+    return [None] * len(requests)
+
+
+def _update_own(updates: list[tuple[str, str, dict[str, Any], Sequence[BulkChanges]]]) -> list[int]:
+    counts = []
+    for bulk_id, token, values, changes in updates:
+        counts.append(Bulk.objects.filter(id=bulk_id, runner=token).update(**values))
+        if counts[-1]:
+            BulkChanges.objects.bulk_create(
+                map(copy.copy, changes)
+            )  # an attempt that fails leaves ids in them
+    return counts
 
 
 def _take_over_if_silent(attempts: list[tuple[str, datetime.datetime, str]]) -> list[int]:

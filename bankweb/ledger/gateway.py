@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import Final
@@ -39,6 +40,8 @@ transaction's deadline starts when it is sent, so a slow machine would miss the 
 sent together.
 """
 YIELD_EVERY: Final = 250
+AMBIENT_CHANGES_MAX: Final = 72_000
+"""Those of an hour."""
 OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
 _NO_ID: Final = TxId(b"", 0)
 
@@ -95,6 +98,8 @@ class Gateway:
         self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, Origin]] = {}
         """For :mod:`.undone`: the incarnation in which each cluster last told its origin, and that origin."""
+        self.ambient_changes: deque[tuple[AccountId, int, int, int]] = deque(maxlen=AMBIENT_CHANGES_MAX)
+        """For :mod:`.change_sources`: account, incarnation, version and balance."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
 
     async def client(self) -> BankClient:
@@ -151,7 +156,13 @@ class Gateway:
         """Run one transaction of ambient traffic, under an id that says so."""
         client = await self.client()
         with _client_errors_as_problems():
-            return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
+            result = await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
+        if result.outcome == COMMITTED:
+            self.ambient_changes += [
+                (account, client.incarnation, after["version"], after["balance"])
+                for account, after in result.accounts.items()
+            ]
+        return result
 
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
         """Run independent transactions and return their results in order.

@@ -84,6 +84,7 @@ async def look_up(text: str) -> dict[str, Any] | None:
         transaction = describe_batch_item(*batch_item)
     if transaction["outcome"] == UNKNOWN:
         return await _resolve_outcome(tx_id, transaction)
+    await undone.hear_of(transaction["incarnation"])
     await undone.annotate([transaction])
     return transaction
 

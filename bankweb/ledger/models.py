@@ -23,7 +23,7 @@ class Kept(models.Model):
     created = models.DateTimeField()
     steps = models.BinaryField(null=True)
     """Its trace events as a zlib-compressed JSON list; null until they are stored."""
-    incarnation = models.IntegerField(null=True)
+    incarnation = models.BigIntegerField(null=True)
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"
@@ -47,7 +47,7 @@ class Batch(models.Model):
     """The JSON body, compressed with zlib."""
     is_keyed = models.BooleanField()
     created = models.DateTimeField(db_index=True)
-    incarnation = models.IntegerField(null=True)
+    incarnation = models.BigIntegerField(null=True)
 
     def __str__(self) -> str:
         return f"batch {self.pk}"
@@ -84,7 +84,7 @@ class Claim(models.Model):
     """The Session-Position header of the response: the version of each account after the transaction."""
     batch = models.ForeignKey(Batch, models.CASCADE, null=True)
     created = models.DateTimeField(db_index=True)
-    incarnation = models.IntegerField(null=True)
+    incarnation = models.BigIntegerField(null=True)
     """The incarnation to which ``tx_ids`` belong."""
 
     class Meta:
@@ -123,11 +123,15 @@ class Bulk(models.Model):
     detail = models.TextField(default="")
     runner = models.CharField(max_length=16)
     """The token of the only runner that may write to this row."""
-    incarnation = models.IntegerField(null=True)
+    incarnation = models.BigIntegerField(null=True)
     progress = models.BinaryField(null=True)
     """The bank client's progress, compressed with zlib. Null means that nothing was sent."""
     decisions = models.BinaryField(null=True)
-    """The log position of each bulk that has run: MessagePack, compressed with zlib."""
+    """The log positions that release 0.3 stored. They are now part of the progress."""
+    is_draft = models.BooleanField(default=False)
+    """Whether it is an upload that nobody has confirmed yet."""
+    is_dropped = models.BooleanField(default=False)
+    """Whether a user has decided that the rest is never sent."""
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("owner", "key"), name="bulk_owner_key"),)
@@ -142,6 +146,20 @@ class BulkTransfers(models.Model):
     bulk = models.OneToOneField(Bulk, models.CASCADE, primary_key=True)
     columns = models.BinaryField()
     """``[senders, receivers, amounts]`` as MessagePack, compressed with zlib."""
+    file = models.BinaryField(null=True)
+    """The :class:`bankweb.ledger.bulk_files.Sheet` that they came from, stored in the same way."""
 
     def __str__(self) -> str:
         return f"transfers of {self.bulk_id}"
+
+
+class BulkChanges(models.Model):
+    """What a :class:`Bulk` has changed in one block of accounts (:mod:`bankweb.ledger.change_sources`)."""
+
+    bulk = models.ForeignKey(Bulk, models.CASCADE)
+    block = models.BigIntegerField(db_index=True)
+    changes = models.BinaryField()
+    """Account, version and balance of each change, as 64-bit integers."""
+
+    def __str__(self) -> str:
+        return f"changes by {self.bulk_id}"

@@ -28,6 +28,7 @@ from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
 
 BULKS_LISTED: Final = 5
+UNFINISHED_LISTED: Final = 1_000
 
 
 async def cluster(request: HttpRequest) -> HttpResponse:
@@ -92,7 +93,11 @@ async def render_transactions(
     if "transactions" not in context:
         context = {"transactions": (await history.page({}, "")).rows, "filters": FilterForm({}), **context}
     defaults = {"form": TransferForm(), "bulk_form": BulkForm(), "kept_max": history.kept_max()}
-    context = {**defaults, **context, "bulks": await bulks.newest(BULKS_LISTED), "next": "transactions"}
+    listed = {
+        "unfinished_bulks": await bulks.newest(bulks.UNFINISHED, UNFINISHED_LISTED),
+        "bulks": await bulks.newest(~bulks.UNFINISHED, BULKS_LISTED),
+    }
+    context = {**defaults, **context, **listed, "next": "transactions"}
     return render(request, "transactions.html", context, status=status)
 
 

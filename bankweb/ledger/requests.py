@@ -6,13 +6,19 @@ first gives an error that names the field, and does not use up a log slot.
 
 from __future__ import annotations
 
+import re
+from functools import partial
 from typing import Any, Final
 
-from bankweb.ledger import schemas
+from django.http import HttpRequest
+
+from bankweb.ledger import keys, records, schemas
 from bankweb.ledger.gateway import Legs
+from bankweb.ledger.models import Bulk
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem, brief, invalid
+from bankweb.store import read
 from consensus.protocol.types import TransferError, transfer_legs
 
 KEY_BYTES_MAX: Final = 200
@@ -79,3 +85,20 @@ def idempotency_key(header: str | None) -> str:
             "Idempotency-Key", f"must be 1..{KEY_BYTES_MAX} printable ASCII characters, not {brief(header)}"
         )
     return header
+
+
+async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:
+    """The request's Idempotency-Key, or "". The IETF draft writes the key ``k`` as ``"k"``.
+
+    Up to release 0.3 these were two keys. Where a user had used both, the quoted one is still stored so.
+    """
+    key = idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
+    if not re.fullmatch(r'"[^"\\]+"', key):
+        return key
+    owner = keys.owner_of(request)
+    is_stored = (
+        Bulk.objects.filter(owner=owner, key=key).exists
+        if is_bulk
+        else partial(records.is_claimed, owner, key)
+    )
+    return key if await read(is_stored) else key[1:-1]

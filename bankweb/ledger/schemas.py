@@ -9,11 +9,13 @@ from msgspec import UNSET, Meta, UnsetType
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import Ballot, Body, Document, OneOf, RequestBody, Time, about, example, page_of
 from bankweb.rest.schema import ACCOUNT
+from consensus.client.arguments import INT_MAX
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN
 
 Outcome = Literal["committed", "aborted", "unknown", "refused"]
 AccountId = Annotated[int, Meta(ge=1, extra_json_schema={ACCOUNT: True})]
 Delta = Annotated[int, Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
+_AnyAccount = Annotated[int, Meta(ge=-INT_MAX, le=INT_MAX)]
 Leg = Annotated[list[Delta], Meta(min_length=2, max_length=2)]
 """``[account, delta]``: one account of a transaction, and the change to its balance."""
 
@@ -66,25 +68,34 @@ _COLUMN: Final = Meta(min_length=1, max_length=BULK_MAX)
 class Bulk(RequestBody):
     """Transfers as three columns of equal length. An account that does not exist aborts its transfer."""
 
-    senders: Annotated[list[Delta], _COLUMN, example([1, 3])]
-    receivers: Annotated[list[Delta], _COLUMN, example([2, 4])]
+    senders: Annotated[list[_AnyAccount], _COLUMN, example([1, 3])]
+    receivers: Annotated[list[_AnyAccount], _COLUMN, example([2, 4])]
     amounts: Annotated[list[Annotated[int, Meta(ge=1, le=AMOUNT_MAX)]], _COLUMN, example([5, 1])]
 
 
-class BulkResult(Body):
+class BulkSummary(Body):
     id: str
     name: Annotated[str, about("The name of the uploaded file; empty for a REST call.")]
     state: Literal["running", "complete", "incomplete"]
     reason: Annotated[str | None, about("Why it is incomplete: `no_majority`, `interrupted`, `restored`, …")]
     detail: str | None
     transfers: int
-    counts: Annotated[
-        dict[str, int], about("The number of transfers with each status."), example({"committed": 2})
-    ]
     actor: str
     created: Time
     ended: Time | None
     url: Annotated[str, about("Its page.")]
+
+
+class BulkPage(Body):
+    results: list[BulkSummary]
+    next: str | None
+
+
+class BulkResult(BulkSummary):
+    counts: Annotated[
+        dict[str, int], about("The number of transfers with each status."), example({"committed": 2})
+    ]
+    incarnation: Annotated[int, about("That of the bank which the statuses describe; 0 if no node answers.")]
     statuses: Annotated[
         list[str],
         about(

@@ -168,6 +168,7 @@ async def _answer_repeated_single(claim: StoredClaim, legs: Legs, actor: str, so
 
 
 async def _single_as_of_now(answer: Answer, claim: StoredClaim, legs: Legs) -> Answer:
+    await undone.hear_of(claim.incarnation)
     if answer.status != 200 or not undone.is_past(claim.incarnation):
         return answer
     [body] = await undone.correct([json.decode(answer.body)], claim, [legs])

@@ -59,7 +59,7 @@ class Transactions(BankView):
         To make a read at the level `ryw` (read your writes) see this transaction, send the response's
         `Session-Position` header with that read.
         """
-        key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
+        key = await requests.key_of(request)
         legs = requests.check_transaction(read_json(request))
         reply = await sending.send_single(actor_of(request), legs, key, owner=keys.owner_of(request))
         return raw_answer(reply.body, reply.status, reply.headers)
@@ -103,7 +103,7 @@ class TransactionBatch(BankView):
         The body is a list, or `{"items": […]}`. If one item is invalid, the whole batch is refused and has no
         effect.
         """
-        key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
+        key = await requests.key_of(request)
         items = requests.check_batch(read_json(request))
         reply = await batches.send_batch(actor_of(request), items, key, keys.owner_of(request))
         return raw_answer(reply.body, reply.status, reply.headers)

@@ -20,6 +20,8 @@ from consensus.protocol.types import ClusterId, parse_tx_id
 
 UNDONE: Final = "undone"
 RESTORED: Final = "restored"
+ASK_S: Final = 1.0
+"""How long a list waits for the outcome of a transaction that a restore has reopened."""
 
 
 async def origins() -> dict[ClusterId, Origin]:
@@ -43,6 +45,12 @@ async def _learn_origin(cluster: Cluster) -> None:
 def is_past(ran_in: int | None) -> bool:
     """Whether the bank was reset or restored after the incarnation ``ran_in``, if that is known."""
     return 0 < (ran_in or 0) < incarnation()
+
+
+async def hear_of(ran_in: int | None) -> None:
+    """A site that has just started knows no incarnation yet, and would take every one for the present."""
+    if ran_in and not incarnation():
+        await (await gateway().client()).wait_for_incarnation(ran_in)
 
 
 def as_of_now(
@@ -84,15 +92,33 @@ async def correct(
 
 
 async def annotate(transactions: list[dict[str, Any]]) -> None:
-    """Set ``undone`` in transactions of :mod:`.history`, which keep the outcome that was answered."""
-    past = [each for each in transactions if each["outcome"] == COMMITTED and is_past(each["incarnation"])]
+    """Set ``undone`` in transactions of :mod:`.history`. They keep the outcome that was answered.
+
+    The exception is an abort that a restore has decided anew as a commit.
+    """
+    past = [each for each in transactions if each["positions"] and is_past(each["incarnation"])]
     origin_by_cluster = await origins() if past else {}
-    for transaction in past:
-        outcome = as_of_now(transaction, transaction["incarnation"], origin_by_cluster)["outcome"]
-        if outcome == ABORTED:
+    bodies = await asyncio.gather(*(_ask_again(each, origin_by_cluster) for each in past))
+    for transaction, body in zip(past, bodies, strict=True):
+        if transaction["outcome"] != COMMITTED:
+            if body["outcome"] == COMMITTED:
+                transaction.update(body, text=f"{transaction['text']} After a restore, it has committed.")
+        elif body["outcome"] == ABORTED:
             transaction["undone"] = True
             transaction["text"] = transaction["text"].replace(" is committed", " was committed", 1)
             transaction["text"] += " A reset or a restore has undone it."
-        elif outcome == UNKNOWN:
+        elif body["outcome"] == UNKNOWN:
             transaction["undone"] = None
             transaction["text"] += " The bank was reset or restored since, which may have undone it."
+
+
+async def _ask_again(
+    transaction: dict[str, Any], origin_by_cluster: dict[ClusterId, Origin]
+) -> dict[str, Any]:
+    body = as_of_now(transaction, transaction["incarnation"], origin_by_cluster)
+    origin = origin_by_cluster.get(transaction["positions"][0]["cluster"], Origin())
+    if not any(transaction["id"] in ancestor.undecided for ancestor in origin.ancestors):
+        return body
+    legs = tuple(value for leg in transaction["legs"] for value in leg)
+    result = await gateway().resolve(parse_tx_id(body["id"]), legs, tuple(transaction["clusters"]), ASK_S)
+    return to_body(result) if result.final else body

@@ -5,13 +5,13 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.ledger import bulk_views, pages
+from bankweb.ledger import bulk_pages, pages
 
 urlpatterns = [
     path("", open_to_viewers(pages.cluster), name="cluster"),
     path("ambient/", open_to_operators(pages.ambient_switch), name="ambient"),
     path("transactions/", open_to_viewers(pages.transactions), name="transactions"),
-    path("transactions/bulk/", open_to_operators(bulk_views.upload), name="bulk-upload"),
-    path("transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_views.bulk), name="bulk"),
+    path("transactions/bulk/", open_to_operators(bulk_pages.upload), name="bulk-upload"),
+    path("transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_pages.bulk), name="bulk"),
     path("transactions/<str:tx_id>/", open_to_viewers(pages.transaction), name="transaction"),
 ]

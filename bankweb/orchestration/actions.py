@@ -118,7 +118,7 @@ async def _heal() -> None:
     results = await asyncio.gather(*repairs, return_exceptions=True)
     failures = [str(result) for result in results if isinstance(result, BaseException)]
     if failures:
-        raise Problem("unavailable", "; ".join(failures))
+        raise Problem("unconfirmed", "; ".join(failures))
 
 
 async def _revive(node: NodeId, action: str) -> None:
@@ -183,7 +183,7 @@ async def _reset(running_nodes: list[NodeId], incarnation: int) -> None:
         if not isinstance(result, BaseException):
             connections().nodes[node].status |= {"incarnation": incarnation}
     if failures:
-        raise Problem("unavailable", f"the reset is not complete: {'; '.join(failures)}")
+        raise Problem("unconfirmed", f"the reset is not complete: {'; '.join(failures)}")
 
 
 async def reset_counters(actor: str) -> str:

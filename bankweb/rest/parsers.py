@@ -15,6 +15,7 @@ from rest_framework.negotiation import BaseContentNegotiation
 from rest_framework.parsers import BaseParser
 
 from bankweb.rest.problems import Problem
+from consensus.text_files import strict_json
 from consensus.text_files.strict_json import NESTING_MAX, is_nested_too_deeply
 
 MEDIA_TYPE = "application/json"
@@ -65,11 +66,11 @@ def body_file(request: HttpRequest) -> IO[bytes]:
 
 
 def decode(data: bytes) -> Any:
-    """Decode JSON according to RFC 8259: no NaN, no lone surrogates, nothing after the value."""
+    """Decode strict JSON: no NaN, no lone surrogates, no repeated key, nothing after the value."""
     if is_nested_too_deeply(data):
         raise Problem("malformed", f"the body is nested too deeply; the limit is {NESTING_MAX} levels")
     try:
-        return msgspec.json.decode(data)
+        return strict_json.decode(data)
     except msgspec.ValidationError:
         # The JSON is valid, but a number is out of range. Decode it with the standard library, so that
         # validation can name the field that holds the number.

@@ -50,6 +50,7 @@ KINDS: Final[dict[str, Kind]] = {
     "overloaded": Kind(503, "The bank is overloaded"),
     "refused": Kind(503, "The bank refused; nothing was done"),
     "unavailable": Kind(503, "Not reachable at the moment"),
+    "unconfirmed": Kind(504, "It may have been done, wholly or in part"),
 }
 
 

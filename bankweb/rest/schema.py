@@ -33,6 +33,7 @@ class ProblemDocument(Body):
     detail: Annotated[str, about("What went wrong in this request, and how to fix it.")]
     field: Annotated[str, about("The field that has the error.")] | UnsetType = UNSET
     reason: Annotated[str, about("Why the bank refused.")] | UnsetType = UNSET
+    id: Annotated[str, about("The transaction, bulk request or run that it concerns.")] | UnsetType = UNSET
 
 
 # Statuses that every endpoint can return: a malformed query or header, no token, no permission.
@@ -122,21 +123,23 @@ def documented(
         ok: the struct of the 200 response, or a dict in the format of ``extend_schema(responses=…)``.
         body: the struct of the request body; None if the request has no body.
         params: query parameters and headers.
-        errors: the error statuses that the handler can return, in addition to 400, 401 and 403.
+        errors: the error statuses that the handler can return, in addition to 400, 401 and 403. With 503,
+            which says that nothing was done, a handler that changes something can also return 504.
         more: other non-error responses, by status.
     """
     error_statuses = {*_COMMON_ERRORS, *errors}
     if body is not None:
         error_statuses |= {413, 415}  # too large, wrong content type
     ok_responses = ok if isinstance(ok, dict) else {200: ok}
-    responses: dict[Any, Any] = {**ok_responses, **(more or {})}
-    for status in sorted(error_statuses):
-        titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)
-        responses[status, CONTENT_TYPE] = OpenApiResponse(ProblemDocument, titles)
     parameters = [param.documented() if isinstance(param, Param) else param for param in params]
-    describe = extend_schema(summary=summary, request=body, responses=responses, parameters=parameters)
 
     def decorate(handler: View) -> View:
+        responses: dict[Any, Any] = {**ok_responses, **(more or {})}
+        may_be_unconfirmed = 503 in errors and handler.__name__ != "get"
+        for status in sorted(error_statuses | ({504} if may_be_unconfirmed else set())):
+            titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)
+            responses[status, CONTENT_TYPE] = OpenApiResponse(ProblemDocument, titles)
+        describe = extend_schema(summary=summary, request=body, responses=responses, parameters=parameters)
         vars(handler)["has_query"] = any(isinstance(param, Param) for param in params)
         vars(handler)["has_body"] = body is not None
         described: View = describe(handler)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
@@ -69,12 +71,20 @@ def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit) ->
     expect(page.get_by_role("banner")).to_be_visible()
 
 
+def preview(page: Page, file: Path) -> None:
+    page.goto("/transactions/")
+    page.get_by_label("A file with the columns").set_input_files(file)
+    page.get_by_role("button", name="Preview").click()
+    expect(page.locator("#bulk")).to_have_attribute("data-state", "draft")
+
+
 def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe: str) -> None:
     file = tmp_path / "pay.csv"
     file.write_text("from,to,amount\n851,3851,1\n852,853,1000000\n")
     page = visit().open_live_page("/transactions/")
-    page.get_by_label("A file with the columns").set_input_files(file)
-    page.get_by_role("button", name="Send all").click()
+    preview(page, file)
+    expect(page.locator(".answer dd")).to_have_text(["1,000,001", "2", "2", "2"])
+    page.get_by_role("button", name="Pay 1,000,001").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
     assert not any(problems_by_layout(page, axe).values())
     with page.expect_download() as download:
@@ -83,8 +93,41 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
         "851,3851,1,committed",
         "852,853,1000000,insufficient_funds",
     ]
+    with page.expect_download() as download:
+        page.get_by_role("link", name="The 1 unpaid").click()
+    assert download.value.path().read_text().split()[1:] == ["852,853,1000000,insufficient_funds"]
     page.get_by_role("link", name="852").click()
     expect(page.get_by_role("heading", name="Account 852")).to_be_visible()
-    page.goto("/transactions/")
+    page.goto("/accounts/3851/")
     page.get_by_role("link", name="pay.csv").click()
     expect(page.get_by_role("heading", name="pay.csv")).to_be_visible()
+
+    preview(page, file)
+    expect(page.get_by_text("1 of 2 paid")).to_be_visible()
+    assert not any(problems_by_layout(page, axe).values())
+    page.get_by_role("link", name="Do not pay").click()
+    page.get_by_role("link", name="pay.csv").click()
+    expect(page.locator("#bulk")).to_have_attribute("data-state", "complete")
+    preview(page, file)
+    page.get_by_role("button", name="anyway").click()
+    expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
+
+
+@pytest.mark.parametrize(
+    ("button", "shown"), [("Send the rest", "complete"), ("Drop the rest", "was dropped")]
+)
+def test_rest_of_a_file_is_sent_or_dropped(
+    visit: Visit, tmp_path: Path, data_folder: Path, button: str, shown: str
+) -> None:
+    file = tmp_path / "rest.csv"
+    file.write_text("854,855,1000000\n")
+    page = visit().open_live_page("/transactions/")
+    preview(page, file)
+    # With this bank's long timeouts, a real outage would take a minute to end the request.
+    with closing(sqlite3.connect(data_folder / "site.sqlite3", timeout=30)) as database, database:
+        update = "UPDATE ledger_bulk SET is_draft = 0, reason = 'no_majority' WHERE id = ?"
+        database.execute(update, [page.url.split("/")[-2]])
+    page.goto("/transactions/")
+    page.get_by_role("list", name="Unfinished").get_by_role("link", name="rest.csv").click()
+    page.get_by_role("button", name=button).click()
+    expect(page.get_by_text(shown, exact=shown == "complete")).to_be_visible()

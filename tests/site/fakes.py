@@ -9,15 +9,14 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-import zlib
 from collections.abc import Callable
 from typing import Any
 
-import msgspec
 from channels.testing import HttpCommunicator, WebsocketCommunicator
 from django.conf import settings
 
-from consensus.client.bulks import Flight, Progress, codes_of
+from consensus.client import restored
+from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
 from consensus.client.errors import ClientError
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.protocol import codec
@@ -147,6 +146,7 @@ class FakeBank:
         self.balances = dict.fromkeys(range(1, accounts + 1), balance)
         self.versions = dict.fromkeys(range(1, accounts + 1), 0)
         self.incarnation = 0
+        self.origins: dict[int, Any] = {}
         self.verdicts: list[str] = []
         self.gate: asyncio.Event | None = None
         self.moved: dict[int, int] = {}
@@ -304,43 +304,46 @@ class FakeBank:
         self._close_number(tx_id)
         return from_outcome(tx_id, (queried_cluster,), (), outcome, 0, 2.0)
 
-    async def reachable(self, timeout_s: float) -> bool:
-        return True
+    async def wait_for_incarnation(self, at_least: int) -> bool:
+        return self.incarnation >= at_least
 
     async def transfer_many(self, *columns: list[int], save: Any, resume: bytes | None) -> BulkResult:
         """Like the real one, with a bulk for each transfer. It gives up at the first that does not run."""
-        result = await self.resolve_many(resume or _progress(bytes([NOT_RUN]) * len(columns[0]), []))
-        codes, runs, reason = bytearray(result.codes), list(result.runs), result.reason
-        progress, guard = result.progress, self.new_tx_id()
+        start = Progress(0, bytes([NOT_RUN]) * len(columns[0]), [], self.incarnation)
+        result = await self.resolve_many(resume or encode_progress(start))
+        progress, runs, reason = decode_progress(result.progress), list(result.runs), result.reason
+        if progress.incarnation != self.incarnation:
+            return result
+        guard = self.new_tx_id()
         for row, (sender, receiver, amount) in enumerate(zip(*columns, strict=True)):
-            if codes[row] == NOT_RUN and not reason:
+            if progress.codes[row] == NOT_RUN and not reason:
                 flight = Flight(self.new_tx_id(), self.cluster_of(sender), sender, [row])
-                await save(_progress(codes, [flight]))
+                await save(encode_progress(progress._replace(flights=[flight])))
                 outcome = await self.submit((sender, -amount, receiver, amount), tx_id=flight.id)
+                progress = _after(progress, flight, outcome)
                 if outcome.stored is None:
                     reason = outcome.reason
                 else:
-                    codes[row] = outcome.stored.status
-                    runs.append(Run([row], outcome, True, (), ()))
-                progress = _progress(codes, [flight] if outcome.outcome == "unknown" else [])
-        await save(progress)
+                    runs.append(Run([row], outcome, False, *columns[:2]))
+        await save(data := encode_progress(progress))
         if not reason:
             self.drop_tx_id(guard)
-        return BulkResult(codes_of(progress), reason, "", progress, runs)
+        return BulkResult(codes_of(data), reason, "", data, runs)
 
-    async def resolve_many(self, progress: bytes) -> BulkResult:
-        _, codes, flights = msgspec.msgpack.decode(progress[4:], type=Progress)
-        codes, runs, open_flights, reason = bytearray(codes), [], [], None
+    async def resolve_many(self, data: bytes) -> BulkResult:
+        def ask(flight: Flight) -> Any:
+            return self.resolve(flight.id, payer=flight.payer)
+
+        progress, reason = decode_progress(data), None
+        if progress.incarnation != self.incarnation:
+            return BulkResult(await restored.codes_now(progress, self.origins, ask), "reset", "", data)
+        flights, progress = progress.flights, progress._replace(flights=[])
         for flight in flights:
-            outcome = await self.resolve(flight.id, payer=flight.payer)
-            if outcome.stored is None:
-                open_flights.append(flight)
-                reason = outcome.reason
-            elif outcome.reason != "coordinator_timeout":
-                codes[flight.rows[0]] = outcome.stored.status
-                runs.append(Run(flight.rows, outcome, True, (), ()))
-        progress = _progress(codes, open_flights)
-        return BulkResult(codes_of(progress), reason, "", progress, runs)
+            outcome = await ask(flight)
+            progress = _after(progress, flight, outcome)
+            reason = outcome.reason if outcome.stored is None else reason
+        data = encode_progress(progress)
+        return BulkResult(codes_of(data), reason, "", data)
 
     async def read(
         self, accounts: tuple[int, ...], level: Level, *, bound_ms: int = 0, versions: tuple[int, ...] = ()
@@ -352,9 +355,15 @@ class FakeBank:
         return ReadValues("ok", None, self.cluster_of(accounts[0]), len(self.stored), values, 0, 1.0)
 
 
-def _progress(codes: bytes | bytearray, flights: list[Flight]) -> bytes:
-    data = msgspec.msgpack.encode(Progress(0, bytes(codes), flights))
-    return zlib.crc32(data).to_bytes(4) + data
+def _after(progress: Progress, flight: Flight, result: TxResult) -> Progress:
+    if result.outcome == "unknown":
+        return progress._replace(flights=[*progress.flights, flight])
+    if result.stored is None:
+        return progress
+    codes = bytearray(progress.codes)
+    codes[flight.rows[0]] = restored.statuses_of(flight, result.stored)[0]
+    decisions = [*progress.decisions, restored.decision_of(flight, result.stored.slot)]
+    return progress._replace(codes=bytes(codes), decisions=decisions)
 
 
 class FakeWorker:

@@ -229,7 +229,7 @@ def _read_stored_state() -> dict[str, Any]:
     from bankweb.benchmarks.models import Benchmark
     from bankweb.identity.models import Action
     from bankweb.lab.models import Verdict
-    from bankweb.ledger.models import Switch
+    from bankweb.ledger.models import Bulk, Switch
     from bankweb.redistribution.models import Redistribution, Trigger
 
     log: dict[str, list[str]] = {}
@@ -241,6 +241,7 @@ def _read_stored_state() -> dict[str, Any]:
     return {
         "log": log,
         "switches": dict(Switch.objects.values_list("name", "on")),
+        "dropped": Bulk.objects.filter(is_dropped=True).exists(),
         "automatic": any(Trigger.objects.values_list("on", flat=True)),
         "plans": Redistribution.objects.exists(),
         "redistributions": [

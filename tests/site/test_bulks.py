@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import importlib
 import re
+import zlib
+from array import array
 
+import msgspec
 import pytest
+from asgiref.sync import sync_to_async
 from django.core.files.base import ContentFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
+from consensus.core.bank.origin import Ancestor, Origin
 from tests.site.fakes import FakeBank, Site, until
 from tests.site.restart import kill_site
 
@@ -165,36 +171,205 @@ async def test_a_full_disk_holds_the_request_up(site: Site, bank: FakeBank, data
     assert (await request).json["statuses"] == STATUSES
 
 
-async def test_after_a_restore_the_statuses_are_those_of_now(site: Site, bank: FakeBank, workers):
+def restore(bank: FakeBank, slot: int, *undecided: str) -> None:
+    bank.origins = dict.fromkeys((1, 2), Origin(True, (Ancestor(1, slot, undecided),)))
+    bank.incarnation += 1
+
+
+async def test_after_a_restore_the_statuses_are_those_of_now(site: Site, bank: FakeBank):
     bank.incarnation = 1
     await send(site)
     bank.verdicts = ["refused:no_majority"]
-    assert (await send(site, key="open")).status == 202
+    unfinished = await send(site, key="open")
     bank.incarnation = 2
-    assert (await send(site)).status == 503
-    origin = {"complete": True, "ancestors": [{"incarnation": 1, "slot": 1}]}
-    workers[1].answers["origin"] = {"incarnation": 2, "origin": origin}
+    assert (await site.get(f"{URL}{(await send(site)).json['id']}/")).json["counts"] == {"unknown": 3}
+    restore(bank, slot=1)
     assert (await send(site)).json["statuses"] == ["committed", "insufficient_funds", "undone"]
-    assert ((await send(site, key="open")).status, len(bank.submitted)) == (409, 4)
+    restore(bank, slot=3)
+    assert (await send(site)).json["statuses"] == STATUSES
+    refused = await send(site, key="open")
+    assert (refused.status, refused.json["id"], len(bank.submitted)) == (409, unfinished.json["id"], 4)
 
 
-async def test_upload_shows_its_result_and_is_sent_once(site: Site, bank: FakeBank, settings):
-    await site.sign_in()
-    page = (await site.get("/transactions/", token=None)).text
-    key = re.search(r'value="([^"]+)" id="bulk_key"', page)[1]
+async def test_a_request_of_release_0_3_is_judged_after_a_restore(site: Site, bank: FakeBank):
+    from bankweb.ledger.models import Bulk
 
-    async def upload(text):
-        token = site.cookies[settings.CSRF_COOKIE_NAME]
-        fields = {"file": ContentFile(text, "pay.csv"), "key": key, "csrfmiddlewaretoken": token}
-        headers = {"content-type": MULTIPART_CONTENT}
-        return await site.request("POST", URL[4:], encode_multipart(BOUNDARY, fields), headers, token=None)
+    bank.incarnation = 1
+    await send(site)
+    progress = msgspec.msgpack.encode([0, b"\0\1\0", []])
+    decisions = [(f"{'ab' * 16}-{row}", 1, row + 1, array("I", [row]).tobytes()) for row in range(3)]
+    await Bulk.objects.aupdate(
+        progress=zlib.compress(zlib.crc32(progress).to_bytes(4) + progress),
+        decisions=zlib.compress(msgspec.msgpack.encode(decisions)),
+    )
+    assert (await send(site)).json["statuses"] == STATUSES
+    restore(bank, slot=1)
+    assert (await send(site)).json["statuses"] == ["committed", "insufficient_funds", "undone"]
 
-    refused = await upload("1,2,7\n1,1,7\n")
-    assert (refused.status, "pay.csv: line 2" in refused.text) == (422, True)
-    (url,) = {(await upload("1,2,7\n1,40,7\n")).headers["location"] for _ in range(2)}
+
+async def test_a_request_that_has_begun_has_its_id_while_the_database_is_away(
+    site: Site, bank: FakeBank, database, monkeypatch
+):
+    monkeypatch.setattr("bankweb.ledger.bulk_views.REST_WAIT_S", 0.2)
+    bank.gate = asyncio.Event()
+    request = asyncio.create_task(send(site))
+    await until(lambda: bank.submitted)
+    database.fail("gone")
+    bank.gate.set()
+    first, repeat = await request, await send(site)
+    assert (first.status, repeat.status, repeat.json["id"]) == (202, 202, first.json["id"])
+    assert (await site.get(first.headers["location"])).json["state"] == "running"
+    assert ((await send(site, key="other")).status, len(bank.submitted)) == (503, 1)
+    database.heal()
     await settled()
-    page = (await site.get(url, token=None)).text
-    assert re.findall(r'<rect[^>]*data-kind="(\w+)"', page) == ["good", "bad"]
-    table = (await site.get(f"{url}?format=csv", token=None)).text
+    assert (await send(site)).json["statuses"] == STATUSES
+
+
+@pytest.mark.parametrize(
+    ("url", "body"), [(URL, COLUMNS), ("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 7})]
+)
+async def test_a_key_is_the_same_with_and_without_quotes(site: Site, bank: FakeBank, url, body):
+    from django.apps import apps
+
+    from bankweb.ledger.models import Bulk, Claim
+
+    async def id_under(key):
+        return (await site.post(url, body, headers={"Idempotency-Key": key})).json["id"]
+
+    ids = {key: await id_under(key) for key in ("k", "a", "b")}
+    assert await id_under('"k"') == ids["k"]
+    for model in (Bulk, Claim):  # as release 0.3 stored them
+        await model.objects.filter(key="a").aupdate(key='"a"')
+        await model.objects.filter(key="b").aupdate(key='"k"')
+    migration = importlib.import_module("bankweb.ledger.migrations.0007_previews_and_wide_incarnations")
+    await sync_to_async(migration.unquote_keys)(apps, None)
+    assert [await id_under(key) for key in ("a", '"a"', "k", '"k"')] == [ids[key] for key in "aakb"]
+
+
+async def test_a_repeated_json_key_is_refused(site: Site, bank: FakeBank):
+    body = b'{"senders": [1], "receivers": [2], "amounts": [1], "amounts": [9]}'
+    answer = await site.post(URL, body, headers={"Idempotency-Key": "k"})
+    assert (answer.json["code"], bank.submitted) == ("malformed", [])
+
+
+async def test_an_unfinished_request_is_listed_until_it_is_dropped(site: Site, bank: FakeBank, settings):
+    await site.sign_in()
+    settings.KEY_HOURS = 0
+    ids = []
+    for key in "ab":
+        bank.verdicts = ["refused:no_majority"]
+        ids.append((await send(site, key=key)).json["id"])
+    for key in "cdefgh":
+        await send(site, key=key)
+    first = (await site.get(f"{URL}?limit=1")).json
+    second = (await site.get(first["next"])).json
+    assert [row["id"] for row in first["results"] + second["results"]] == ids[::-1] and not second["next"]
+    assert ids[0] in (await site.get("/transactions/", token=None)).text
+    settings.KEY_HOURS, count = 24, len(bank.submitted)
+    assert (await site.request("DELETE", f"{URL}{ids[0]}/")).json["reason"] == "dropped"
+    assert ((await send(site, key="a")).status, len(bank.submitted)) == (409, count)
+    await send(site, key="b")
+    assert (await site.get(URL)).json["results"] == []
+
+
+class Clerk:
+    def __init__(self, site: Site, csrf_cookie: str) -> None:
+        self.site, self.csrf_cookie = site, csrf_cookie
+
+    async def read(self, url: str) -> str:
+        return (await self.site.get(url, token=None)).text
+
+    async def upload(self, text: str, key: str = ""):
+        key = key or re.search(r'value="([^"]+)" id="bulk_key"', await self.read("/transactions/"))[1]
+        token = self.site.cookies[self.csrf_cookie]
+        fields = {"file": ContentFile(text.encode(), "pay.csv"), "key": key, "csrfmiddlewaretoken": token}
+        headers = {"content-type": MULTIPART_CONTENT}
+        return await self.site.request(
+            "POST", URL[4:], encode_multipart(BOUNDARY, fields), headers, token=None
+        )
+
+    async def preview(self, text: str) -> str:
+        return (await self.upload(text)).headers["location"]
+
+    async def confirm(self, url: str, **fields: str) -> str:
+        await self.site.form(url, **fields)
+        await settled()
+        return url
+
+
+@pytest.fixture
+async def clerk(site: Site, settings) -> Clerk:
+    await site.sign_in()
+    clerk = Clerk(site, settings.CSRF_COOKIE_NAME)
+    await clerk.read("/transactions/")
+    return clerk
+
+
+async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank: FakeBank):
+    refused = await clerk.upload("1,2,7\n1,1,7\n")
+    assert (refused.status, "pay.csv: line 2" in refused.text) == (422, True)
+    (url,) = {(await clerk.upload("1,2,7\n1,40,7\n", key="k")).headers["location"] for _ in range(2)}
+    assert re.findall(r"<dd>\s*(\d+)", await clerk.read(url)) == ["14", "2", "1", "2"]
+    assert (
+        url not in await clerk.read("/transactions/") and (await clerk.site.get(f"/api{url}")).status == 404
+    )
+    assert not bank.submitted
+    await asyncio.gather(clerk.confirm(url), clerk.confirm(url))
+    assert re.findall(r'<rect[^>]*data-kind="(\w+)"', await clerk.read(url)) == ["good", "bad"]
+    table = await clerk.read(f"{url}?format=csv")
     assert table.split() == ["sender,receiver,amount,status", "1,2,7,committed", "1,40,7,insufficient_funds"]
-    assert url in (await site.get("/transactions/", token=None)).text and len(bank.submitted) == 2
+    assert url in await clerk.read("/transactions/") and len(bank.submitted) == 2
+
+
+@pytest.mark.parametrize("again", ["1,2,1\n1,3,99\n", "1,3,2\n1,2,1\n"], ids=["same", "mended and sorted"])
+async def test_rows_that_were_paid_before_need_a_confirmation_that_names_them(clerk: Clerk, bank, again):
+    first, second = await clerk.preview("1,2,1\n1,3,99\n"), await clerk.preview(again)
+    await clerk.confirm(first)
+    await clerk.confirm(second)  # its preview was older than the payment
+    page = await clerk.read(second)
+    assert bank.balances[2] == 11 and first in page and "1 of 2 paid" in page
+    await clerk.confirm(second, seen=re.search(r'name="seen" value="(\w+)"', page)[1])
+    assert bank.balances[2] == 12
+
+
+async def test_the_result_is_the_clerks_own_file_and_paid_rows_are_not_paid_again(
+    clerk: Clerk, bank: FakeBank
+):
+    header = "Name;Amount;From;To;Status"
+    url = await clerk.confirm(await clerk.preview(f"May\n{header}\nZoë;3;1;2;new\n\nAl;99;1;3;old\n"))
+    assert re.search(r'<td class="num muted">5</td>.*?>Al<', await clerk.read(url), re.DOTALL)
+    unpaid = await clerk.read(f"{url}?format=csv&rows=unpaid")
+    assert unpaid.splitlines() == [f"{header};transfer status", "Al;99;1;3;old;insufficient_funds"]
+    mended = (await clerk.read(f"{url}?format=csv")).replace("99", "4")
+    assert ((await send(clerk.site, mended.encode())).json["line"], len(bank.submitted)) == (2, 2)
+    url = await clerk.confirm(await clerk.preview(mended))
+    assert [bank.balances[account] for account in (1, 2, 3)] == [3, 13, 14]
+    result = await clerk.read(f"{url}?format=csv")
+    assert result.splitlines() == [f"{header};transfer status", "Al;4;1;3;old;committed"]
+    assert (await clerk.upload(result)).status == 422
+
+
+async def test_rows_that_may_still_run_are_not_offered_for_mending(clerk: Clerk, bank: FakeBank):
+    bank.verdicts = ["commit", "refused:no_majority"]
+    url = await clerk.confirm(await clerk.preview("1,2,1\n1,3,1\n"))
+    assert (await clerk.read(f"{url}?format=csv&rows=unpaid")).split()[1:] == []
+    assert "1 still waiting" in await clerk.read(await clerk.preview("1,3,1\n"))
+    await clerk.confirm(url, do="drop")
+    await clerk.confirm(url)
+    assert (await clerk.read(f"{url}?format=csv&rows=unpaid")).split()[1:] == ["1,3,1,not_run"]
+
+
+async def test_an_accounts_history_names_the_bulk_and_the_sites_own_traffic(clerk: Clerk, bank: FakeBank):
+    from bankweb.ledger.account_history import history_of
+    from bankweb.ledger.gateway import gateway
+
+    bank.incarnation = 1
+    url = await clerk.confirm(await clerk.preview("1,2,1\n1,2,2\n"))
+    await bank.submit((3, -1, 2, 1))
+    await gateway().submit_ambient((2, -1, 4, 1))
+    stretches = (await history_of(2, version=4)).latest_stretches
+    assert [(each.versions[1:], each.source and each.source.bulk_id, each.balance) for each in stretches] == [
+        ((4, 4), "", 13),
+        ((3, 3), None, None),
+        ((1, 2), url.split("/")[-2], 13),
+    ]

@@ -358,7 +358,7 @@ async def test_reset_succeeds_only_if_every_running_node_confirms(
     monkeypatch.setattr(actions, "RESET_DEADLINE_S", 0.05)
     workers[5].silent.add("reset")  # node 5 will not answer this command
     second_answer = await site.post("/api/reset/")
-    assert second_answer.status == 503
+    assert second_answer.status == 504
     assert "node 5 did not answer" in second_answer.json["detail"]
 
 
@@ -381,7 +381,7 @@ async def test_heal_keeps_the_link_faults_of_a_disconnected_node(site: Site, wor
         assert (await site.post("/api/links/", {"from": source, "to": 1, "cut": True})).status == 200
     await workers[3].close()
     answer = await site.post("/api/faults/heal/")
-    assert (answer.status, "node 3 is not connected" in answer.json["detail"]) == (503, True)
+    assert (answer.status, "node 3 is not connected" in answer.json["detail"]) == (504, True)
     assert [fault.source for fault in faults.links()] == [3]
 
 

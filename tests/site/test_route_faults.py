@@ -101,6 +101,12 @@ async def send_refused_bulk(world: World) -> str:
     return str(answer.json["id"])
 
 
+async def upload_table(world: World) -> str:
+    answer = await world.send_once(UPLOAD, None)
+    assert answer is not None and answer.status == 302
+    return answer.headers["location"].split("/")[-2]
+
+
 async def store_done_redistribution(world: World) -> str:
     """Store a finished redistribution that moved account 1 from cluster 1 to cluster 2."""
     from bankweb.redistribution import records
@@ -120,6 +126,7 @@ BATCH = [{"sender": sender, "receiver": receiver, "amount": amount} for sender, 
 COLUMNS = dict(zip(("senders", "receivers", "amounts"), zip(*TRANSFERS, strict=True), strict=True))
 TABLE = "".join(f"{sender},{receiver},{amount}\n" for sender, receiver, amount in TRANSFERS)
 FIRST_TRANSFER = BATCH[0]
+UPLOAD = RequestSpec("bulk-upload", {"file": TABLE}, key="k")
 CSV = 'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,(1),[n1]\n'
 UPLOAD_SETS = RequestSpec("api-testsets", {"content": CSV, "clusters": 1, "nodes": 1, "accounts": 60})
 NEXT_SET = RequestSpec("api-testset-next", None, (PREPARED_ID,))
@@ -160,9 +167,18 @@ SCENARIOS = {
         (RequestSpec("api-transaction-batch", BATCH), RequestSpec("api-transaction-batch", BATCH, key="k")),
         transfers=TRANSFERS,
     ),
-    "bulk": Scenario(
-        (RequestSpec("api-bulks", COLUMNS, key="k"), RequestSpec("bulk-upload", {"file": TABLE}, key="k")),
-        transfers=TRANSFERS,
+    "bulk": Scenario((RequestSpec("api-bulks", COLUMNS, key="k"),), transfers=TRANSFERS),
+    "upload": Scenario((UPLOAD,)),
+    "confirmed upload": Scenario(
+        (RequestSpec("bulk", None, (PREPARED_ID,), key="k"),), setup=upload_table, transfers=TRANSFERS
+    ),
+    "dropped bulk": Scenario(
+        (
+            RequestSpec("api-bulk", None, (PREPARED_ID,), "DELETE"),
+            RequestSpec("bulk", {"do": "drop"}, (PREPARED_ID,)),
+        ),
+        "bulk-drop",
+        send_refused_bulk,
     ),
     "rest of a bulk": Scenario(
         (RequestSpec("bulk", None, (PREPARED_ID,), key="k"),), setup=send_refused_bulk, transfers=TRANSFERS

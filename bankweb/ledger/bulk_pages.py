@@ -1,0 +1,235 @@
+"""The pages of a bulk request: upload, preview, progress and result."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import math
+from collections import Counter
+from typing import Any, Final, NamedTuple
+
+from django.contrib import messages
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.views.decorators.http import require_http_methods, require_POST
+
+from bankweb import store
+from bankweb.identity.action_log import actor_of
+from bankweb.ledger import bulk_files, bulk_previews, bulks, keys
+from bankweb.ledger.bulk_files import MAY_BE_PAID, Sheet
+from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING
+from bankweb.ledger.forms import BulkForm
+from bankweb.ledger.models import Bulk
+from bankweb.ledger.pages import render_transactions
+from bankweb.ledger.undone import is_past
+from bankweb.orchestration.bank import topology
+from bankweb.rest.problems import Problem
+from bankweb.rest.views import attachment
+from consensus.client.results import COMMITTED, UNKNOWN
+
+FORM_WAIT_S: Final = 0.5
+ROWS_SHOWN: Final = 20
+PREVIEW_ROWS: Final = 5
+BARS_MAX: Final = 100
+
+_confirming: set[str] = set()
+"""The hashes of the drafts being confirmed. Two of one file must not both find no earlier request."""
+
+
+class Bar(NamedTuple):
+    """A part of the picture: the share of one kind of status in a stretch of the file, in percent."""
+
+    x: int
+    y: float
+    height: float
+    kind: str
+    title: str
+
+
+@require_POST
+async def upload(request: HttpRequest) -> HttpResponse:
+    """``/transactions/bulk/``: reads a file, and redirects to its preview. Nothing is paid yet."""
+    form = BulkForm(request.POST, request.FILES)
+    if form.is_valid():
+        file = form.cleaned_data["file"]
+        data, name = file.read(), file.name[:100]
+        # After Back, the form has its old key. Another file is then a new request, and the same file is not.
+        key = f"{form.cleaned_data['key']}-{hashlib.sha256(data).hexdigest()[:32]}"
+        try:
+            transfers, sheet = await asyncio.to_thread(bulk_files.read, data, has_preview=True)
+            row = await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, sheet)
+        except Problem as problem:
+            form.add_error("file", f"{name}: {problem.detail.removeprefix('file: ')}")
+        except store.StoreError as error:
+            form.add_error("file", f"{name}: {error}")
+        else:
+            return redirect("bulk", row.id)
+    return await render_transactions(request, {"bulk_form": form}, status=422)
+
+
+@require_http_methods(["GET", "HEAD", "POST"])
+async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
+    """``/transactions/bulk/<id>/``: the preview, and once that is confirmed, progress and result.
+
+    ``?format=csv`` is the file with every status, and with ``&rows=unpaid`` only what did not run. A POST
+    sends what has not run, or with ``do=drop`` gives that up.
+    """
+    try:
+        row = await bulks.find(bulk_id)
+    except Problem as problem:
+        raise Http404(problem.detail) from problem
+    if request.method == "POST":
+        try:
+            await _act(request, row)
+        except Problem as problem:
+            messages.error(request, problem.detail)
+        return redirect("bulk", row.id)
+    if row.is_draft:
+        return render(request, "bulk_preview.html", await _preview(row))
+    result = await bulks.describe(row)
+    if request.GET.get("format") == "csv":
+        return await _download(row, result["statuses"], is_unpaid_only=request.GET.get("rows") == "unpaid")
+    template = "partials/bulk.html" if request.headers.get("HX-Request") else "bulk.html"
+    return render(request, template, await _result(row, result))
+
+
+async def _act(request: HttpRequest, row: Bulk) -> None:
+    if request.POST.get("do") == "drop":
+        await bulks.drop_rest(row, actor_of(request))
+    elif row.is_draft:
+        await _confirm(row, actor_of(request), seen=set(request.POST.getlist("seen")))
+    else:
+        await bulks.send_rest(row, actor_of(request), FORM_WAIT_S)
+
+
+async def _confirm(row: Bulk, actor: str, seen: set[str]) -> None:
+    """Pay, unless there is an earlier request that the preview did not show."""
+    while row.body_hash in _confirming:  # noqa: ASYNC110  (only a double click or a second tab waits here)
+        await asyncio.sleep(0.05)
+    _confirming.add(row.body_hash)
+    try:
+        repeats = await bulk_previews.repeats(row, await bulks.transfers_of(row))
+        unseen = {each.row.id for each in repeats if each.paid or each.waiting} - seen
+        if unseen and row.id not in unseen:
+            raise Problem("conflict", "Nothing was paid: some of these transfers have been sent meanwhile.")
+        await bulks.send_rest(row, actor, FORM_WAIT_S)
+    finally:
+        _confirming.remove(row.body_hash)
+
+
+async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
+    return await asyncio.to_thread(bulk_files.sheet_of, await bulks.file_of(row), transfers)
+
+
+async def _preview(row: Bulk) -> dict[str, Any]:
+    transfers = await bulks.transfers_of(row)
+    sheet, totals = await _sheet_of(row, transfers), await asyncio.to_thread(bulk_previews.totals, transfers)
+    repeats = await bulk_previews.repeats(row, transfers)
+    indexes = sorted({*range(min(row.size, PREVIEW_ROWS - 1)), row.size - 1})
+    rows = _table_rows(sheet, transfers, indexes)
+    rows[-1]["skipped"] = row.size - len(rows)
+    return {
+        **totals,
+        "bulk": row,
+        "remarks": sheet.remarks,
+        "stray_line": sheet.lines[totals["strays"][0]] if totals["strays"] else None,
+        "repeats": repeats,
+        "is_repeat": any(each.paid or each.waiting for each in repeats),
+        "columns": _columns(sheet),
+        "rows": rows,
+    }
+
+
+async def _result(row: Bulk, result: dict[str, Any]) -> dict[str, Any]:
+    statuses, is_running = result["statuses"], result["state"] == RUNNING
+    others = [] if is_running else [index for index, status in enumerate(statuses) if status != COMMITTED]
+    context = {
+        "bulk": result,
+        "figures": [(_kind_of(name, is_running), _label(name), count) for name, count in _counts(result)],
+        "bars": _bars(statuses, is_running),
+        "bar_count": min(BARS_MAX, row.size),
+        "is_unfinished": bulks.is_unfinished(row),
+        "can_continue": _can_continue(row),
+        "other_count": len(others),
+        "unpaid_count": sum(statuses[index] != UNKNOWN for index in others),
+    }
+    if others:
+        transfers = await bulks.transfers_of(row)
+        sheet = await _sheet_of(row, transfers)
+        rows = _table_rows(sheet, transfers, others[:ROWS_SHOWN])
+        for shown, index in zip(rows, others, strict=False):
+            shown |= {"status": _label(statuses[index]), "kind": _kind_of(statuses[index], False)}
+        context |= {"columns": _columns(sheet), "rows": rows}
+    return context
+
+
+def _can_continue(row: Bulk) -> bool:
+    return bulks.is_unfinished(row) and not is_past(row.incarnation)
+
+
+async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> HttpResponse:
+    sheet = await _sheet_of(row, await bulks.transfers_of(row))
+    # While the request can continue, it may still pay the rows that have not run.
+    left_out = (*MAY_BE_PAID, NOT_RUN) if _can_continue(row) else MAY_BE_PAID
+    indexes = [index for index, status in enumerate(statuses) if not (is_unpaid_only and status in left_out)]
+    text = await asyncio.to_thread(bulk_files.as_csv, sheet, statuses, indexes)
+    name = row.name.rpartition(".")[0] or row.name or row.id
+    return attachment(text, "text/csv", f"{name}-{'unpaid' if is_unpaid_only else 'statuses'}.csv")
+
+
+def _columns(sheet: Sheet) -> list[tuple[str, str]]:
+    """Each column's title, and what it was read as, if at all."""
+    roles = dict(zip(sheet.places, ("from", "to", "amount"), strict=True))
+    return [(title, roles.get(place, "")) for place, title in enumerate(sheet.header)]
+
+
+def _table_rows(sheet: Sheet, transfers: bulks.Transfers, indexes: list[int]) -> list[dict[str, Any]]:
+    """A cell is its text, whether it was read, and the account that it names, if the bank has that."""
+    rows = []
+    for index in indexes:
+        pair = (transfers.senders[index], transfers.receivers[index])
+        accounts = {p: a for p, a in zip(sheet.places, pair, strict=False) if 1 <= a <= topology().accounts}
+        cells = [(text, p in sheet.places, accounts.get(p)) for p, text in enumerate(sheet.rows[index])]
+        rows.append({"line": sheet.lines[index], "cells": cells})
+    return rows
+
+
+def _label(status: str) -> str:
+    # Pages explain the word "unknown" as an outcome.
+    return "no such account" if status == "unknown_account" else status.replace("_", " ")
+
+
+def _kind_of(status: str, is_running: bool) -> str:
+    if status == NOT_RUN or (status == UNKNOWN and is_running):
+        return "open"
+    return {COMMITTED: "good", UNKNOWN: "warn", "undone": "warn"}.get(status, "bad")
+
+
+def _counts(result: dict[str, Any]) -> list[tuple[str, int]]:
+    counts = Counter({COMMITTED: 0, **result["counts"]})
+    if result["state"] == RUNNING:
+        counts[NOT_RUN] += counts.pop(UNKNOWN, 0)
+    return sorted(counts.items(), key=lambda item: (item[0] != COMMITTED, item[0] == NOT_RUN, item[0]))
+
+
+def _bars(statuses: list[str], is_running: bool) -> list[Bar]:
+    count, bars = min(BARS_MAX, len(statuses)), []
+    for x in range(count):
+        start, stop = x * len(statuses) // count, (x + 1) * len(statuses) // count
+        kinds: Counter[str] = Counter()
+        for status, number in Counter(statuses[start:stop]).items():
+            kinds[_kind_of(status, is_running)] += number
+        # One abort among a thousand commits must still be seen.
+        heights = {kind: max(0.06, number / (stop - start)) for kind, number in kinds.items()}
+        y, total = 0.0, math.fsum(heights.values())
+        for kind in ("open", "warn", "bad", "good"):
+            if kind in heights:
+                height = 100 * heights[kind] / total
+                title = (
+                    f"transfer {stop:,}"
+                    if start + 1 == stop
+                    else f"{kinds[kind]:,} of transfers {start + 1:,} to {stop:,}"
+                )
+                bars.append(Bar(x, round(y, 2), round(height, 2), kind, title))
+                y += height
+    return bars

@@ -1,0 +1,93 @@
+"""What a clerk should know of an upload before it is paid."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from typing import Any, Final, NamedTuple
+
+from django.db.models import Q
+
+from bankweb.ledger import bulks
+from bankweb.ledger.bulk_files import MAY_BE_PAID
+from bankweb.ledger.bulk_statuses import NOT_RUN
+from bankweb.ledger.bulks import Transfers
+from bankweb.ledger.models import Bulk
+from bankweb.ledger.undone import is_past
+from bankweb.orchestration.bank import topology
+
+PAYERS_SHOWN: Final = 5
+SAME_MAX: Final = 3
+COMPARED_MAX: Final = 30
+COMPARED_TRANSFERS_MAX: Final = 500_000
+"""A file is compared row by row with the newest requests, up to these two limits."""
+
+
+class Repeat(NamedTuple):
+    """An earlier request that shares transfers: ``paid`` have or may have run, ``waiting`` may yet."""
+
+    row: Bulk
+    is_same: bool
+    paid: int
+    waiting: int
+
+
+def totals(transfers: Transfers) -> dict[str, Any]:
+    sum_by_payer: Counter[int] = Counter()
+    for sender, amount in zip(transfers.senders, transfers.amounts, strict=True):
+        sum_by_payer[sender] += amount
+    accounts, total = range(1, topology().accounts + 1), sum_by_payer.total()
+    return {
+        "sum": total,
+        "payer_count": len(sum_by_payer),
+        "receiver_count": len(set(transfers.receivers)),
+        "payers": [
+            (payer, payer in accounts, amount, max(1, round(100 * amount / total)))
+            for payer, amount in sum_by_payer.most_common(PAYERS_SHOWN)
+        ],
+        "strays": [
+            index
+            for index, pair in enumerate(zip(transfers.senders, transfers.receivers, strict=True))
+            if pair[0] not in accounts or pair[1] not in accounts
+        ],
+    }
+
+
+async def repeats(draft: Bulk, transfers: Transfers) -> list[Repeat]:
+    """The earlier requests that this one would repeat, newest first.
+
+    Rows are compared, because the likeliest accident is the whole file again, with one row mended.
+    """
+    wanted = await asyncio.to_thread(Counter, zip(*transfers, strict=True))
+    found = []
+    for row in await _candidates(draft):
+        earlier = await bulks.transfers_of(row)
+        if await asyncio.to_thread(wanted.keys().isdisjoint, zip(*earlier, strict=True)):
+            continue
+        whole_row = await bulks.find(row.id)
+        statuses = (await bulks.describe(whole_row))["statuses"]
+        paid = await asyncio.to_thread(_count_shared, wanted, earlier, statuses, MAY_BE_PAID)
+        waiting = 0
+        if bulks.is_unfinished(whole_row) and not is_past(row.incarnation):
+            waiting = await asyncio.to_thread(_count_shared, wanted, earlier, statuses, (NOT_RUN,))
+        if paid or waiting or row.body_hash == draft.body_hash:
+            found.append(Repeat(row, row.body_hash == draft.body_hash, paid, waiting))
+    return found
+
+
+async def _candidates(draft: Bulk) -> list[Bulk]:
+    rows = {row.id: row for row in await bulks.newest(Q(body_hash=draft.body_hash), SAME_MAX)}
+    room = COMPARED_TRANSFERS_MAX
+    for which in (bulks.UNFINISHED, ~Q(name=""), Q(name="")):  # so that programs do not crowd out uploads
+        for row in await bulks.newest(which & ~Q(body_hash=draft.body_hash), COMPARED_MAX):
+            if row.id not in rows and row.size <= room:
+                rows[row.id] = row
+                room -= row.size
+    return sorted(rows.values(), key=lambda row: row.created, reverse=True)
+
+
+def _count_shared(
+    wanted: Counter[Any], earlier: Transfers, statuses: list[str], counted: tuple[str, ...]
+) -> int:
+    rows = zip(zip(*earlier, strict=True), statuses, strict=True)
+    return (wanted & Counter(transfer for transfer, status in rows if status in counted)).total()

@@ -1,0 +1,111 @@
+"""What the site says about a bulk request: a status is what the bank holds now, or ``unknown``."""
+
+from __future__ import annotations
+
+import zlib
+from array import array
+from collections import Counter
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from django.urls import reverse
+
+from bankweb.ledger import undone
+from bankweb.ledger.gateway import gateway, incarnation
+from bankweb.ledger.models import Bulk
+from consensus.client.bulks import Flight, codes_of, decode_progress, encode_progress
+from consensus.client.results import IN_DOUBT, RESUMED, STATUS_NAMES, UNKNOWN
+from consensus.protocol.messages import bulk
+from consensus.protocol.messages.client import Status
+from consensus.protocol.types import parse_tx_id
+
+RUNNING: Final = "running"
+COMPLETE: Final = "complete"
+INCOMPLETE: Final = "incomplete"
+NOT_RUN: Final = "not_run"
+DROPPED: Final = "dropped"
+OUTLIVED: Final = "the bank was reset or restored after this request began, so the rest of it is not sent"
+INTERRUPTED: Final = "the site stopped while it sent the transfers"
+
+
+class _FormerDecision(NamedTuple):
+    """Release 0.3 stored these beside the progress."""
+
+    tx: str
+    cluster: int
+    slot: int
+    rows: bytes
+
+
+async def describe(row: Bulk, *, is_running: bool) -> dict[str, Any]:
+    """The REST body, :class:`bankweb.ledger.schemas.BulkResult`."""
+    as_of, statuses = await _statuses(row)
+    counts = Counter(statuses)
+    body = summary(row, is_running=is_running, is_complete=not (counts[NOT_RUN] or counts[UNKNOWN]))
+    return {**body, "counts": dict(counts), "incarnation": as_of, "statuses": statuses}
+
+
+def summary(row: Bulk, *, is_running: bool, is_complete: bool = False) -> dict[str, Any]:
+    reason, detail = (row.reason, row.detail) if row.ended else ("interrupted", INTERRUPTED)
+    if undone.is_past(row.incarnation):
+        reason, detail = undone.RESTORED, OUTLIVED
+    elif row.is_dropped:
+        reason, detail = DROPPED, "the rest of this request was dropped"
+    state = RUNNING if is_running else COMPLETE if is_complete else INCOMPLETE
+    return {
+        "id": row.id,
+        "name": row.name,
+        "state": state,
+        "reason": reason or "no_answer" if state == INCOMPLETE else None,
+        "detail": detail or None if state == INCOMPLETE else None,
+        "transfers": row.size,
+        "actor": row.actor,
+        "created": row.created,
+        "ended": row.ended,
+        "url": reverse("bulk", args=[row.id]),
+    }
+
+
+async def _statuses(row: Bulk) -> tuple[int, list[str]]:
+    """The incarnation of the bank, and the statuses in it."""
+    saved = saved_codes(row)
+    if row.reason == RESUMED:  # the site's database is older than the bank
+        saved = saved.replace(bytes([bulk.NOT_RUN]), bytes([IN_DOUBT]))
+    if not row.incarnation or row.incarnation == incarnation():
+        return incarnation(), [STATUS_NAMES[code] for code in saved]
+    client = await gateway().client()
+    if not await client.wait_for_incarnation(max(row.incarnation, incarnation())):
+        return 0, [UNKNOWN if code == Status.COMMITTED else STATUS_NAMES[code] for code in saved]
+    as_of, codes, progress = client.incarnation, saved, progress_of(row)
+    if as_of != row.incarnation and progress is not None:
+        codes = (await client.resolve_many(progress)).codes
+    return as_of, [
+        undone.UNDONE if before == Status.COMMITTED and code == bulk.NOT_RUN else STATUS_NAMES[code]
+        for before, code in zip(saved, codes, strict=True)
+    ]
+
+
+def saved_codes(row: Bulk) -> bytes:
+    """The codes as the runner last saw them."""
+    if row.progress is None:
+        return bytes([bulk.NOT_RUN]) * row.size
+    return codes_of(zlib.decompress(row.progress))
+
+
+def progress_of(row: Bulk) -> bytes | None:
+    if row.progress is None:
+        return None
+    data = zlib.decompress(row.progress)
+    progress = decode_progress(data)
+    if progress.incarnation or not row.incarnation:
+        return data
+    from consensus.client.restored import decision_of  # loads NumPy
+
+    former = []
+    if row.decisions is not None:
+        former = msgspec.msgpack.decode(zlib.decompress(row.decisions), type=list[_FormerDecision])
+    decisions = [
+        decision_of(Flight(parse_tx_id(tx), cluster, 0, array("I", rows)), slot)
+        for tx, cluster, slot, rows in former
+    ]
+    return encode_progress(progress._replace(incarnation=row.incarnation, decisions=decisions))
