@@ -57,7 +57,7 @@ class PartitionForm(forms.Form):
     An empty field gets its default from :data:`PARAMETER_RANGES`.
     """
 
-    file = forms.FileField(label="hMETIS file (.hgr or .hgr.gz)", widget=LimitedFileInput)
+    file = forms.FileField(label="hMETIS file (.hgr) or METIS graph", widget=LimitedFileInput)
     parts = _integer_field("Parts", "parts")
     imbalance_pct = _integer_field("Allowed weight above the mean, in %", "imbalance_pct")
     seed = _integer_field("Seed", "seed")

@@ -52,7 +52,9 @@ class Partitions(Processes[Partition]):
         # Keep only harmless characters, and at most the last 80.
         name = re.sub(r"[^\w.+-]+", "-", Path(name).name)[-80:] or "graph.hgr"
         graph_sizes = await asyncio.to_thread(_validate_file, data, name)
-        stored_name = f"{secrets.token_hex(8)}.hgr"
+        # The suffix decides how a file with as many edges as vertices is read.
+        is_graph = name.lower().removesuffix(".gz").endswith((".graph", ".metis"))
+        stored_name = secrets.token_hex(8) + (".graph" if is_graph else ".hgr")
         await asyncio.to_thread(_store_file, stored_name, data)
         row = await self._check_and_queue(name, {**parameters, **graph_sizes, "file": stored_name}, actor)
         await _remove_orphan_files()

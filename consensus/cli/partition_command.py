@@ -29,7 +29,7 @@ ENGINES: Final = ("portfolio", "mtkahypar")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", type=Path, metavar="FILE.hgr", help="hypergraph in hMETIS format")
+    parser.add_argument("file", type=Path, metavar="FILE.hgr", help="an hMETIS hypergraph or a METIS graph")
     parser.add_argument("--k", type=int, required=True, help=f"blocks, 2 to {K_MAX}")
     parser.add_argument("--epsilon", type=float, default=EPSILON, help="allowed imbalance (0.03)")
     parser.add_argument("--seed", type=int, default=0, help="the same seed gives the same partition (0)")

@@ -84,6 +84,17 @@ async def test_uploaded_file_is_partitioned_and_the_result_downloaded(
     assert page.count('class="partition-dots"') == GROUP_COUNT
 
 
+@pytest.mark.long
+async def test_graph_with_as_many_edges_as_vertices_is_read_by_its_name(
+    site: Site, fresh_partitions: None
+) -> None:
+    ring = b"4 4\n2 4\n1 3\n2 4\n1 3\n"  # as a hypergraph, it falls into two halves by itself
+    url = "/api/partitions/?parts=2&imbalance_pct=0&name=ring.graph"
+    job = (await site.request("POST", url, ring, {"content-type": "text/plain"})).json
+    await wait_for_partitioner()
+    assert (await site.get(f"/api/partitions/{job['id']}/")).json["result"]["cut"] == 2
+
+
 @pytest.mark.parametrize("count", [2, 3, 4, 7, 64])
 def test_part_labels_lie_inside_the_picture(count: int) -> None:
     from bankweb.redistribution.partition_picture import SIZE, picture
