@@ -295,27 +295,11 @@ async def _measure_watchers(seconds: float) -> list[Figure]:
     bench = BenchOptions(clients=CLIENTS, duration_s=seconds)
     async with served_bank(topology) as bank:
         await run_bench(topology, bank.secret, bench)  # warm-up
-        tps_before = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
         async with running_reader(bank.url, level=1, sockets=SOCKETS) as reader_totals:
-            tps_watched = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-        tps_after = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-    tps_unwatched = (tps_before + tps_after) / 2
+            await run_bench(topology, bank.secret, bench)
     frames, byte_count, age_ms = reader_totals
-    details = {
-        "alone, per second": tps_unwatched,
-        "watched": tps_watched,
-        "frames": frames,
-        "MB": byte_count / 1e6,
-    }
-    return [
-        Figure(
-            f"{SOCKETS} watch the home page, cost in %",
-            100 * (1 - tps_watched / tps_unwatched),
-            target=10.0,
-            details=details,
-        ),
-        Figure("age of what they see, s", age_ms / 1e3, target=1.0),
-    ]
+    details = {"frames": frames, "MB": byte_count / 1e6}
+    return [Figure(f"age of what {SOCKETS} open pages see, s", age_ms / 1e3, target=1.0, details=details)]
 
 
 async def _measure_one_click(seconds: float) -> list[Figure]:

@@ -24,6 +24,9 @@ from consensus.supervisor.launcher import PROJECT
 
 TARGET_PCT: Final = 5.0
 """The largest acceptable loss of throughput with a reader at level 1 (see ``LEVELS``)."""
+PAGES: Final = 100
+PAGES_LABEL: Final = f"{PAGES} pages are open"
+PAGES_TARGET_PCT: Final = 10.0
 CLIENTS: Final = 100
 NO_READER_LABEL: Final = "without a reader"
 LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
@@ -74,16 +77,17 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
         async def measure_without_reader(round_number: int) -> dict[str, Any]:
             return await run_bench(topology, bank.secret, bench)
 
-        async def measure_with_reader(level: int, round_number: int) -> dict[str, Any]:
-            async with running_reader(bank.url, level) as counts:
+        async def measure_with_reader(level: int, sockets: int, round_number: int) -> dict[str, Any]:
+            async with running_reader(bank.url, level, sockets) as counts:
                 result = await run_bench(topology, bank.secret, bench)
             frames, byte_count = counts[:2]
             return {**result, "frames": frames, "mb": byte_count / 1e6}
 
         await measure_without_reader(0)  # a warm-up
         measurements_by_label = {
-            label: partial(measure_with_reader, level) for label, level in LEVELS.items()
+            label: partial(measure_with_reader, level, 1) for label, level in LEVELS.items()
         }
+        measurements_by_label[PAGES_LABEL] = partial(measure_with_reader, 1, PAGES)
         await report.measure(
             Group("Live data", {NO_READER_LABEL: measure_without_reader, **measurements_by_label}, _figures),
             rounds,
@@ -93,11 +97,11 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
 def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     tps_without_reader = results[NO_READER_LABEL]["throughput_tps"]
     yield Figure(f"{NO_READER_LABEL}, transfers per second", tps_without_reader)
-    for label, level in LEVELS.items():
+    targets = {label: TARGET_PCT if level == 1 else None for label, level in LEVELS.items()}
+    for label, target in {**targets, PAGES_LABEL: PAGES_TARGET_PCT}.items():
         result = results[label]
         tps = result["throughput_tps"]
         details = {"per second": tps, "frames": result["frames"], "MB": result["mb"]}
-        target = TARGET_PCT if level == 1 else None
         yield Figure(f"{label}, cost in %", 100 * (1 - tps / tps_without_reader), target, details=details)
 
 

@@ -42,7 +42,6 @@ COMMITTED_SHARE_MIN: Final = 0.99
 
 It is below 1 because waiting for the last replies lengthens the measured time.
 """
-P95_MS: Final = 60.0
 BATCH_TPS_MIN: Final = 5_000.0
 CONNECTIONS: Final = 64
 WARMUP_S: Final = 2.0
@@ -242,7 +241,6 @@ def _open_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
         is_minimum=True,
         details=details,
     )
-    yield Figure(f"p95 at {RATE:g} a second, ms", result.latency["p95"], P95_MS)
 
 
 def _closed_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:

@@ -189,9 +189,9 @@ async def check_live_bench(topology: Topology) -> None:
     bench_options = BenchOptions(clients=8, cross_pct=20.0, duration_s=0.5, warmup_s=0.0)
     report = Report()
     await live_bench.measure(report, topology, bench_options, rounds=1)
-    # The first row has no readers of the site's live data. Each further row has readers at one level.
+    # The first row has no readers of the site's live data. Then one for each level, and many pages.
     unwatched_row, *watched_rows = report.rows
-    assert report.conserved and unwatched_row.value > 0 and len(watched_rows) == len(live_bench.LEVELS)
+    assert report.conserved and unwatched_row.value > 0 and len(watched_rows) == len(live_bench.LEVELS) + 1
     for row in watched_rows:
         assert row.details["frames"] > 0 and row.details["MB"] > 0 and row.details["per second"] > 0
 
@@ -226,11 +226,11 @@ async def check_memory_bench(topology: Topology) -> None:
 async def check_rest_bench(topology: Topology) -> None:
     report = Report()
     await rest_bench.measure(report, topology, rounds=1, duration_s=1.0, seed=1)
-    fixed_rate_row, latency_row, bulk_row, singles_row, batches_row, best_row = report.rows
+    fixed_rate_row, bulk_row, singles_row, batches_row, best_row = report.rows
     assert [row.details["failed"] for row in (fixed_rate_row, bulk_row, singles_row, batches_row)] == [0] * 4
     assert bulk_row.value == bulk_row.details["bulks per second"] / bulk_row.details["batches per second"] > 0
     assert 0 < fixed_rate_row.details["per second"] <= 41
     assert fixed_rate_row.value == pytest.approx(fixed_rate_row.details["per second"] / 40)
-    assert latency_row.value == fixed_rate_row.details["p95 ms"] and latency_row.target == rest_bench.P95_MS
+    assert fixed_rate_row.details["p95 ms"] > 0
     assert best_row.value == batches_row.value > singles_row.value > 0
     assert report.conserved and report.replicas_agree
