@@ -61,8 +61,14 @@ def _set_up_replies(worker: FakeWorker) -> None:
     from consensus.node.access_stats import AccessRecords
 
     worker.set_audit_replies(300, [[worker.node, 10, 1, 0, ""]])
+    owned = range(1, 31) if worker.status["cluster"] == 1 else range(31, 61)
+
+    def summary(**bounds: int) -> dict[str, int]:
+        count = sum(bounds["from"] <= account <= bounds["to"] for account in owned)
+        return {"count": count, "min": 10, "max": 10, "total": 10 * count}
+
     worker.answers |= {
-        "accounts": {"applied": 3, "accounts": [[1, 10, 0, 0]], "next": None},
+        "accounts": {"applied": 3, "accounts": [[account, 10, 0, 0] for account in owned], "next": None},
         "counters": {"transactions_total": 1},
         "latency": {},
         "views": {"views": []},
@@ -77,7 +83,7 @@ def _set_up_replies(worker: FakeWorker) -> None:
         },
         "access": AccessRecords().document(0, 0, 0, 10),
         "map": {"moved": 1, "rows": [[1, 2, 1]], "next": None},
-        "summary": {"count": 1, "min": 1, "max": 1, "total": 1},
+        "summary": summary,
     }
 
 
