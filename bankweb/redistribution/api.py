@@ -28,6 +28,7 @@ CELLS = Param(
 )
 AFTER = Param("after", "int", "The number of the first batch.", default=0, least=0, most=2**31 - 1)
 NAME = Param("name", "str", "Name of the file.", "partition")
+VERTEX_WEIGHTS = Param("vertex_weights", "bool", "Weigh each account by its accesses.", default=True)
 _TRIGGER_SETTINGS: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
 
 
@@ -49,7 +50,8 @@ class Redistributions(BankView):
         If `dry_run` is false, the plan is carried out immediately.
 
         If too few transactions have been recorded and traffic is still arriving, the request waits up to
-        `wait_s` seconds for more. If there are still too few, the plan is refused.
+        `wait_s` seconds for more. Thin or changing traffic is planned by periods. A hundred
+        transactions or fewer are refused, unless they are two for each account in them.
 
         With `{"dry_run": false, "traffic": "auto", "background": true}` this is the button *Redistribute*.
         """
@@ -184,11 +186,17 @@ class MapAccount(BankView):
 
 
 class TrafficFile(BankView):
-    @documented("The traffic as an hMETIS file", {(200, "text/plain"): OpenApiTypes.STR}, errors=(409,))
+    @documented(
+        "The traffic as an hMETIS file",
+        {(200, "text/plain"): OpenApiTypes.STR},
+        params=(VERTEX_WEIGHTS,),
+        errors=(409,),
+    )
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Vertex n is account n. A fifth of the transactions is held back, to judge partitions."""
         headers = {"Content-Disposition": 'attachment; filename="traffic.hgr"'}
-        return HttpResponse(await exchange.traffic_file(), "text/plain; charset=ascii", headers=headers)
+        text = await exchange.traffic_file(**read_query(request, VERTEX_WEIGHTS))
+        return HttpResponse(text, "text/plain; charset=ascii", headers=headers)
 
 
 class ShardMap(BankView):
@@ -239,6 +247,6 @@ def trigger_document(settings: Any) -> dict[str, Any]:
     return {
         "on": settings.on,
         **{name: getattr(settings, name) for name in _TRIGGER_SETTINGS},
-        "armed": trigger().armed,  # false after the trigger has fired, until it may fire again
+        "armed": trigger().armed,
         "said": trigger().decision,
     }

@@ -10,6 +10,7 @@ from bankweb.redistribution.execution import Execution, recent_measurements
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.planning import Planning
 from bankweb.redistribution.records import DONE, PLANNED, PLANNING
+from bankweb.redistribution.remarks import remarks
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import RECENT_S, gatherer
 
@@ -52,6 +53,7 @@ def summary(row: Redistribution) -> dict[str, Any]:
         "method": row.method or None,
         "cause": row.cause or None,
         "ours": row.ours,
+        "remarks": remarks(row),
     }
 
 

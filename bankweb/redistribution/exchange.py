@@ -23,11 +23,11 @@ async def _shown_traffic() -> Sample:
     return shown
 
 
-async def traffic_file() -> str:
+async def traffic_file(*, vertex_weights: bool) -> str:
     """Raises a Problem (409) without traffic."""
     from consensus.redistribution.partitioner.hgr import text_of  # it needs NumPy
 
-    return await asyncio.to_thread(text_of, await _shown_traffic())
+    return await asyncio.to_thread(text_of, await _shown_traffic(), vertex_weights=vertex_weights)
 
 
 async def read_partition(data: bytes) -> Ids:

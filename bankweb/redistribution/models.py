@@ -95,14 +95,14 @@ class Trigger(models.Model):
 
     on = models.BooleanField(default=False)
     high_pct = models.FloatField(default=30.0)
-    """The trigger fires if the cross-cluster percentage exceeds this in two successive windows."""
+    """The trigger fires if the cross-cluster percentage of a window exceeds this."""
     low_pct = models.FloatField(default=20.0)
-    """After firing, the trigger waits until the cross-cluster percentage has dropped below this."""
+    """After refusals, the trigger rests for some windows, unless the percentage drops below this."""
     load_high_pct = models.FloatField(default=60.0)
     """The trigger also fires if the busiest cluster's load exceeds the mean by more than this percentage."""
     window_s = models.FloatField(default=30.0)
     """The length of a window: the period of traffic that the trigger evaluates in each check."""
-    cooldown_s = models.FloatField(default=600.0)
+    cooldown_s = models.FloatField(default=0.0)
     """After a move, an account stays in its cluster for this long."""
 
     def __str__(self) -> str:

@@ -11,7 +11,15 @@ from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import TRANSFERS_PER_TRADER, OwnLoad
-from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms, without_ambient
+from bankweb.redistribution.traffic import (
+    FEW_MAX,
+    HALF_LIVES_S,
+    coverage_of,
+    gatherer,
+    loads,
+    now_ms,
+    without_ambient,
+)
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
@@ -140,6 +148,9 @@ class Observing:
             if estimate.enough and estimate.rate:
                 self.outlook = _outlook_for_a_good_plan(estimate)
             if is_soon or is_young or is_load_starting():
+                return False
+            if estimate.transactions > FEW_MAX and not loads().is_own:  # the user's traffic, however thin
+                self.outlook = estimate._replace(enough=True)
                 return False
             load.start()
             estimate = Outlook(0, 0, None, enough=False)

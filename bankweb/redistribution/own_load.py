@@ -14,7 +14,7 @@ from typing import Final
 from bankweb.ledger import gateway
 from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution.traffic import gatherer, loads
+from bankweb.redistribution.traffic import GOOD_TRANSFERS_PER_ACCOUNT, gatherer, loads
 from bankweb.runs.jobs import Jobs
 from consensus.client.bank import BankClient
 from consensus.client.results import REFUSED, UNKNOWN
@@ -24,8 +24,7 @@ CLIENTS: Final = 100
 """Each sends its next transfer when it has an answer, so throughput rises as fewer cross clusters."""
 TRADERS_MAX: Final = 12_000
 """In a larger bank only so many accounts trade, or a plan would have to wait for millions of transfers."""
-TRANSFERS_PER_TRADER: Final = 3.25
-"""What a plan waits for. With two, the least that it accepts, 13 % still cross clusters, in place of 7 %."""
+TRANSFERS_PER_TRADER: Final = GOOD_TRANSFERS_PER_ACCOUNT
 TRANSFERS_MIN: Final = 3_000
 COMMUNITY_SEED: Final = 1
 """That of a benchmark by default, so that its preset ``communities`` has the same ones."""

@@ -15,7 +15,7 @@ from bankweb.redistribution.observing import Observing, current_load
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.records import ABORTED, PLANNED, REFUSED
-from bankweb.redistribution.traffic import coverage_of, gatherer, loads, now_ms, without_ambient
+from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
 from consensus.redistribution.plans import PlanError, adopt, make_plan, partition_exactly
 
@@ -26,7 +26,11 @@ if TYPE_CHECKING:
 RECORDED: Final = "recorded"
 AUTO: Final = "auto"
 FEW: Final = "few"
+OWN: Final = "own"
 
+DRIFT_PERIODS: Final = 8
+"""A window in which the traffic has changed is cut into so many periods. Any other is one period."""
+MISSES_MAX: Final = 10
 AUTO_WAIT_S: Final = 300.0
 THROUGHPUT_SPAN_S: Final = 5.0
 """The time over which the throughput before a plan is averaged."""
@@ -34,7 +38,7 @@ EVENTS_TRACED_MAX: Final = 600
 """At most this many of the partitioner's events are added to the trace. The stored plan has no such limit."""
 MOVES_TRACED_MAX: Final = 40
 """An event in the trace lists at most this many moves."""
-PARTITIONER_OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed", "quick")
+PARTITIONER_OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed", "quick", "period")
 OBSERVING_STOPPED: Final = "stopped while observing the traffic; there is no plan, and nothing moved"
 SEARCH_STOPPED: Final = "stopped while searching for a placement; there is no plan, and nothing moved"
 CAUSES: Final = {
@@ -66,7 +70,9 @@ class Planning:
         self.picture: dict[str, Any] | None = None
         """Set as soon as the groups are found."""
         self._locked, self._given = locked or set(), given
-        self._traffic = row.options.get("traffic", RECORDED)
+        traffic = row.options.get("traffic", RECORDED)
+        self._traffic = AUTO if traffic == OWN else traffic
+        row.own_traffic = traffic == OWN
         self._events: list[dict[str, Any]] = []
         self._search_task: asyncio.Future[dict[str, Any]] | None = None
         self._is_stopped = False
@@ -101,6 +107,8 @@ class Planning:
         await traffic.gather(fresh_s=0.0)
         if self._traffic == FEW:
             return traffic.few_transfers()
+        if options.get("period"):
+            return await traffic.whole_window()
         if self._traffic == AUTO:
             loads().forget_scripts()
         if (self._traffic == AUTO or self._given is not None) and loads().is_own and current_load() is None:
@@ -138,16 +146,11 @@ class Planning:
         elif (self._traffic == AUTO or refusal_of(sample)) and (down := outage()):
             reason = f"{down}, so the traffic is not complete"
             plan, cause = _refused_plan(reason, gatherer().figures_of(sample)), "down"
-        elif refusal := refusal_of(sample):
+        elif sample.count <= FEW_MAX and (refusal := refusal_of(sample)):
             plan, cause = _refused_plan(refusal, gatherer().figures_of(sample)), "too_little"
         else:
             trace("hg.snapshot", self.row, vertices=coverage_of(sample).active, nets=sample.count)
-            options = {
-                name: self.row.options[name] for name in PARTITIONER_OPTIONS if name in self.row.options
-            }
-            locked = self._locked | (spared().accounts() if self.row.own_traffic else set())
-            options["locked"] = sorted(account - 1 for account in locked)
-            plan, self._events = await make_plan(sample, placement, options, self._on_search_event)
+            plan = await self._plan_for(sample)
             if plan["status"] == "refused":
                 cause = picture.verdict if picture.verdict in CAUSES else ""
                 plan["reason"] = _why_it_would_not_pay(plan, cause)
@@ -172,18 +175,36 @@ class Planning:
             "ended": records.now() if is_refused else None,
         }
 
+    async def _plan_for(self, sample: Sample) -> Plan:
+        from consensus.redistribution.partitioner.request import PRICE  # they need NumPy
+        from consensus.redistribution.reservations import has_drifted, is_steady, reservations
+
+        placement, asked = gatherer().placement, self.row.options
+        options = {name: asked[name] for name in PARTITIONER_OPTIONS if name in asked}
+        locked = self._locked | (spared().accounts() if self.row.own_traffic else set())
+        options["locked"] = sorted(account - 1 for account in locked)
+        may_be_unsteady = sample.count > FEW_MAX and "period" not in options
+        if may_be_unsteady and not await asyncio.to_thread(is_steady, sample, placement.blocks):
+            is_drifting = await asyncio.to_thread(has_drifted, sample, placement.blocks)
+            options["period"] = sample.count // DRIFT_PERIODS if is_drifting else sample.count
+        if "period" in options:
+            options["misses"] = await _misses()
+        plan, self._events = await make_plan(sample, placement, options, self._on_search_event)
+        if plan["status"] == "planned" and "period" not in options and sample.count:
+            target, price = placement.after(plan["moves"]), options.get("price", PRICE)
+            plan["predicted"] |= await asyncio.to_thread(reservations, sample, target, plan, price)
+        return plan
+
     async def _plan_given(self, sample: Sample, given: Ids) -> Plan:
         """Judge the given partition and ours on the transactions that neither has seen."""
         traffic = gatherer()
         placement = traffic.placement
         shown, held_back = await traffic.shown_and_held_back()
         plan = await adopt(sample, placement, given)
-        ours, _ = await make_plan(shown, placement, {})
+        ours, _ = await make_plan(shown, placement, {"period": shown.count} if refusal_of(shown) else {})
 
         def figures_after(moves: list[list[int]]) -> dict[str, Any]:
-            blocks = placement.blocks.copy()
-            blocks[[move[0] - 1 for move in moves]] = [placement.block_of[move[2]] for move in moves]
-            return held_back.figures(blocks, len(placement.clusters))
+            return held_back.figures(placement.after(moves), len(placement.clusters))
 
         return {
             **plan,
@@ -213,10 +234,17 @@ async def _plan_few(sample: Sample) -> Plan:
     if not moves:
         reason = "no move would leave fewer of these transfers across clusters"
         return _refused_plan(reason, traffic.figures_of(sample))
-    blocks = placement.blocks.copy()
-    for account, _, target in moves:
-        blocks[account - 1] = placement.block_of[target]
-    return {**await adopt(sample, placement, blocks), "method": "exact", "transfers": transfers}
+    plan = await adopt(sample, placement, placement.after(moves))
+    return {**plan, "method": "exact", "transfers": transfers}
+
+
+async def _misses() -> list[float]:
+    """By how many points the last plans for the user's traffic were off."""
+    return [
+        row.observed["cross_shard_pct"] - row.predicted["cross_shard_pct"]
+        for row in await records.newest(MISSES_MAX)
+        if row.observed and "low_pct" in (row.predicted or {}) and not (row.own_traffic or row.undoes)
+    ]
 
 
 def refusal_of(sample: Sample) -> str:

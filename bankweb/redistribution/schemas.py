@@ -32,10 +32,10 @@ class PlanOptions(RequestBody):
     ) = UNSET
     traffic: (
         Annotated[
-            Literal["recorded", "auto", "few"],
+            Literal["recorded", "auto", "few", "own"],
             about(
                 "What to plan from. `recorded` (the default): the recent traffic. `auto`: the same, but if"
-                " there is too little, the site sends transfers of its own."
+                " there is hardly any, the site sends transfers of its own. `own`: it does so in any case."
                 " `few`: exactly the `few` of `/api/map/now/`."
             ),
         ]
@@ -56,13 +56,13 @@ class TriggerSettings(RequestBody):
     on: bool | UnsetType = UNSET
     # The trigger fires above this percentage of cross-cluster transactions.
     high_pct: Annotated[float, Meta(ge=0, le=100)] | UnsetType = UNSET
-    # Once it has fired, it cannot fire again until the percentage has dropped below this value.
+    # After refused plans it rests for some windows, unless the percentage drops below this value.
     low_pct: Annotated[float, Meta(ge=0, le=100)] | UnsetType = UNSET
     # It also fires above this load imbalance.
     load_high_pct: Annotated[float, Meta(ge=0, le=10_000)] | UnsetType = UNSET
     # The period of traffic that each check covers.
     window_s: Annotated[float, Meta(ge=1, le=3_600)] | UnsetType = UNSET
-    # The minimum time between two automatic plans.
+    # The minimum time between two automatic plans that move accounts.
     cooldown_s: Annotated[float, Meta(ge=0, le=86_400)] | UnsetType = UNSET
 
 
@@ -83,6 +83,25 @@ class Figures(Body):
     load: Annotated[str, about("The name of the running benchmark, or empty.")] | UnsetType = UNSET
     processes_per_cpu: (
         Annotated[float, about("The one-minute load average of the site's machine, per CPU.")] | UnsetType
+    ) = UNSET
+
+
+class Prediction(Figures, kw_only=True):
+    """Plans of our own partitioner have the further fields."""
+
+    low_pct: (
+        Annotated[float, about("The range of `cross_shard_pct`, if traffic stays alike.")] | UnsetType
+    ) = UNSET
+    high_pct: float | UnsetType = UNSET
+    unseen_pct: (
+        Annotated[float, about("Percent of the held-out transactions with an account that is new in them.")]
+        | UnsetType
+    ) = UNSET
+    accounts_seen: Annotated[int, about("The accounts in the window.")] | UnsetType = UNSET
+    price: Annotated[float, about("Of a move, in transactions across clusters.")] | UnsetType = UNSET
+    paid_after: (
+        Annotated[int | None, about("Transactions until the moves have saved their price; null for never.")]
+        | UnsetType
     ) = UNSET
 
 
@@ -122,7 +141,7 @@ class Redistribution(Body):
     observing: Annotated[ObservationProgress | None, about("Set while the plan waits for traffic.")]
     progress: MoveProgress
     before: Figures | None
-    predicted: Annotated[Figures | None, about("Estimated on held-out traffic, which planning did not use.")]
+    predicted: Annotated[Prediction | None, about("Estimated on the newest traffic, which was held out.")]
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
     state: Annotated[Literal["traffic", "groups", "plan", "move", "result"], about("How far it has come.")]
     step: Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
@@ -133,6 +152,7 @@ class Redistribution(Body):
         Literal["too_little", "no_groups", "hubs", "together", "down"] | None, about("Of a refusal.")
     ]
     ours: Annotated[OurFigures | None, about("For an uploaded partition: to compare with `predicted`.")]
+    remarks: Annotated[list[str], about("What the figures leave open, in sentences.")]
 
 
 class RedistributionDetail(Redistribution):
@@ -264,7 +284,7 @@ class ShardMap(Body):
 class AccessStats(Body):
     """Statistics of a sample of recent transactions. Older ones are dropped from it at random."""
 
-    half_life_s: Annotated[float, about("Half-life of the sample: 60 s, or more if traffic is light.")]
+    half_life_s: Annotated[float, about("Of the sample: 60 s; for light traffic more, or 0 for none.")]
     transactions: Annotated[int, about("The number of transactions in the sample.")]
     active: Annotated[int, about("The number of accounts in these transactions.")]
     reads: int
@@ -334,7 +354,7 @@ class Trigger(Body):
     load_high_pct: float
     window_s: float
     cooldown_s: float
-    armed: bool  # false after the trigger has fired, until it may fire again
+    armed: bool  # false while it rests after refused plans
     said: Annotated[str, about("The trigger's decision after its latest check.")]
 
 

@@ -26,7 +26,7 @@ from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
-from bankweb.redistribution.planning import AUTO, RECORDED, Planning, trace
+from bankweb.redistribution.planning import AUTO, OWN, RECORDED, Planning, trace
 from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED, PLANNED, PLANNING, RUNNING
 from bankweb.redistribution.traffic import gatherer, loads
 from bankweb.rest.problems import Problem
@@ -111,9 +111,9 @@ class Redistributions:
         traffic = row.options.get("traffic", RECORDED)
         if traffic != RECORDED and len(topology().clusters) == 1:
             raise Problem("conflict", "this bank has one cluster, so no transfer crosses clusters")
-        if (traffic == AUTO or rest_s is not None) and (down := outage()):
+        if (traffic in (AUTO, OWN) or rest_s is not None) and (down := outage()):
             raise Problem("unavailable", f"{down}, and a redistribution needs every cluster")
-        if traffic == AUTO or rest_s:  # before any load is sent, and while there is someone to tell
+        if traffic in (AUTO, OWN) or rest_s:  # before any load is sent, and while there is someone to tell
             experiments().reserve_or_refuse(experiment(row))
         self.planning = planning
         self._compiler.cancel(None)

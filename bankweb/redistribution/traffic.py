@@ -28,7 +28,14 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ints, Sample
 
 HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
-"""A window uses the first half-life that yields enough transactions, so light traffic gets a longer one."""
+"""A window uses the first half-life that yields enough transactions, so light traffic gets a longer one.
+
+If none does, nothing fades.
+"""
+GOOD_TRANSFERS_PER_ACCOUNT: Final = 3.25
+"""With two, the least that the partitioner accepts, 13 % still cross clusters, in place of 7 %."""
+STRAGGLERS_S: Final = 0.5
+"""The nodes may answer a load's last transfers so long after its end."""
 HALF_LIFE_S: Final = HALF_LIVES_S[0]
 FRESH_S: Final = 0.5
 """By default, collected traffic is reused for this long."""
@@ -84,7 +91,17 @@ class Gatherer:
             if any(answers):
                 self.answered_ms = now_ms()
             await self._read_placement(force=fresh_s == 0.0)
+            self._notice_other_traffic()
             self._gathered_at = time.monotonic()
+
+    def _notice_other_traffic(self) -> None:
+        """A program that sends after the own load has ended announces no load, yet it begins a new window."""
+        last = loads()
+        if last.is_own and last.ended_ms >= last.flowing_ms:
+            since_ms = last.ended_ms + 1_000 * STRAGGLERS_S
+            at_ms = now_ms()
+            if without_ambient(self.traffic.since(at_ms, (at_ms - since_ms) / 1_000)).count > FEW_MAX:
+                last.began_ms, last.is_own = since_ms, False
 
     async def refresh_placement(self) -> bool:
         """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
@@ -138,7 +155,7 @@ class Gatherer:
 
     def figures(self, span_s: float) -> dict[str, Any] | None:
         """Metrics of the last ``span_s`` seconds, in the format that plans use; None without traffic."""
-        sample = self.traffic.since(now_ms(), span_s)
+        sample = without_ambient(self.traffic.since(now_ms(), span_s))
         return self.figures_of(sample) if sample.count else None
 
     def ties_of(self, sample: Sample, most: int) -> list[list[int]]:
@@ -158,25 +175,31 @@ class Gatherer:
 
     async def window(self, seed: int = 0, *, with_ambient: bool = False) -> Sample:
         """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
-        return await asyncio.to_thread(self._window, HALF_LIVES_S, seed, None, with_ambient)
+        return await asyncio.to_thread(self._window, seed, with_ambient)
+
+    async def whole_window(self, *, held_back: bool | None = None) -> Sample:
+        """The window without fading, so that waiting does not change it."""
+        return await asyncio.to_thread(self._sample, 0.0, held_back=held_back)
 
     async def shown_and_held_back(self) -> tuple[Sample, Sample]:
         """The window in two parts: one that other partitioners get, and one that judges their results."""
-        shown = await asyncio.to_thread(self._window, HALF_LIVES_S, 0, False)
-        return shown, await asyncio.to_thread(self._window, (shown.half_life_s,), 0, True)
+        return await self.whole_window(held_back=False), await self.whole_window(held_back=True)
 
-    def _window(
-        self, half_lives_s: tuple[float, ...], seed: int, held_back: bool | None, with_ambient: bool = False
+    def _window(self, seed: int, with_ambient: bool) -> Sample:
+        # The own load does not change, so none of it needs to be forgotten.
+        for half_life_s in () if loads().is_own else HALF_LIVES_S:
+            sample = self._sample(half_life_s, seed, with_ambient=with_ambient)
+            coverage = coverage_of(sample)
+            if coverage.is_enough and sample.count >= GOOD_TRANSFERS_PER_ACCOUNT * coverage.active:
+                return sample
+        return self._sample(0.0, with_ambient=with_ambient)
+
+    def _sample(
+        self, half_life_s: float, seed: int = 0, *, held_back: bool | None = None, with_ambient: bool = False
     ) -> Sample:
         since_ms = max(loads().began_ms, loads().reset_ms)
-        # The own load does not change, so none of it needs to be forgotten.
-        for half_life_s in half_lives_s[-1:] if loads().is_own else half_lives_s:
-            sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=since_ms, held_back=held_back)
-            if not with_ambient:
-                sample = without_ambient(sample)
-            if coverage_of(sample).is_enough:
-                break
-        return sample
+        sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=since_ms, held_back=held_back)
+        return sample if with_ambient else without_ambient(sample)
 
     def few_transfers(self) -> Sample:
         """The recent transfers since the last load; none if they are more than ``FEW_MAX``."""

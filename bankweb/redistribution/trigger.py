@@ -1,16 +1,17 @@
-"""Starts a redistribution automatically when a metric is too high in two successive time windows.
+"""Automatic mode: after each window of traffic in which too much crosses or the load is uneven, a plan.
 
-The metrics are the share of cross-cluster transactions and the load imbalance between the clusters. After the
-trigger has fired, it is disarmed until the share drops below a lower threshold and the load is balanced
-again.
+The plan takes the windows as its periods, and moves nothing unless that pays on the newest transactions. So
+that traffic which no plan can improve is not planned for all the time, the trigger *rests* for some
+windows after a refusal. The rest ends early if the share drops below the lower threshold, or jumps.
 
-The settings also have a *cooldown*: the minimum time between two automatic plans. An automatic plan does not
-move an account that has already moved within that time.
+The settings also have a *cooldown*: the minimum time between two plans that move accounts. An automatic plan
+does not move an account that has already moved within that time.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
 import logging
 import time
@@ -29,39 +30,43 @@ from bankweb.runs.jobs import Jobs
 
 _log = logging.getLogger(__name__)
 
-HIGH_WINDOWS_MIN: Final = 2
-"""How many successive windows must be above a threshold before the trigger fires."""
+HIGH_WINDOWS_MIN: Final = 1
+REST_MAX: Final = 8
+"""The rest after a refused plan doubles, up to so many windows."""
+JUMP_POINTS: Final = 10.0
 IDLE_S: Final = 5.0
 """The interval at which the settings are read while the trigger is off."""
 TRANSACTIONS_MIN: Final = 1_000
-"""A window with fewer transactions is ignored."""
+"""A window with fewer transactions goes on, so that thin traffic has longer ones."""
 
 
 class AutomaticTrigger:
     """Starts redistributions automatically. ``decision`` describes the result of the latest check."""
 
     def __init__(self) -> None:
-        self.armed = True
-        self.high_windows = 0
-        """The number of successive windows in which a metric was too high."""
         self.decision = "off"
+        self._windows_to_rest = self._next_rest = 0
+        self._last_pct = 100.0
+        self._has_changed = asyncio.Event()
         self._cooldown_ends_at = 0.0
         self._jobs = Jobs("automatic trigger")
+
+    @property
+    def armed(self) -> bool:
+        return not self._windows_to_rest
 
     async def start_if_enabled(self) -> None:
         """Start the checks when the site starts, if the trigger is switched on.
 
-        The cooldown and ``armed`` are restored from the newest automatic redistribution.
+        The cooldown is restored from the newest automatic redistribution.
         """
         settings = await records.trigger()
         if not settings.on:
             return
         last_automatic = await records.newest_automatic()
-        if last_automatic is not None:
+        if last_automatic is not None and last_automatic.started is not None:
             age_s = (records.now() - last_automatic.created).total_seconds()
             self._cooldown_ends_at = time.monotonic() + settings.cooldown_s - age_s
-            # Only a plan that was carried out disarms the trigger.
-            self.armed = last_automatic.started is None
         self.start()
 
     async def change_settings(self, settings: Trigger, actor: str, changes: dict[str, Any]) -> None:
@@ -74,6 +79,7 @@ class AutomaticTrigger:
             await records.save_trigger(settings, entry)
         finally:
             # Starting is safe even after a failed write, because the task reads the stored settings.
+            self._has_changed.set()
             self.start()
 
     def start(self) -> None:
@@ -85,16 +91,26 @@ class AutomaticTrigger:
         await self._jobs.close()
 
     async def _run(self) -> None:
+        began_s = time.monotonic()
         while True:
             try:
+                self._has_changed.clear()
                 settings = await records.trigger()
                 if not settings.on:
-                    self.armed, self.high_windows, self.decision = True, 0, "off"
-                    await asyncio.sleep(IDLE_S)
+                    self._wake_up()
+                    self.decision = "off"
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(
+                        self._has_changed.wait(), settings.window_s if settings.on else IDLE_S
+                    )
+                if self._has_changed.is_set() or not settings.on:
+                    began_s = time.monotonic()
                     continue
-                await asyncio.sleep(settings.window_s)
                 await gatherer().gather(fresh_s=0.0)
-                await self.check_window(settings, gatherer().figures(settings.window_s))
+                figures = gatherer().figures(time.monotonic() - began_s)
+                if figures is not None and figures["window"] >= TRANSACTIONS_MIN:
+                    began_s = time.monotonic()
+                await self.check_window(settings, figures)
             except Problem as problem:
                 self.decision = problem.detail
             except Exception:
@@ -102,8 +118,11 @@ class AutomaticTrigger:
                 self.decision = "failed; the site's log says why"
                 await asyncio.sleep(IDLE_S)
 
+    def _wake_up(self) -> None:
+        self._windows_to_rest = self._next_rest = 0
+
     async def check_window(self, settings: Any, figures: dict[str, Any] | None) -> None:
-        """Check one window. The second window in a row that is above a threshold fires the trigger.
+        """Check one window, and plan if it is above a threshold.
 
         ``figures`` holds the metrics of the window. Its key ``window`` is the number of transactions.
 
@@ -111,38 +130,39 @@ class AutomaticTrigger:
             Problem: a redistribution could not be started.
         """
         if figures is None or figures["window"] < TRANSACTIONS_MIN:
-            self.high_windows = 0
-            self.decision = "too little traffic"
+            seen = figures["window"] if figures else 0
+            self.decision = f"too little traffic so far: {seen:,} of {TRANSACTIONS_MIN:,} transactions"
             return
         cross_shard_pct, imbalance_pct = figures["cross_shard_pct"], figures["load_imbalance_pct"]
-        if cross_shard_pct < settings.low_pct and imbalance_pct <= settings.load_high_pct:
-            self.armed = True
-        is_too_high = cross_shard_pct > settings.high_pct or imbalance_pct > settings.load_high_pct
-        self.high_windows = self.high_windows + 1 if is_too_high else 0
+        is_even = imbalance_pct <= settings.load_high_pct
+        has_jumped, self._last_pct = cross_shard_pct > self._last_pct + JUMP_POINTS, cross_shard_pct
+        if has_jumped or (cross_shard_pct < settings.low_pct and is_even):
+            self._wake_up()
         self.decision = f"{cross_shard_pct:.1f} % across, load {imbalance_pct:.1f} % uneven"
         if not self.armed:
-            self.decision += ", not armed"
-        if (
-            not self.armed
-            or self.high_windows < HIGH_WINDOWS_MIN
-            or time.monotonic() < self._cooldown_ends_at
-        ):
+            self._windows_to_rest -= 1
+            self.decision += ", resting"
             return
-        service = redistributions()
-        if service.active is not None:
+        is_fine = cross_shard_pct <= settings.high_pct and is_even
+        if is_fine or time.monotonic() < self._cooldown_ends_at or redistributions().active is not None:
             return
         # Wait if any activity other than a benchmark has reserved the bank.
         blocker = next((holder for holder in experiments().holders if holder.what != BENCHMARK), None)
         if blocker is not None:
             self.decision = f"waits: {blocker.title} is using the bank"
             return
-        self.high_windows = 0
-        self._cooldown_ends_at = time.monotonic() + settings.cooldown_s
+        await self._plan(settings, figures["window"])
+
+    async def _plan(self, settings: Trigger, period: int) -> None:
+        service = redistributions()
+        # A refusal may only mean that a change of the traffic has just begun, so the first costs no rest.
+        self._windows_to_rest, self._next_rest = self._next_rest, min(REST_MAX, max(1, 2 * self._next_rest))
         cooldown_start = records.now() - datetime.timedelta(seconds=settings.cooldown_s)
-        recently_moved = await records.recently_moved(cooldown_start)
-        row = await service.plan({}, actor="automatic", origin="automatic", locked=recently_moved)
+        locked = await records.recently_moved(cooldown_start)
+        row = await service.plan({"period": period}, actor="automatic", origin="automatic", locked=locked)
         if row.status == PLANNED:
-            self.armed = False
+            self._wake_up()
+            self._cooldown_ends_at = time.monotonic() + settings.cooldown_s
             await service.apply(row, "automatic")
             self.decision = f"began redistribution {row.key[:8]}"
         else:

@@ -24,6 +24,7 @@ _JSON_FIELDS = (
     "reason",
     "method",
     "own_traffic",
+    "remarks",
 )
 
 
@@ -32,6 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--token", default="", help=f"token of the site (default: ${TOKEN_VARIABLE})")
     parser.add_argument("--dry-run", action="store_true", help="make the plan, move nothing")
     parser.add_argument("--max-moves", type=int, help="maximum number of accounts to move")
+    parser.add_argument("--price", type=float, help="what a move costs, in transfers across clusters")
     parser.add_argument(
         "--wait",
         type=float,
@@ -42,8 +44,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     source = parser.add_mutually_exclusive_group()
     source.add_argument(
         "--traffic",
-        choices=("recorded", "auto", "few"),
-        help="auto: the site sends transfers if needed; few: plan for exactly the last few transfers",
+        choices=("recorded", "auto", "few", "own"),
+        help="own: the site sends transfers; auto: only if it has none; few: plan for the last few exactly",
     )
     source.add_argument("--export", metavar="FILE", help="only write the traffic, as an hMETIS file")
     source.add_argument("--partition", metavar="FILE", help="use this partition of that file as the plan")
@@ -61,9 +63,10 @@ async def _main(options: dict[str, Any]) -> int:
     except BackendError as error:
         raise UsageError(str(error)) from error
     export, partition = options.get("export"), options.get("partition")
-    if (export or partition) and (options["max_moves"] is not None or options["wait"]):
+    has_terms = options["max_moves"] is not None or options.get("price") is not None or options["wait"]
+    if (export or partition) and has_terms:
         raise UsageError(
-            "--max-moves and --wait are for the site's own plans, not for --export or --partition"
+            "--price, --max-moves and --wait are for the site's own plans, not for --export or --partition"
         )
     try:
         if export:
@@ -97,8 +100,10 @@ async def _begin(site: SiteBackend, options: dict[str, Any]) -> dict[str, Any]:
     request = {"dry_run": options["dry_run"], "wait_s": options["wait"]}
     if options["max_moves"] is not None:
         request["max_moves"] = options["max_moves"]
+    if options.get("price") is not None:
+        request["price"] = options["price"]
     if options.get("traffic"):
-        request |= {"traffic": options["traffic"], "background": options["traffic"] == "auto"}
+        request |= {"traffic": options["traffic"], "background": options["traffic"] in ("auto", "own")}
     return await site.post("redistributions/", request)
 
 
@@ -124,8 +129,13 @@ def _print(redistribution: dict[str, Any]) -> None:
     if redistribution["reason"]:
         console.print(redistribution["reason"])
     for stage in ("before", "predicted", "ours", "observed"):
-        if redistribution.get(stage):
-            console.print(f"{stage}: {redistribution[stage]['cross_shard_pct']:.1f} % across clusters")
+        if figures := redistribution.get(stage):
+            console.print(
+                f"{stage}: {figures['cross_shard_pct']:.1f} % across clusters,"
+                f" load imbalance {figures['load_imbalance_pct']:.1f} %"
+            )
+    for remark in redistribution.get("remarks", ()):
+        console.print(remark)
     for account, source_cluster, target_cluster in redistribution["moves"][:MOVES_PRINTED_MAX]:
         console.print(f"({account}, c{source_cluster}, c{target_cluster})")
     omitted_moves = len(redistribution["moves"]) - MOVES_PRINTED_MAX

@@ -44,6 +44,7 @@ IDLE_ACCOUNTS_MAX: Final = 10_000
 The partitioner cannot merge vertices without nets, so they make it slow and its plans worse.
 """
 _PLANNING: Final = "consensus.redistribution.partitioner.planning"
+_BY_PERIODS: Final = "consensus.redistribution.period_plan"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
 ROUNDS_MAX: Final = 64
 """The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
@@ -107,6 +108,12 @@ class Placement(ShardMap):
     def sizes(self) -> list[int]:
         """The number of accounts in each block."""
         return [int((self.blocks == block).sum()) for block in range(len(self.clusters))]
+
+    def after(self, moves: Sequence[Sequence[int]]) -> npt.NDArray[np.int32]:
+        """``blocks`` as they will be. Each move begins with its account, source and target."""
+        blocks = self.blocks.copy()
+        blocks[[move[0] - 1 for move in moves]] = [self.block_of[move[2]] for move in moves]
+        return blocks
 
     def begin(self) -> None:
         """Old name of :meth:`clear`."""
@@ -189,7 +196,7 @@ async def make_plan(
     options: dict[str, Any],
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Make a plan. The option ``quick`` chooses the method; without it, the one that is sooner done plans.
+    """Make a plan. The option ``period`` or ``quick`` chooses the method; else the one that is sooner done.
 
     Args:
         sample: the transactions that the plan is based on.
@@ -207,6 +214,10 @@ async def make_plan(
     """
     from consensus.redistribution.partitioner.request import request_of
 
+    if options.get("period"):
+        request = request_of(sample, placement.blocks, len(placement.clusters), **options)
+        plan, _ = await _run_partitioner(_BY_PERIODS, request, environment=_INTERPRETED)
+        return _with_bank_ids(plan, placement.clusters), []
     if "quick" not in options:
         idle = int((sample.uses() + sample.reads == 0).sum())
         is_mostly_idle = idle > max(IDLE_ACCOUNTS_MAX, sample.vertices / 2)

@@ -113,10 +113,10 @@ async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -
 
     loads.cache_clear()
     local_gatherer = Gatherer()
-    pairs = np.random.default_rng(1).integers(1, 101, (400, 2)).tolist()
+    pairs = np.random.default_rng(1).integers(1, 61, (300, 2)).tolist()
     at_ms = now_ms()
-    # Four transfers every 10 s, over the last 1,000 s. A different node reports each group of four.
-    for node, ago_s in enumerate(range(0, 1_000, 10)):
+    # Four transfers every 20 s, over the last 1,500 s. A different node reports each group of four.
+    for node, ago_s in enumerate(range(0, 1_500, 20)):
         report = traffic_report(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s)
         local_gatherer.traffic.add(node, report)
     assert not coverage_of(local_gatherer.traffic.window(at_ms, HALF_LIFE_S)).is_enough

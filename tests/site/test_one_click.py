@@ -32,11 +32,11 @@ class Nodes:
         self.requests = 0
         self._reports = 0
 
-    def record(self, transfers: list[list[int]]) -> None:
+    def record(self, transfers: list[list[int]], ago_s: float = 0.0) -> None:
         from bankweb.redistribution.traffic import gatherer, now_ms
 
         self._reports += 1
-        gatherer().traffic.add(100 + self._reports, traffic_report(transfers, now_ms()))
+        gatherer().traffic.add(100 + self._reports, traffic_report(transfers, now_ms() - 1_000 * ago_s))
 
     def record_groups(self) -> None:
         """Groups of four, with two accounts in each cluster."""
@@ -141,7 +141,7 @@ async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
     async with experiments().turn(Experiment(what, "inside one cluster", "/earlier/")):
         nodes.record([[1, 2], [2, 3], [3, 1]] * 50)
     ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
-    assert (ended["status"], ended["own_traffic"]) == ("done", not is_load)
+    assert (ended["cause"], ended["own_traffic"]) == (("together", False) if is_load else (None, True))
 
 
 async def test_load_runs_only_while_it_is_needed(site: Site, nodes: Nodes) -> None:
@@ -315,6 +315,58 @@ async def test_nothing_compiles_beside_a_redistribution(
     await until(lambda: len(compilations) == 2)
 
 
+async def test_export_has_the_loads_and_does_not_fade(site: Site, nodes: Nodes) -> None:
+    from consensus.redistribution.partitioner.hgr import parse
+
+    nodes.record([[1, 31]] * 1_000, ago_s=86_400)
+    graph = parse((await site.get("/api/map/traffic/")).text.encode(), "traffic.hgr")
+    assert graph.net_weight.tolist() == [800]
+    assert graph.vertex_weight.tolist() == [800, *[1] * 29, 800, *[1] * 29]
+
+
+OTHER_PAIRS = [[a, a + 30] for a in range(1, 11)]
+
+
+async def test_click_plans_for_the_users_thin_traffic_and_says_what_it_cannot_know(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("consensus.redistribution.partitioner.request.TRANSFERS_PER_ACCOUNT_MIN", 10.0)
+    nodes.record(OTHER_PAIRS * 14 + [[a, a + 30] for a in range(11, 21)], ago_s=3_600)
+    plan = await settled(site, (await site.post(URL, {**CLICK, "dry_run": True, "price": 2})).json["id"])
+    assert (plan["status"], plan["own_traffic"], plan["before"]["window"]) == ("planned", False, 150)
+    expected = plan["predicted"]
+    assert (expected["unseen_pct"], expected["cross_shard_pct"], expected["accounts_seen"]) == (20, 20, 40)
+    assert expected["low_pct"] < 20 < expected["high_pct"]
+    assert expected["paid_after"] == pytest.approx(2 * len(plan["moves"]) / 0.8, abs=1)
+    assert any("40 of 60 accounts" in remark for remark in plan["remarks"])
+    asked = await settled(site, (await site.post(URL, {**CLICK, "traffic": "own"})).json["id"])
+    assert (asked["status"], asked["own_traffic"]) == ("done", True)
+
+
+async def test_a_program_that_sends_after_the_own_load_gets_a_window_of_its_own(
+    site: Site, nodes: Nodes
+) -> None:
+    await settled(site, (await site.post(URL, {**CLICK, "dry_run": True})).json["id"])
+    nodes.record(OTHER_PAIRS * 20, ago_s=-1)
+    plan = await settled(site, (await site.post(URL, {**CLICK, "dry_run": True})).json["id"])
+    assert (plan["own_traffic"], plan["before"]["window"], len(plan["moves"])) == (False, 200, 10)
+
+
+async def test_plans_follow_a_drift_that_old_traffic_would_hide(site: Site, nodes: Nodes) -> None:
+    from bankweb.redistribution.models import Trigger
+    from bankweb.redistribution.traffic import gatherer
+    from bankweb.redistribution.trigger import AutomaticTrigger
+
+    nodes.record([[a, a + 1] for a in range(1, 60, 2)] * 200, ago_s=20)
+    nodes.record([[a, a + 30] for a in range(1, 31)] * 40, ago_s=1)
+    by_hand = (await site.post(URL, {})).json
+    assert by_hand["before"]["cross_shard_pct"] == 100 and by_hand["predicted"]["cross_shard_pct"] < 10
+    await AutomaticTrigger().check_window(Trigger(on=True), gatherer().figures(5.0))
+    automatic = await settled(site, (await site.get(URL)).json["results"][0]["id"])
+    assert (automatic["origin"], automatic["status"]) == ("automatic", "done")
+    assert gatherer().figures(5.0)["cross_shard_pct"] < 10
+
+
 async def test_few_transfers_are_brought_together_exactly(site: Site, nodes: Nodes) -> None:
     assert (await site.post(URL, {"traffic": "few"})).json["cause"] == "too_little"
     transfers = [[1, 31], [2, 32], [3, 4]]
@@ -334,7 +386,7 @@ async def test_uploaded_partition_is_judged_on_held_back_traffic_and_applied(
 ) -> None:
     assert (await site.get("/api/map/traffic/")).status == 409
     nodes.record_groups()
-    header, *nets = (await site.get("/api/map/traffic/")).text.splitlines()
+    header, *nets = (await site.get("/api/map/traffic/?vertex_weights=false")).text.splitlines()
     shown = sum(int(net.split()[0]) for net in nets)
     assert header == "90 60 1" and shown == pytest.approx(0.8 * 630, abs=3)
     ours = (await site.post(URL, {})).json
@@ -342,6 +394,8 @@ async def test_uploaded_partition_is_judged_on_held_back_traffic_and_applied(
     theirs = (await site.post(f"{URL}partition/", partition, headers=TEXT)).json
     assert (theirs["method"], theirs["predicted"]["cross_shard_pct"]) == ("uploaded", 0.0)
     assert theirs["predicted"]["window"] == theirs["ours"]["window"] == pytest.approx(630 - shown, abs=6)
+    crowded = (await site.post(f"{URL}partition/", b"0\n" * 60, headers=TEXT)).json
+    assert theirs["remarks"] == [] and "100 % more load" in crowded["remarks"][0]
     await site.post(f"{URL}{theirs['id']}/apply/")
     assert (await settled(site, theirs["id"]))["progress"]["moved"] == 30
     assert (await site.post(f"{URL}{ours['id']}/apply/")).status == 409, "its accounts are no longer there"

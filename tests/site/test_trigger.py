@@ -1,8 +1,4 @@
-"""The automatic trigger, which starts a redistribution of accounts between clusters.
-
-The trigger checks the traffic in time windows, and fires after two successive windows above a high threshold.
-It fires again only after the cooldown, and after the cross-shard share has dropped below a low threshold.
-"""
+"""The automatic trigger: it plans after each window above a threshold, and rests after refusals."""
 
 from __future__ import annotations
 
@@ -39,7 +35,7 @@ class FakeService:
         self.applied_count = 0
 
     async def plan(self, options: dict[str, Any], actor: str, origin: str, locked: set[int]) -> Any:
-        assert (options, actor, origin) == ({}, "automatic", "automatic")
+        assert (options, actor, origin) == ({"period": 5_000}, "automatic", "automatic")
         self.locked_per_plan.append(locked)
         return SimpleNamespace(key="ab" * 16, status=self.status, reason="no structure")
 
@@ -79,48 +75,30 @@ async def check_windows(auto_trigger: trigger.AutomaticTrigger, *windows: dict[s
         await auto_trigger.check_window(SETTINGS, metrics)
 
 
-async def test_fires_in_the_second_high_window_and_rearms_after_a_low_one(
+async def test_fires_in_each_high_window_after_the_cooldown(
     clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     service, auto_trigger = install_service(monkeypatch, records.PLANNED), trigger.AutomaticTrigger()
-    # A window without metrics (None), or with fewer than 1,000 transactions, does not count as high.
-    await check_windows(
-        auto_trigger,
-        window(40),
-        window(25),
-        window(40),
-        None,
-        window(40),
-        window(99, transactions=999),
-        window(40),
-    )
-    assert service.applied_count == 0, "no two successive windows were high"
-    await check_windows(auto_trigger, window(40))
-    assert (service.applied_count, service.locked_per_plan) == (1, [{7, 8}]), (
-        "recently moved accounts stay in place"
-    )
-
+    await check_windows(auto_trigger, window(25), None, window(99, transactions=999))
+    assert service.applied_count == 0
+    await check_windows(auto_trigger, window(40), window(40))
+    assert (service.applied_count, service.locked_per_plan) == (1, [{7, 8}]), "recently moved accounts stay"
     clock.now_s += SETTINGS.cooldown_s
-    await check_windows(auto_trigger, window(40), window(40), window(22), window(40), window(40))
-    assert service.applied_count == 1, "the share was not below the low threshold in between"
-    await check_windows(auto_trigger, window(19), window(40), window(40))
+    await check_windows(auto_trigger, window(40))
     assert service.applied_count == 2
-    await check_windows(auto_trigger, window(19), window(40), window(40))
-    assert service.applied_count == 2, "the trigger is armed, but the cooldown is not over"
-    clock.now_s += SETTINGS.cooldown_s
-    await check_windows(auto_trigger, window(40))
-    assert service.applied_count == 3
 
 
-async def test_load_imbalance_fires_and_a_refused_plan_starts_the_cooldown(
+async def test_rests_ever_longer_after_refusals_until_the_share_jumps(
     clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     service, auto_trigger = install_service(monkeypatch, records.REFUSED), trigger.AutomaticTrigger()
-    await check_windows(auto_trigger, *[window(10, imbalance_pct=70)] * 6)
-    assert (len(service.locked_per_plan), service.applied_count) == (1, 0)
-    clock.now_s += SETTINGS.cooldown_s
-    await check_windows(auto_trigger, window(10, imbalance_pct=70))
-    assert (len(service.locked_per_plan), service.applied_count) == (2, 0)
+    plans_so_far = []
+    for _ in range(8):
+        await check_windows(auto_trigger, window(10, imbalance_pct=70))
+        plans_so_far.append(len(service.locked_per_plan))
+    assert plans_so_far == [1, 2, 2, 3, 3, 3, 4, 4] and not auto_trigger.armed
+    await check_windows(auto_trigger, window(65))
+    assert (len(service.locked_per_plan), service.applied_count) == (5, 0)
 
 
 async def test_waits_while_another_plan_is_in_progress(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -135,7 +113,7 @@ async def test_waits_while_another_plan_is_in_progress(clock: Clock, monkeypatch
 
 async def test_cooldown_survives_a_site_restart(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
     age = datetime.timedelta(seconds=30)
-    stored_plans: list[Any] = [SimpleNamespace(created=records.now() - age, started=None)]
+    stored_plans: list[Any] = [SimpleNamespace(created=records.now() - age, started=records.now())]
 
     async def load_settings() -> Trigger:
         return SETTINGS
@@ -156,7 +134,3 @@ async def test_cooldown_survives_a_site_restart(clock: Clock, monkeypatch: pytes
     clock.now_s += 71
     await auto_trigger.check_window(SETTINGS, window(40))
     assert len(service.locked_per_plan) == 1
-    stored_plans[0].started = records.now()
-    restarted_trigger = trigger.AutomaticTrigger()
-    await restarted_trigger.start_if_enabled()
-    assert not restarted_trigger.armed, "the plan was carried out, and the share has not been low since"

@@ -225,11 +225,11 @@ class _Trial(NamedTuple):
             return Prediction(0.0, 0.0, 100.0, 0.0, 0.0, 0.0, 0, None)
         crosses = self.crosses if moves else self.crosses_unmoved
         share, unmoved = 100 * float(crosses.mean()), 100 * float(self.crosses_unmoved.mean())
-        margin = _margin(crosses, misses)
+        points = margin(crosses, misses)
         return Prediction(
             round(share, 2),
-            round(max(share - margin, 0.0), 2),
-            round(min(share + margin, 100.0), 2),
+            round(max(share - points, 0.0), 2),
+            round(min(share + points, 100.0), 2),
             round(unmoved, 2),
             round(100 * float(self.has_unseen.mean()), 2),
             round(self.load_imbalance_pct, 2),
@@ -238,7 +238,7 @@ class _Trial(NamedTuple):
         )
 
 
-def _margin(crosses: np.ndarray, misses: Sequence[float]) -> float:
+def margin(crosses: np.ndarray, misses: Sequence[float]) -> float:
     """Half the range: chance, the swings within the held-out traffic, and the earlier misses."""
     share = (crosses.sum() + 1) / (len(crosses) + 2)
     chance = 100 * math.sqrt(share * (1 - share) / len(crosses))

@@ -170,11 +170,16 @@ def parse_partition(data: bytes, name: str, vertices: int, k: int, *, bytes_max:
     return blocks.astype(np.int32)
 
 
-def text_of(sample: Sample) -> str:
-    """The file of ``sample``: vertex n is account n, and a net weighs as much as it has transactions."""
+def text_of(sample: Sample, *, vertex_weights: bool = False) -> str:
+    """The file of ``sample``: vertex n is account n, and a net weighs as much as it has transactions.
+
+    A vertex weighs as much as it has accesses, but at least 1, since many partitioners refuse 0.
+    """
     nets = Counter(tuple(sorted(set(accounts))) for accounts in sample.transactions())
     rows = [f"{weight} {' '.join(map(str, pins))}\n" for pins, weight in nets.items() if len(pins) > 1]
-    return f"{len(rows)} {sample.vertices} 1\n{''.join(rows)}"
+    loads = np.maximum(sample.uses() + sample.reads, 1).tolist() if vertex_weights else []
+    header = f"{len(rows)} {sample.vertices} {11 if vertex_weights else 1}\n"
+    return "".join((header, *rows, *(f"{load}\n" for load in loads)))
 
 
 def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:

@@ -3,7 +3,7 @@
 A placement overfits the traffic that it was made from. For example, with uniform random traffic, it lowers
 the cross-shard share of its window from 66.7 % to 40.9 %, yet saves nothing on new traffic.
 
-So the planner holds out a part of the window, makes a *trial* placement from the rest, and evaluates it on
+So the planner holds out the newest part, makes a *trial* placement from the rest, and evaluates it on
 the held-out part. The difference between the trial's results on the two parts measures the overfitting. The
 prediction for the final plan is corrected for it (ADR 52 has the measurements). If the trial saves too
 little, or the window has too few transactions, the plan is refused and nothing moves.
@@ -35,6 +35,7 @@ from consensus.redistribution.partitioner.portfolio import (
 from consensus.redistribution.partitioner.refine import Observer, refine
 from consensus.redistribution.partitioner.request import (
     NO_STRUCTURE,
+    PRICE,
     SETTLED_PCT,
     TRANSFERS_PER_ACCOUNT_MIN,
     coverage,
@@ -100,7 +101,7 @@ class Options:
     @property
     def price_in_scale(self) -> int:
         """The price in units of ``1 / SCALE`` transactions."""
-        default = 1.25 if self.flat_only else 0.5
+        default = 1.25 if self.flat_only else PRICE
         return round(SCALE * (default if self.price is None else self.price))
 
     def check(self) -> None:

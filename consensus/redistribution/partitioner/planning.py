@@ -22,8 +22,7 @@ from consensus import renamed
 from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.compiled import Ids, Ints
 from consensus.redistribution.partitioner.planner import SCALE, Options, Plan, plan
-from consensus.redistribution.partitioner.request import Request
-from consensus.redistribution.partitioner.traffic import Sample
+from consensus.redistribution.partitioner.request import Request, sample_of
 from consensus.redistribution.partitioner.window import Window, window
 
 MOVES_SENT_MAX: Final = 20_000
@@ -99,13 +98,8 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     Raises:
         ValueError: arrays or options are invalid.
     """
-    traffic = window(
-        request.vertices,
-        _array(request.start, "<i8"),
-        _array(request.accounts, "<i4"),
-        reads=_array(request.reads, "<i8"),
-    )
-    current = _array(request.current, "<i4")
+    sample, current = sample_of(request)
+    traffic = window(sample.vertices, sample.start, sample.accounts, reads=sample.reads)
     options = Options(
         k=request.k,
         epsilon=request.epsilon,
@@ -116,7 +110,6 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         seed=request.seed,
     )
     moves_tried = 0
-    sample = Sample(traffic.vertices, traffic.start, traffic.accounts, traffic.reads)
     vertices = np.count_nonzero(sample.uses() + sample.reads) if request.quick else request.vertices
     search = SearchLog(int(vertices), sample.count, current, options.price_in_scale)
 
@@ -130,7 +123,7 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         on_event(event)
 
     if request.given:
-        new_plan = quick.adopt(sample, current, _array(request.given, "<i4"), request.k)
+        new_plan = quick.adopt(sample, current, np.frombuffer(request.given, "<i4"), request.k)
     elif request.quick:
         new_plan = quick.plan(
             sample, current, options, np.array(request.locked, dtype=np.int64), forward_event
@@ -139,21 +132,25 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         locked = np.isin(np.arange(request.vertices), request.locked) if request.locked else None
         new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)
     return {
-        **plan_to_dict(new_plan),
+        **document(request, new_plan),
         "moves_told": min(moves_tried, MOVES_SENT_MAX),  # the moves sent as events
         "moves_tried": moves_tried,
-        "scale": SCALE,
         "search": search.runs,
-        "snapshot": snapshot(traffic, current, new_plan),
-        "course": cost_curve(traffic, current, request.k, new_plan),
-        "weights": _block_weights(traffic, current, request.k).tolist(),
-        "partners": partners(traffic, current, new_plan),
     }
 
 
-def _array(data: bytes, dtype: str) -> Any:
-    """Return a writable copy. For a read-only array, Numba would compile everything a second time."""
-    return np.frombuffer(data, dtype=dtype).copy()
+def document(request: Request, made: Plan) -> dict[str, Any]:
+    """The plan in plain values, with what the site draws of it and explains its moves by."""
+    sample, current = sample_of(request)
+    traffic = window(sample.vertices, sample.start, sample.accounts, reads=sample.reads)
+    return {
+        **plan_to_dict(made),
+        "scale": SCALE,
+        "snapshot": snapshot(traffic, current, made),
+        "course": cost_curve(traffic, current, request.k, made),
+        "weights": _block_weights(traffic, current, request.k).tolist(),
+        "partners": partners(traffic, current, made),
+    }
 
 
 def plan_to_dict(made: Plan) -> dict[str, Any]:

@@ -218,7 +218,7 @@ def plan(
         return order, placement
 
     held_out_share = planner.held_out_share_of(sample.count)
-    is_held_out = np.random.default_rng(options.seed).random(sample.count) < held_out_share
+    is_held_out = np.arange(sample.count) >= int((1 - held_out_share) * sample.count)
     training, held_out = sample.select(~is_held_out), sample.select(is_held_out)
     trial_observer = planner.trial_observer(observer, SCALE * training.count)
     search = _Search(training, current, options, locked, trial_observer)
@@ -239,7 +239,7 @@ def plan(
     search = _Search(sample, current, options, locked, observer)
     order, target = moves_of(search, sample, search.best(earlier=trial_placement))
     predicted = trial.prediction(Figures(**sample.figures(target, k)))
-    return _plan_of(sample, current, target, order, k, predicted, METHOD)
+    return plan_of(sample, current, target, order, k, predicted, METHOD)
 
 
 def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
@@ -247,12 +247,13 @@ def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
     overlap = np.bincount(given * k + current, minlength=k * k).reshape(k, k)
     target = np.array(assignment(-overlap), dtype=np.int32)[given]
     order = group_by_group(sample, current, target, find_groups(sample))
-    return _plan_of(sample, current, target, order, k, Figures(**sample.figures(target, k)), "")
+    return plan_of(sample, current, target, order, k, Figures(**sample.figures(target, k)), "")
 
 
-def _plan_of(
+def plan_of(
     sample: Sample, current: Ids, target: Ids, order: Ints, k: int, predicted: Figures, method: str
 ) -> Plan:
+    """The plan that moves the accounts ``order`` to their ``target``."""
     table, part = [], current.copy()
     for count in sorted({int(share * len(order)) for share in planner.TABLE_SHARES}):
         part[order[:count]] = target[order[:count]]

@@ -17,6 +17,8 @@ With fewer transactions, the window is mostly noise.
 """
 SETTLED_PCT: Final = 25.0
 """Below this cross-shard share, partners already share a cluster: a random placement has 50 % or more."""
+PRICE: Final = 0.5
+"""The default price of a move, in transactions across clusters."""
 TOO_THIN: Final = "window too thin"
 NO_STRUCTURE: Final = "no structure"
 """The reason for a refused plan begins with one of these two prefixes, followed by a colon."""
@@ -95,6 +97,10 @@ class Request(msgspec.Struct):
     """Plan with :mod:`.quick`."""
     given: bytes = b""
     """A partition, encoded like ``current``, that becomes the plan in place of a search."""
+    period: int = 0
+    """If not 0, plan by periods of so many transactions."""
+    misses: list[float] = []
+    """By how many points earlier predictions were off."""
 
 
 def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
@@ -107,4 +113,17 @@ def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
         current.astype("<i4").tobytes(),
         k,
         **options,
+    )
+
+
+def sample_of(request: Request) -> tuple[Sample, Ids]:
+    """The reverse of :func:`request_of`: the window, and the current block of each vertex."""
+
+    def array(data: bytes, dtype: str) -> Any:
+        # A copy is writable. For a read-only array, Numba would compile everything a second time.
+        return np.frombuffer(data, dtype=dtype).copy()
+
+    start, accounts = array(request.start, "<i8"), array(request.accounts, "<i4")
+    return Sample(request.vertices, start, accounts, array(request.reads, "<i8")), array(
+        request.current, "<i4"
     )

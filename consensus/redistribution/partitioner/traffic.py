@@ -40,6 +40,7 @@ _MARK_TIME_MS: Final = 0
 _MARK_PAIRS: Final = 1
 _MARK_SETS: Final = 2
 _MARK_READS: Final = 3
+MARK_INTERVAL_MS: Final = 250.0
 
 Times = npt.NDArray[np.float64]
 Ints = npt.NDArray[np.int64]
@@ -89,6 +90,12 @@ class Sample:
         return replace(
             self, start=start, accounts=self.accounts[np.repeat(is_selected, lengths)], reads=reads
         )
+
+    def reordered(self, order: Ints) -> Sample:
+        lengths = np.diff(self.start)[order]
+        start = np.concatenate(([0], np.cumsum(lengths)))
+        pins = np.arange(start[-1]) + np.repeat(self.start[order] - start[:-1], lengths)
+        return replace(self, start=start, accounts=self.accounts[pins])
 
     def transactions(self) -> list[list[int]]:
         """The ids of the accounts of each transaction, counted from 1."""
@@ -254,7 +261,7 @@ class Traffic:
         since_ms: float = 0.0,
         held_back: bool | None = None,
     ) -> Sample:
-        """Sample the traffic since ``since_ms``, favouring recent entries.
+        """Sample the traffic since ``since_ms``, oldest first. With a ``half_life_s`` of 0, take all of it.
 
         One transaction in five is *held back*, for as long as it is stored. ``held_back`` selects only those,
         or only the others. A partition made from the others can thus be judged fairly at any later time.
@@ -262,6 +269,7 @@ class Traffic:
         rng = np.random.default_rng(seed)
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
         accounts: list[Ids] = []
+        times: list[Times] = [np.zeros(0)]
         next_start = 0
         for chunk in self._sets.chunks():
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
@@ -270,13 +278,15 @@ class Traffic:
             lengths = np.diff(chunk.start)
             starts.append(next_start + np.cumsum(lengths[is_selected]))
             accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
+            times.append(_spread(chunk.at_ms)[is_selected])
             next_start += int(lengths[is_selected].sum())
         reads = np.zeros(self.accounts, dtype=np.int64)
         for chunk in self._reads.chunks():
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
             reads += np.bincount(chunk.accounts[is_selected], minlength=self.accounts)
         all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        return Sample(self.accounts, np.concatenate(starts), all_accounts, reads, half_life_s)
+        sample = Sample(self.accounts, np.concatenate(starts), all_accounts, reads, half_life_s)
+        return sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
         """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
@@ -357,9 +367,20 @@ def _entry_times(marks: list[list[int]], column: int, first_position: int, count
     return times[np.maximum(mark_indexes, 0)]
 
 
+def _spread(at_ms: Times) -> Times:
+    """Spread the entries of each mark over its interval, so that those of different nodes interleave."""
+    firsts = np.flatnonzero(np.diff(at_ms, prepend=-1.0))
+    counts = np.diff(firsts, append=len(at_ms))
+    place = np.arange(len(at_ms)) - np.repeat(firsts, counts)
+    spread: Times = at_ms + MARK_INTERVAL_MS * place / np.repeat(counts, counts)
+    return spread
+
+
 def _sampled_by_age(
     rng: np.random.Generator, at_ms: Times, now_ms: float, half_life_s: float
 ) -> npt.NDArray[np.bool_]:
     """Decide at random, for each entry, whether it is included in the window."""
+    if not half_life_s:
+        return np.ones(len(at_ms), dtype=np.bool_)
     ages_s = np.maximum(now_ms - at_ms, 0.0) / 1_000
     return rng.random(len(at_ms)) < np.exp2(-ages_s / half_life_s)

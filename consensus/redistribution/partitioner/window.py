@@ -16,7 +16,7 @@ from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """Transactions over accounts 0 … n - 1.
+    """Transactions over accounts 0 … n - 1, oldest first.
 
     In the shapes below, t is the number of stored transactions, and p is the sum of their sizes.
 
@@ -78,10 +78,10 @@ def hypergraph(seen: Window) -> Hypergraph:
 
 
 def split(seen: Window, share: float, seed: int) -> tuple[Window, Window]:
-    """Split the traffic at random into two windows. The first gets about the fraction ``share`` of it."""
-    rng = np.random.default_rng(seed)
-    first_weight = rng.binomial(seen.weight, share)
-    first_reads = rng.binomial(seen.reads, share)
+    """Split the traffic into its oldest fraction ``share`` and the rest. Reads are split at random."""
+    older_weight = np.cumsum(seen.weight) - seen.weight
+    first_weight = np.clip(int(share * seen.count) - older_weight, 0, seen.weight)
+    first_reads = np.random.default_rng(seed).binomial(seen.reads, share)
     first = _reweight_window(seen, first_weight, first_reads)
     second = _reweight_window(seen, seen.weight - first_weight, seen.reads - first_reads)
     return first, second

@@ -1,0 +1,76 @@
+"""Plans for a live bank whose traffic is thin or changes, with the planner of :mod:`.next_epoch`.
+
+The window is cut into *periods* of equally many transactions, which take the place of epochs. As a program,
+this module reads and writes what :mod:`.partitioner.planning` does.
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import replace
+from typing import Any, Final
+
+import msgspec
+import numpy as np
+
+from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Options, plan_epoch
+from consensus.redistribution.partitioner import planner, planning, quick
+from consensus.redistribution.partitioner.groups import find_groups
+from consensus.redistribution.partitioner.move_list import group_by_group
+from consensus.redistribution.partitioner.request import NO_STRUCTURE, Request, sample_of
+from consensus.redistribution.partitioner.traffic import Sample
+
+METHOD: Final = "forecast + FM"
+UNLIMITED_SLACK: Final = 1e3
+
+
+def periods_of(sample: Sample, length: int) -> list[Sample]:
+    """The newest periods, oldest first. The oldest may be short."""
+    age = np.arange(sample.count)[::-1] // length
+    return [sample.select(age == one) for one in range(min(int(age[0]) + 1, EPOCHS_KEPT))][::-1]
+
+
+def answer(request: Request) -> dict[str, Any]:
+    """Like :func:`.planning.answer`. ``predicted`` also has what :mod:`.reservations` adds to other plans."""
+    (sample, current), k = sample_of(request), request.k
+    periods = periods_of(sample, request.period)
+    options = Options(
+        k,
+        load_slack=UNLIMITED_SLACK if request.load_epsilon is None else request.load_epsilon,
+        account_slack=request.epsilon,
+        max_moves=request.max_moves,
+        seed=request.seed,
+    )
+    if request.price is not None:
+        options = replace(options, price=request.price)
+    target, moved, expected = plan_epoch(periods, current, options, request.locked, request.misses)
+    before = planner.Figures(**periods[-1].figures(current, k))._replace(window=sample.count)
+    predicted = planner.Figures(**sample.figures(target, k))._replace(
+        cross_shard_pct=expected.cross_shard_pct, load_imbalance_pct=expected.load_imbalance_pct
+    )
+    trial = planner.Trial(
+        0.0, 0.0, expected.unmoved_pct, expected.cross_shard_pct, predicted._replace(window=expected.held_out)
+    )
+    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_epsilon))
+    if not len(moved):
+        refusal = planner.refused_plan(f"{NO_STRUCTURE}: no move would earn its price", before, predicted)
+    if refusal:
+        return planning.document(request, refusal)
+    order = group_by_group(sample, current, target, find_groups(sample))
+    document = planning.document(
+        request, replace(quick.plan_of(sample, current, target, order, k, predicted, METHOD), before=before)
+    )
+    document["predicted"] |= {
+        name: getattr(expected, name) for name in ("low_pct", "high_pct", "unseen_pct", "paid_after")
+    }
+    document["predicted"] |= {"price": options.price, "accounts_seen": int(np.count_nonzero(sample.uses()))}
+    return document
+
+
+def main() -> None:
+    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
+    sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")
+
+
+if __name__ == "__main__":
+    main()

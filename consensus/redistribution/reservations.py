@@ -1,0 +1,54 @@
+"""What a window's newest transactions say about the future: whether it is steady, and how sure a plan is."""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+import numpy as np
+
+from consensus.redistribution.next_epoch.planner import DRIFT_POINTS, margin
+from consensus.redistribution.partitioner.request import coverage
+from consensus.redistribution.partitioner.traffic import Ids, Sample
+
+NEWEST_SHARE: Final = 0.2
+UNSEEN_MAX_PCT: Final = 10.0
+
+
+def _older_and_newest(sample: Sample) -> tuple[Sample, Sample]:
+    is_newest = np.arange(sample.count) >= int((1 - NEWEST_SHARE) * sample.count)
+    return sample.select(~is_newest), sample.select(is_newest)
+
+
+def _unseen_pct(older: Sample, newest: Sample) -> float:
+    is_unseen = older.uses()[newest.accounts] == 0
+    return round(100 * float(np.logical_or.reduceat(is_unseen, newest.start[:-1]).mean()), 2)
+
+
+def has_drifted(sample: Sample, blocks: Ids) -> bool:
+    older, newest = _older_and_newest(sample)
+    return abs(newest.cross_shard_pct(blocks) - older.cross_shard_pct(blocks)) > DRIFT_POINTS
+
+
+def is_steady(sample: Sample, blocks: Ids) -> bool:
+    """Whether the window can stand for the future as it is: it is dense, has few newcomers, and no drift."""
+    return (
+        coverage(sample.count, sample.uses()).is_enough
+        and _unseen_pct(*_older_and_newest(sample)) <= UNSEEN_MAX_PCT
+        and not has_drifted(sample, blocks)
+    )
+
+
+def reservations(sample: Sample, target: Ids, plan: dict[str, Any], price: float) -> dict[str, Any]:
+    """Further fields for ``plan["predicted"]``. ``target`` is the placement after its moves."""
+    older, newest = _older_and_newest(sample)
+    share_pct, points = plan["predicted"]["cross_shard_pct"], margin(newest.crosses(target), ())
+    saved_share = (plan["before"]["cross_shard_pct"] - share_pct) / 100
+    return {
+        "low_pct": round(max(share_pct - points, 0.0), 2),
+        "high_pct": round(min(share_pct + points, 100.0), 2),
+        "unseen_pct": _unseen_pct(older, newest),
+        "paid_after": math.ceil(len(plan["moves"]) * price / saved_share) if saved_share > 0 else None,
+        "price": price,
+        "accounts_seen": int(np.count_nonzero(sample.uses())),
+    }
