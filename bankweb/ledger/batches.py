@@ -27,7 +27,7 @@ from bankweb.ledger.sending import RESOLVE_ROUNDS_MAX, Answer
 from bankweb.ledger.unstored import unstored
 from bankweb.rest.problems import Problem
 from consensus.client.results import COMMITTED, UNKNOWN, TxResult
-from consensus.protocol.types import TxId, parse_tx_id
+from consensus.protocol.types import TxId, parse_tx_id, payer_of
 
 _UNKNOWN_OUTCOME_JSON: Final = b'"outcome":"unknown"'
 
@@ -55,17 +55,26 @@ async def _send(actor: str, items: list[Legs], key: Key | None) -> Answer:
     except Problem:
         await keys.release(claim, reservation)
         raise
+    sent_in = gateway().incarnation
     results = await gateway().submit_all(items, None if reservation is None else reservation.tx_ids)
     committed_count = sum(result.outcome == COMMITTED for result in results)
     await action_log.record(actor, "batch", {"transactions": len(items)}, f"{committed_count} committed")
     on_stored = None if reservation is None else reservation.release
-    return await _conclude_batch(actor, results, items, claim, on_stored)
+    answer = await _conclude_batch(actor, results, items, sent_in or gateway().incarnation, claim, on_stored)
+    if not undone.is_past(sent_in):
+        return answer
+    # Some results are from before the restore that the others have waited for.
+    corrected = await undone.ask_again(
+        json.decode(answer.body)["results"], sent_in, items, await undone.origins()
+    )
+    return Answer(200, encode({"results": corrected}), {})
 
 
 async def _conclude_batch(
     actor: str,
     results: Sequence[TxResult],
     items: list[Legs],
+    sent_in: int,
     claim: StoredClaim | None = None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
@@ -75,27 +84,30 @@ async def _conclude_batch(
         encoded_results += [encode(to_body(result)) for result in results[offset : offset + YIELD_EVERY]]
         await asyncio.sleep(0)
     unknown_records = [
-        to_record(result, legs, "batch", actor)
+        to_record(result, legs, "batch", actor, sent_in=sent_in)
         for result, legs in zip(results, items, strict=True)
         if result.outcome == UNKNOWN
     ]
     return await _store_batch(
-        encoded_results, [result.id for result in results], unknown_records, claim, on_stored
+        encoded_results, [result.id for result in results], items, unknown_records, sent_in, claim, on_stored
     )
 
 
 async def _store_batch(
     encoded_results: Sequence[bytes],
     tx_ids: Sequence[TxId],
+    items: list[Legs],
     individual_records: list[Ended],
+    sent_in: int,
     claim: StoredClaim | None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
     results, singles = list(encoded_results), {record.tx: record for record in individual_records}
+    payers = list(map(payer_of, items))
     for rounds_left in range(RESOLVE_ROUNDS_MAX, -1, -1):
         body = b'{"results":[' + b",".join(results) + b"]}"
         individual_records = list(singles.values())
-        ended = BatchEnded(body, indexed_spans_of(tx_ids), claim, individual_records, gateway().incarnation)
+        ended = BatchEnded(body, indexed_spans_of(tx_ids), claim, individual_records, sent_in, payers)
         is_durable, on_stored = await unstored().store(ended, on_stored), None
         unknown = [record for record in individual_records if record.outcome == UNKNOWN]
         if is_durable or not unknown or not rounds_left:
@@ -106,7 +118,7 @@ async def _store_batch(
         )
         index_by_id = {tx_id: index for index, tx_id in enumerate(tx_ids)}
         for record, result in zip(unknown, resolved, strict=True):
-            singles[record.tx] = to_record(result, record.legs, "batch", record.actor)
+            singles[record.tx] = to_record(result, record.legs, "batch", record.actor, sent_in=sent_in)
             results[index_by_id[result.id]] = singles[record.tx].body
     outcome_resolver().add(record for record in individual_records if not record.is_final)
     return Answer(200, body, {})
@@ -133,7 +145,7 @@ async def _answer_repeated_batch(claim: StoredClaim, items: list[Legs], actor: s
         *(gateway().resolve(tx_ids[index], items[index]) for index in indexes_to_resolve)
     )
     resolved_records = [
-        to_record(result, items[index], "batch", actor)
+        to_record(result, items[index], "batch", actor, sent_in=claim.incarnation)
         for index, result in zip(indexes_to_resolve, results, strict=True)
     ]
     body_by_tx |= {record.tx: record.body for record in resolved_records}
@@ -144,4 +156,11 @@ async def _answer_repeated_batch(claim: StoredClaim, items: list[Legs], actor: s
     )
     for index in unknown_indexes:
         encoded_results[index] = body_by_tx[str(tx_ids[index])]
-    return await _store_batch(encoded_results, tx_ids, resolved_records, structs.replace(claim, answer=None))
+    return await _store_batch(
+        encoded_results,
+        tx_ids,
+        items,
+        resolved_records,
+        claim.incarnation or gateway().incarnation,
+        structs.replace(claim, answer=None),
+    )

@@ -172,7 +172,7 @@ class Gateway:
         """
         client = await self.client()
         results: dict[int, TxResult] = {}
-        pending_count = len(batch)
+        pending_count, began_in = len(batch), client.incarnation
         all_answered = asyncio.Event()
 
         def on_result(index: int, result: TxResult) -> None:
@@ -187,6 +187,8 @@ class Gateway:
             await self._batch_slots.acquire()
             tx_id = tx_ids[index] if tx_ids is not None else None
             try:
+                if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
+                    raise ClientError("the bank was reset or restored")
                 client.submit_nowait(legs, partial(on_result, index), tx_id=tx_id)
             except ClientError as error:
                 reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
@@ -207,6 +209,7 @@ class Gateway:
         legs: Legs,
         clusters: tuple[ClusterId, ...] = (),
         deadline_s: float | None = None,
+        payer: AccountId = 0,
     ) -> TxResult:
         """Get the final outcome of a transaction (see :meth:`BankClient.resolve`).
 
@@ -216,13 +219,13 @@ class Gateway:
         Any other cluster would find no outcome and would store an abort, although the transaction may have
         committed.
 
-        If ``legs`` is empty, the payer is unknown. The request is then sent to the first of ``clusters``,
-        which come from the transaction's first answer.
+        Without ``legs`` or ``payer``, the request is sent to the first of ``clusters``, which come
+        from the transaction's first answer.
         """
         client = await self.client()
         with _client_errors_as_problems():
-            if legs:
-                result = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
+            if legs or payer:
+                result = await client.resolve(tx_id, payer=payer or payer_of(legs), deadline_s=deadline_s)
             elif has_any_account_moved():
                 # The payer may now be in another cluster, so it is not safe to ask ``clusters[0]``.
                 return TxResult(

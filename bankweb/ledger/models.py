@@ -45,6 +45,8 @@ class KeptLeg(models.Model):
 class Batch(models.Model):
     body = models.BinaryField()
     """The JSON body, compressed with zlib."""
+    payers = models.BinaryField(null=True)
+    """The account whose cluster can be asked for each outcome, as a MessagePack list."""
     is_keyed = models.BooleanField()
     created = models.DateTimeField(db_index=True)
     incarnation = models.BigIntegerField(null=True)

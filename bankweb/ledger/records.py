@@ -104,6 +104,7 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     claim: StoredClaim | None = None
     singles: list[Ended] = []
     incarnation: int = 0
+    payers: list[int] = []
 
 
 def spans_of(tx_ids: Sequence[TxId]) -> Spans:
@@ -157,8 +158,9 @@ def to_body(result: TxResult) -> dict[str, Any]:
 
 
 def to_record(
-    result: TxResult, legs: Legs, source: str, actor: str, claim: StoredClaim | None = None
+    result: TxResult, legs: Legs, source: str, actor: str, claim: StoredClaim | None = None, sent_in: int = 0
 ) -> Ended:
+    """``sent_in`` is the incarnation in which it was sent, if that may be past and is not the claim's."""
     body = to_body(result)
     return Ended(
         tx=str(result.id),
@@ -170,7 +172,7 @@ def to_record(
         claim=claim,
         is_final=result.final,
         position=format_session_position(body),
-        incarnation=gateway().incarnation or incarnation(),
+        incarnation=sent_in or (claim and claim.incarnation) or gateway().incarnation or incarnation(),
     )
 
 
@@ -332,6 +334,7 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
         else:
             batch_id = Batch.objects.create(
                 body=body,
+                payers=msgspec.msgpack.encode(batch.payers) if batch.payers else None,
                 is_keyed=batch.claim is not None,
                 created=_now(),
                 incarnation=batch.incarnation or None,
@@ -445,13 +448,22 @@ def unresolved_rows(limit: int) -> Sequence[Kept]:
     return list(rows.order_by("-pk")[:limit])
 
 
+def _span_of(tx_id: TxId) -> Span | None:
+    spans = Span.objects.filter(session=tx_id.session.hex(), first__lte=tx_id.number, last__gte=tx_id.number)
+    return spans.select_related("batch").first()
+
+
+def payer_in_batch(tx_id: TxId) -> int:
+    """0 if that is not stored."""
+    span = _span_of(tx_id)
+    if span is None or span.batch.payers is None:
+        return 0
+    return msgspec.msgpack.decode(span.batch.payers, type=list[int])[span.offset + tx_id.number - span.first]
+
+
 def find_in_batch(tx_id: TxId) -> tuple[Any, datetime.datetime, int | None] | None:
     """The result of a batch item, with the time and the incarnation of its batch; None if no batch has it."""
-    span = (
-        Span.objects.filter(session=tx_id.session.hex(), first__lte=tx_id.number, last__gte=tx_id.number)
-        .select_related("batch")
-        .first()
-    )
+    span = _span_of(tx_id)
     if span is None:
         return None
     index = span.offset + tx_id.number - span.first

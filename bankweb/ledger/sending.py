@@ -88,13 +88,14 @@ async def _send(actor: str, legs: Legs, key: Key | None, source: str) -> Answer:
     claim = None if key is None else await keys.claim(key, reservation, (legs,))
     if claim is not None and not claim.is_new:
         return await _single_as_of_now(await _answer_repeated_single(claim, legs, actor, source), claim, legs)
+    sent_in = gateway().incarnation
     try:
         unstored().require_room()
         result = await gateway().submit(legs, reservation.tx_ids[0], keep=keep)
     except Problem:
         await keys.release(claim, reservation)
         raise
-    answer = await _conclude(result, legs, actor, source, claim, reservation.release)
+    answer = await _conclude(result, legs, actor, source, claim, reservation.release, sent_in)
     if result.outcome == REFUSED:
         await keys.release(claim, reservation)
         raise _refusal_problem(result)
@@ -108,15 +109,16 @@ async def _conclude(
     source: str,
     claim: StoredClaim | None,
     on_stored: Callable[[], None] | None = None,
+    sent_in: int = 0,
 ) -> Answer:
-    record = to_record(result, legs, source, actor, claim)
+    record = to_record(result, legs, source, actor, claim, sent_in)
     is_durable = await unstored().store(record, on_stored)
     for _ in range(RESOLVE_ROUNDS_MAX):
         if record.outcome != UNKNOWN or is_durable:
             break
         # The record is only in memory. After a crash, no process would know that it has to ask the bank for
         # this outcome, so ask now.
-        record = to_record(await gateway().resolve(result.id, legs), legs, source, actor, claim)
+        record = to_record(await gateway().resolve(result.id, legs), legs, source, actor, claim, sent_in)
         is_durable = await unstored().store(record)
     if record.outcome != UNKNOWN:
         return Answer(200, record.body, _position_header(record.position))

@@ -9,10 +9,11 @@ from typing import Any, Final
 import msgspec
 
 from bankweb.ledger.gateway import Legs, gateway, incarnation
-from bankweb.ledger.records import StoredClaim, to_body
+from bankweb.ledger.records import StoredClaim, payer_in_batch, to_body
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
+from bankweb.store import read
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 from consensus.core.bank.origin import Origin
 from consensus.protocol.topology import Cluster
@@ -80,7 +81,17 @@ async def correct(
     origin_by_cluster = await origins()
     if any(body["positions"][0]["cluster"] not in origin_by_cluster for body in bodies if body["positions"]):
         raise origin_problem()
-    results = [as_of_now(body, claim.incarnation, origin_by_cluster) for body in bodies]
+    return await ask_again(bodies, claim.incarnation, items, origin_by_cluster)
+
+
+async def ask_again(
+    bodies: list[dict[str, Any]],
+    ran_in: int,
+    items: Sequence[Legs],
+    origin_by_cluster: dict[ClusterId, Origin],
+) -> list[dict[str, Any]]:
+    """Results of the past incarnation ``ran_in`` as of now. Those that cannot be asked are ``unknown``."""
+    results = [as_of_now(body, ran_in, origin_by_cluster) for body in bodies]
     open_indexes = [index for index, body in enumerate(results) if body["reason"] == RESTORED]
     resolved = await asyncio.gather(
         *(gateway().resolve(parse_tx_id(results[index]["id"]), items[index]) for index in open_indexes)
@@ -98,7 +109,7 @@ async def annotate(transactions: list[dict[str, Any]]) -> None:
     """
     past = [each for each in transactions if each["positions"] and is_past(each["incarnation"])]
     origin_by_cluster = await origins() if past else {}
-    bodies = await asyncio.gather(*(_ask_again(each, origin_by_cluster) for each in past))
+    bodies = await asyncio.gather(*(_now(each, origin_by_cluster) for each in past))
     for transaction, body in zip(past, bodies, strict=True):
         if transaction["outcome"] != COMMITTED:
             if body["outcome"] == COMMITTED:
@@ -112,13 +123,13 @@ async def annotate(transactions: list[dict[str, Any]]) -> None:
             transaction["text"] += " The bank was reset or restored since, which may have undone it."
 
 
-async def _ask_again(
-    transaction: dict[str, Any], origin_by_cluster: dict[ClusterId, Origin]
-) -> dict[str, Any]:
+async def _now(transaction: dict[str, Any], origin_by_cluster: dict[ClusterId, Origin]) -> dict[str, Any]:
     body = as_of_now(transaction, transaction["incarnation"], origin_by_cluster)
     origin = origin_by_cluster.get(transaction["positions"][0]["cluster"], Origin())
     if not any(transaction["id"] in ancestor.undecided for ancestor in origin.ancestors):
         return body
     legs = tuple(value for leg in transaction["legs"] for value in leg)
-    result = await gateway().resolve(parse_tx_id(body["id"]), legs, tuple(transaction["clusters"]), ASK_S)
+    tx_id = parse_tx_id(transaction["id"])
+    payer = 0 if legs else await read(payer_in_batch, tx_id)
+    result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]), ASK_S, payer)
     return to_body(result) if result.final else body

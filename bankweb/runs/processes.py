@@ -119,7 +119,7 @@ class Processes(Generic[Row]):
 
     async def cancel(self, row: Row, actor: str) -> Row:
         """Stop a run, or remove it from the queue. A finished run does not change."""
-        return await carry_out_decision(self._cancel(row, actor))
+        return await carry_out_decision(self._cancel(row, actor), str(row.pk))
 
     async def _cancel(self, row: Row, actor: str) -> Row:
         entry = await action_log.begin(actor, f"{self.word}-cancel", {"id": row.pk})

@@ -1,0 +1,232 @@
+"""A real bank with its site, and everything that can change it under a request."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import shutil
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import requests
+from msgspec.structs import replace
+
+from consensus.cli.grow_command import with_new_cluster
+from consensus.cli.replace_command import with_node_replaced
+from consensus.client import connect
+from consensus.client.admin_client import AdminClient
+from consensus.protocol import topology_file
+from consensus.protocol.topology import Node, Topology
+from consensus.supervisor import backup, ports
+from consensus.supervisor.launcher import LocalBank
+from consensus.verification.nemesis.site import HOST, SiteProcess
+from tests.process import scaleout
+from tests.process.load import leader_of
+from tests.process.small_bank import small_topology
+from tests.process.test_migration import move_accounts
+
+ACCOUNTS, BALANCE = 2_400, 1_000
+WAIT_S = 60.0
+
+
+async def eventually(check: Callable[[], Awaitable[Any]]) -> Any:
+    """Repeat ``check`` until it passes. Its last failure is the test's."""
+    deadline = time.monotonic() + WAIT_S
+    while True:
+        try:
+            return await check()
+        except AssertionError:
+            if time.monotonic() > deadline:
+                raise
+        await asyncio.sleep(0.1)
+
+
+class PatientBank(LocalBank):
+    """Its nodes wait long for a vote. Its clients keep their usual deadline."""
+
+    def _default_node_command(
+        self, node: Node, topology_path: Path, data_dir: Path, bootstrap: bool
+    ) -> list[str]:
+        timings = replace(self.topology.timings, twopc_ms=50_000, client_deadline_ms=60_000)
+        path = data_dir.with_name(f"topology-of-{node.id}.yaml")
+        path.write_text(topology_file.dump(replace(self.topology, timings=timings)), encoding="utf-8")
+        return super()._default_node_command(node, path, data_dir, bootstrap)
+
+
+class World:
+    """Three clusters. A transaction from the first to the second stays prepared while they are held apart."""
+
+    def __init__(self, bank: LocalBank, site: SiteProcess, postgres: scaleout.Postgres | None) -> None:
+        self.bank, self.site, self.postgres = bank, site, postgres
+        self.token = bank.folder.secret("token")
+        self.base = site.api.address
+        self.restores = 0
+        """Resets count too."""
+        self._free = {
+            each.id: iter(range(each.first_account, each.last_account + 1)) for each in bank.topology.clusters
+        }
+        self._parts = itertools.count(0, 100)
+        self._backup = bank.data_dir.with_name("backup.zip")
+        self.by_folder: Any = None
+        self.by_url: Any = None
+        self.browser = self._session()
+        self.browser.get(f"{self.base}/?token={self.token}", allow_redirects=False)
+
+    def new_account(self, cluster: int) -> int:
+        return next(self._free[cluster])
+
+    def _session(self) -> requests.Session:
+        session = requests.Session()
+        session.trust_env = False
+        session.mount("http://", requests.adapters.HTTPAdapter(pool_maxsize=40))
+        session.headers["Connection"] = "close"
+        return session
+
+    def rest(self, method: str, path: str, key: str = "", **options: Any) -> requests.Response:
+        headers = {"Authorization": f"Token {self.token}", **({"Idempotency-Key": key} if key else {})}
+        headers |= options.pop("headers", {})
+        with self._session() as session:
+            return session.request(
+                method, f"{self.base}/api/{path}", headers=headers, timeout=WAIT_S, **options
+            )
+
+    async def get(self, path: str) -> Any:
+        answer = await asyncio.to_thread(self.rest, "GET", path)
+        assert answer.status_code == 200, (path, answer.text)
+        return answer.json()
+
+    async def accounts(self) -> list[dict[str, Any]]:
+        rows, path = [], "accounts/?limit=1000"
+        while path:
+            page = await self.get(path)
+            rows += page["results"]
+            path = (page["next"] or "").removeprefix("/api/")
+        return rows
+
+    def form(self, path: str, files: Any = None, **fields: Any) -> requests.Response:
+        fields["csrfmiddlewaretoken"] = next(c.value for c in self.browser.cookies if "csrf" in c.name)
+        return self.browser.post(self.base + path, fields, files=files, allow_redirects=False, timeout=WAIT_S)
+
+    def admin(self) -> AdminClient:
+        return AdminClient(self.bank.topology, self.bank.secret)
+
+    async def ready(self) -> None:
+        await self.bank.wait_ready()
+        await eventually(lambda: self.get("health/ready/"))
+
+    # --- forcing the order -----------------------------------------------------------------------
+
+    async def hold(self, *, cut: bool = True) -> None:
+        first, second = (cluster.members for cluster in self.bank.topology.clusters[:2])
+        async with self.admin() as admin:
+            for pair in itertools.product(first, second):
+                for source, target in (pair, pair[::-1]):
+                    await admin.call(source, "link", to=target, cut=cut)
+
+    async def release(self) -> None:
+        await self.hold(cut=False)
+
+    async def until_locked(self, accounts: Iterable[int]) -> None:
+        async def check() -> None:
+            async with self.admin() as admin:
+                reply = await admin.call(await leader_of(self.bank, 1), "locks")
+            assert set(accounts) <= {lock["account"] for lock in reply["locks"]}
+
+        await eventually(check)
+
+    # --- changes ---------------------------------------------------------------------------------
+
+    async def back_up(self) -> None:
+        async with self.admin() as admin:
+            await backup.save(admin, self._backup, report=lambda _: None)
+
+    async def restore(self) -> None:
+        self.restores += 1
+        async with self.admin() as admin:
+            await backup.restore(admin, self._backup, report=lambda _: None)
+
+    async def reset(self) -> None:
+        self.restores += 1
+        async with self.admin() as admin:
+            await admin.reset()
+
+    async def move(self, accounts: Iterable[int], source: int, target: int) -> None:
+        await move_accounts(self.bank, next(self._parts), source, target, set(accounts))
+
+    def kill_cluster(self, cluster: int) -> None:
+        for node in self.bank.topology.cluster_by_id[cluster].members:
+            self.bank.kill(node)
+
+    def start_cluster(self, cluster: int) -> None:
+        for node in self.bank.topology.cluster_by_id[cluster].members:
+            self.bank.restart(node)
+
+    async def restart_site(self, *, kills: bool = True) -> None:
+        if kills:
+            self.site._child.kill()
+        else:
+            await self.site.stop()
+        await self.site.start()
+
+    def _adopt(self, topology: Topology) -> None:
+        self.bank.topology = topology
+        self.bank.folder.topology_path.write_text(topology_file.dump(topology), encoding="utf-8")
+        self.bank.record_created_nodes()
+
+    async def grow(self) -> int:
+        """The steps of docs/operations.md. Returns the new cluster."""
+        old_nodes, grown = list(self.bank.topology.nodes), with_new_cluster(self.bank.topology, [HOST])
+        new_ports = [node.port for node in self.bank.topology.nodes.values()] + ports.free_ports(1)
+        self._adopt(replace(topology_file.with_ports(grown, new_ports), init=False))
+        self.bank.spawn(max(grown.nodes))
+        for node in old_nodes:
+            self.bank.restart(node)
+        await self.restart_site(kills=False)
+        await self.ready()
+        return grown.clusters[-1].id
+
+    async def replace_leader(self) -> None:
+        node = await leader_of(self.bank, 1)
+        self.bank.kill(node)
+        self._adopt(with_node_replaced(self.bank.topology, node, port=ports.free_ports(1)[0]))
+        shutil.rmtree(self.bank.data_dir / f"node-{node}")
+        self.bank.restart(node)
+        await self.restart_site(kills=False)
+        await self.ready()
+
+
+@asynccontextmanager
+async def running_world(folder: Path, *, nodes: int = 1, has_postgres: bool = False) -> AsyncIterator[World]:
+    topology = small_topology(3, nodes, ACCOUNTS, BALANCE)
+    port, database_port = ports.free_ports(2)
+    async with AsyncExitStack() as stack:
+        control_url = f"ws://{HOST}:{port}/ws/worker/"
+        bank = await stack.enter_async_context(
+            PatientBank(topology, folder / "bank", control_url=control_url)
+        )
+        site, postgres = SiteProcess(bank, port), None
+        if has_postgres:
+            postgres, url = stack.enter_context(scaleout.postgres(database_port))
+            settings = {"DJANGO_SETTINGS_MODULE": "bankweb.settings.scaleout", "PAXOS_BANK_DATABASE": url}
+            site._child.env = {**site._child.env, **settings}
+        stack.push_async_callback(site.stop)
+        await site.start()
+        world = World(bank, site, postgres)
+        stack.enter_context(world.browser)
+        await world.ready()
+        world.browser.get(f"{world.base}/transactions/")  # for the CSRF cookie
+        world.by_folder = stack.enter_context(connect(os.fspath(bank.data_dir)))
+        world.by_url = stack.enter_context(connect(world.base, token=world.token))
+
+        async def check_bulks_are_taken() -> None:
+            result = await asyncio.to_thread(
+                world.by_folder.transfer_many, *[[1, 801], [2, 802], [10**9] * 2]
+            )
+            assert all(run.is_bulk for run in result.runs)
+
+        await eventually(check_bulks_are_taken)
+        yield world
