@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -23,6 +23,7 @@ from consensus.supervisor.ports import free_ports
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 from consensus.verification.checker.history import collect, write
 from consensus.verification.checker.judge import judge
+from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.nemesis.faults import ALL_KINDS, KINDS, NETWORK
 from consensus.verification.nemesis.network import NetworkError, enter_own_network
 from consensus.verification.nemesis.outcome import RestCounters
@@ -90,7 +91,12 @@ async def _main(options: dict[str, Any]) -> int:
     if options["history"]:
         write(Path(options["history"]), outcome.events)
     document = build_verdict_document(
-        outcome.events, outcome.conserved, outcome.injected, outcome.unavailable_ms(), outcome.rest
+        outcome.events,
+        outcome.conserved,
+        outcome.injected,
+        outcome.unavailable_ms(),
+        outcome.rest,
+        outcome.after_restores,
     )
     document["leaders_hit"] = sum(fault.leader for fault in outcome.faults)  # faults aimed at a leader
     if options["json"]:
@@ -122,10 +128,12 @@ def build_verdict_document(
     injected: dict[str, int],
     unavailable_ms: dict[str, float],
     rest: RestCounters | None = None,
+    after_restores: Sequence[Anomaly] = (),
 ) -> dict[str, Any]:
     rest = rest or RestCounters()
     history = collect(enumerate(events, 1))
     verdict = judge(history)
+    verdict.anomalies.extend(after_restores)
     anomalies = verdict.to_json()["anomalies"]
     longest_ms = max(unavailable_ms.values(), default=0.0)
     return {

@@ -199,6 +199,9 @@ FAULTS: Final = (
         (VERIFY,),
         "Backups are taken during the other faults, and checked against the history.",
     ),
+    Fault(
+        "restore", NODE, (VERIFY,), "At the end, backups are restored under load; the answers must stay true."
+    ),
 )
 """All kinds of fault. The simulator picks them by index, so a new order changes the run of every seed."""
 BY_NAME: Final = {fault.name: fault for fault in FAULTS}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import multiprocessing
 import pickle
 from typing import Any
@@ -11,6 +12,7 @@ import numpy as np
 import pytest
 
 from consensus.client import Level, ReadError, SyncBankClient, errors
+from consensus.client.arguments import check_columns
 from consensus.client.bank import READS_AT_ONCE
 from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.protocol.messages.client import Read
@@ -162,3 +164,28 @@ async def test_bad_columns_are_named(
     client = await connect(bank)
     with pytest.raises(ValueError, match=text):
         await client.transfer_many(*columns)
+
+
+class Frame:
+    """Iterates as a data frame does: over the labels of its columns."""
+
+    columns, shape = (2,), (1, 1)
+
+    def __iter__(self):
+        return iter(self.columns)
+
+
+@pytest.mark.parametrize(
+    ("columns", "cause"),
+    [
+        (([1], Frame(), [3]), "receivers.*table"),
+        (([1, 1], [2, 3], itertools.repeat(5)), "2, 2 and more"),
+        ((range(10**15), iter([2]), [5]), "same length"),
+        ((itertools.repeat(1), itertools.count(2), itertools.repeat(5)), "must end"),
+    ],
+)
+def test_tables_and_endless_columns_are_refused(columns, cause, monkeypatch) -> None:
+    monkeypatch.setattr("consensus.client.arguments.UNSIZED_ROWS_MAX", 100)
+    with pytest.raises(ValueError, match=cause):
+        check_columns(*columns)
+    assert check_columns(iter([1, 1]), map(int, "23"), itertools.repeat(5, 2)) == ([1, 1], [2, 3], [5, 5])

@@ -195,3 +195,34 @@ async def test_transfer_many_stops_at_an_incomplete_request_and_resumes_under_th
             await bank.transfer_many(*columns, resume=result.progress)
     *first_keys, second_key = [headers["Idempotency-Key"] for *_, headers in site.received_requests[1:]]
     assert len(set(first_keys)) == 1 and second_key not in first_keys
+
+
+@pytest.mark.parametrize(
+    ("problem", "statuses"), [({"id": "b"}, ["committed", "not_run"]), ({}, ["unknown"] * 2)]
+)
+async def test_a_final_conflict_is_not_taken_for_never_sent(site, problem, statuses):
+    site.answers["/api/transactions/bulk/"] = (409, {"code": "conflict", **problem})
+    result = {"state": "incomplete", "reason": "restored", "detail": "", "statuses": ["committed", "undone"]}
+    site.answers["/api/transactions/bulk/b/"] = (200, {**result, "counts": {"committed": 1, "undone": 1}})
+    async with connect(f"{site.url}/?token=tok") as bank:
+        with pytest.raises(IncompleteError) as raised:
+            await bank.transfer_many([1, 2], [3, 4], [1, 1])
+    assert raised.value.result.statuses == statuses
+
+
+async def test_requests_that_were_answered_before_a_restore_are_asked_again(site, monkeypatch):
+    def answer(incarnation, status):
+        body = {"id": "b", "state": "complete", "reason": None, "detail": None, "incarnation": incarnation}
+        return 200, {**body, "statuses": [status], "counts": {status: 1}}
+
+    incarnations = iter((1, 2))
+
+    async def save(_):
+        site.answers["/api/transactions/bulk/"] = answer(next(incarnations), "committed")
+
+    monkeypatch.setattr(site_client, "BULK_REQUEST_MAX", 1)
+    site.answers["/api/transactions/bulk/b/"] = answer(2, "undone")
+    async with connect(f"{site.url}/?token=tok") as bank:
+        with pytest.raises(IncompleteError, match="in a new call") as raised:
+            await bank.transfer_many([1, 2], [3, 4], [1, 1], save=save)
+    assert raised.value.result.statuses == ["not_run", "committed"]

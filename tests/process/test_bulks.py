@@ -15,6 +15,7 @@ import pytest
 
 from consensus.client import BankClient, BulkResult, IncompleteError, Level, SyncBankClient, bulk_call
 from consensus.client.admin_client import AdminClient
+from consensus.client.bulks import decode_progress, encode_progress
 from consensus.protocol.topology import Node
 from consensus.protocol.types import AMOUNT_MAX
 from consensus.supervisor.launcher import LocalBank
@@ -273,6 +274,41 @@ async def test_a_stopped_cluster_leaves_a_call_to_be_resumed(new_bank: NewBank) 
         assert first.statuses[0] == "unknown" and first.statuses[1] in ("unknown", "not_run")
         books.enter(columns, await client.transfer_many(*columns, deadline_s=SETTLE_S, resume=first.progress))
     await books.check()
+
+
+async def test_a_progress_pays_its_rest_once_whoever_resumes_it(bank: LocalBank) -> None:
+    columns = [1, 21, 41], [2, 42, 3], [5, 5, 5]
+
+    async def resume(progress: bytes) -> BulkResult:
+        async with BankClient(bank.topology, bank.secret) as client:
+            return await client.transfer_many(*columns, deadline_s=SETTLE_S, resume=progress)
+
+    async with BankClient(bank.topology, bank.secret) as client:
+        progress = (await client.transfer_many(*columns, deadline_s=0)).progress
+        as_of_release_0_3 = encode_progress(decode_progress(progress)[:3])
+        for each in (progress, as_of_release_0_3):
+            results = await asyncio.gather(resume(each), resume(each), resume(each))
+            assert sorted(result.statuses for result in results) == [
+                ["committed"] * 3,
+                *[["unknown"] * 3] * 2,
+            ]
+            loser = next(result for result in results if result.reason == "resumed")
+            assert (await resume(loser.progress)).reason == "resumed"
+        assert await client.balance(2) == 1_010
+
+
+async def test_a_progress_names_no_id_of_a_session_that_its_cluster_lacks(new_bank: NewBank) -> None:
+    bank = await new_bank(2, 1, 20, 1_000)
+    saved: list[bytes] = []
+
+    async def save(progress: bytes) -> None:
+        saved.append(progress)
+
+    bank.kill(2)
+    async with BankClient(bank.topology, bank.secret) as client:
+        await client.wait_open(client.new_tx_id(), [1], timeout_s=SETTLE_S)
+        await client.transfer_many([11, 1], [12, 2], [1, 1], deadline_s=1, save=save)
+    assert {flight.cluster for progress in saved for flight in decode_progress(progress).flights} == {1}
 
 
 async def test_bulks_wait_until_every_node_has_announced_its_level(new_bank: NewBank) -> None:

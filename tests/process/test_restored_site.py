@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import subprocess
 import sys
@@ -10,8 +11,12 @@ from pathlib import Path
 import pytest
 
 from consensus.client import connect
-from consensus.client.errors import UnreachableError
+from consensus.client.errors import RefusedError, UnreachableError
+from consensus.protocol import topology_file
+from consensus.supervisor import ports
+from consensus.supervisor.launcher import LocalBank
 from tests.process.served import ROOT, runbank, until
+from tests.process.small_bank import small_topology
 
 
 def manage(*arguments):
@@ -74,3 +79,20 @@ def test_keys_after_a_restore_and_commands_in_a_copy(tmp_path: Path) -> None:
 
         assert bank.rest("POST", "reset/")[0] == 200
         assert undone(saved + later) == [True] * 4
+
+
+@pytest.mark.timeout(240)
+async def test_a_connected_client_does_not_follow_a_copy_of_its_bank(tmp_path: Path) -> None:
+    data, copy, topology = tmp_path / "bank", tmp_path / "copy", small_topology(1, 1, 10, 10)
+    async with LocalBank(topology, data):
+        client = await connect(data)
+        await client.transfer(1, 2, 1, deadline_s=30)
+    shutil.copytree(data, copy)
+    async with contextlib.AsyncExitStack() as stack, LocalBank(topology, copy), connect(copy) as other:
+        stack.push_async_callback(client.close)
+        with pytest.raises(RefusedError, match="no bank runs"):
+            await client.transfer(1, 2, 1, deadline_s=1)
+        # Beside its copy, the bank needs other ports.
+        async with LocalBank(topology_file.with_ports(topology, ports.free_ports(1)), data):
+            paid = await client.transfer(1, 2, 1, deadline_s=30)
+        assert (paid.accounts[1]["balance"], await other.balance(1)) == (8, 9)

@@ -51,7 +51,7 @@ def assert_verdict_is_ok(output: str) -> dict[str, Any]:
     return document
 
 
-FAULT_KINDS = ",".join((*NODE_KINDS, "site"))
+FAULT_KINDS = ",".join((*NODE_KINDS, "site", "restore"))
 
 
 @pytest.mark.timeout(300)
@@ -88,6 +88,8 @@ def check_faults_and_history(document: dict[str, Any], path: Path) -> None:
     """Check that the run had enough faults and operations, and that tampering with one read is detected."""
     assert document["acknowledged_lost"] == 0 and document["outcomes"]["ok"] > 500
     injected = document["faults_injected"]
+    assert injected.pop("restore") == 2
+    injected.pop("backup", 0)
     assert injected.pop("site") >= 1 and sum(injected.values()) >= 3
     events = [msgspec.json.decode(line, type=Event) for line in path.read_bytes().splitlines()]
     last_read_index = max(

@@ -25,8 +25,10 @@ def test_nemesis_has_a_method_for_every_node_fault(kind: str) -> None:
     assert callable(getattr(nemesis.Injector, f"_{kind}"))
 
 
-def test_every_verify_fault_targets_a_node_the_site_the_database_the_network_or_is_a_backup() -> None:
-    assert {*nemesis.NODE_KINDS, "site", "database", "network", "backup"} == set(faults.names(faults.VERIFY))
+def test_every_verify_fault_targets_a_node_the_site_its_database_the_network_or_backups() -> None:
+    assert {*nemesis.NODE_KINDS, "site", "database", "network", "backup", "restore"} == set(
+        faults.names(faults.VERIFY)
+    )
 
 
 def test_fault_names_are_unique() -> None:

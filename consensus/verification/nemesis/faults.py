@@ -26,11 +26,12 @@ SITE: Final = "site"
 DATABASE: Final = "database"
 NETWORK: Final = "network"
 BACKUP: Final = "backup"
+RESTORE: Final = "restore"
 ALL_KINDS: Final = faults.names(faults.VERIFY)
 """The kinds of fault that ``manage.py verify`` can inject."""
 SITE_KINDS: Final = faults.names(faults.VERIFY, faults.SITE)
-NODE_KINDS: Final = tuple(kind for kind in ALL_KINDS if kind not in (*SITE_KINDS, NETWORK, BACKUP))
-KINDS: Final = (*NODE_KINDS, *SITE_KINDS, BACKUP)
+NODE_KINDS: Final = tuple(kind for kind in ALL_KINDS if kind not in (*SITE_KINDS, NETWORK, BACKUP, RESTORE))
+KINDS: Final = (*NODE_KINDS, *SITE_KINDS, BACKUP, RESTORE)
 """The default kinds of a run: all but ``network``, which does not work on every machine."""
 CUT_DESCRIPTIONS: Final = {
     "cut": "no message passes between n{} and the others",

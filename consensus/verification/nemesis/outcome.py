@@ -12,6 +12,7 @@ import msgspec
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.verification.checker.history import Event
+from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.nemesis.faults import NETWORK
 from consensus.verification.nemesis.recorder import Recorder
 
@@ -120,6 +121,8 @@ class Outcome(msgspec.Struct):
     conserved: bool
     outages: list[Outage] = []
     rest: RestCounters = msgspec.field(default_factory=RestCounters)
+    after_restores: list[Anomaly] = []
+    """What the fault ``restore`` has found. It is not part of the history."""
 
     @property
     def injected(self) -> dict[str, int]:

@@ -175,6 +175,7 @@ class Payer:
         resent_count: the number of requests that it has sent again.
         polled_count: the number of payments whose outcome it had to poll.
         unfinished: descriptions of the requests that got no final answer, or an invalid one.
+        answered: each request with its final outcomes, and the time at which it had them.
     """
 
     def __init__(
@@ -191,6 +192,7 @@ class Payer:
         self.timeout_s = SHORT_TIMEOUT_S
         self.payments = self.resent_count = self.polled_count = 0
         self.unfinished: list[str] = []
+        self.answered: list[tuple[Request, list[str], float]] = []
         self._id_prefix = f"{REST}-{number}"
         self._rest = rest
         self._recorder = recorder
@@ -275,6 +277,7 @@ class Payer:
 
     async def _record_outcomes(self, request: Request, answer: Answer) -> None:
         """Record the outcome of each payment; poll unknown outcomes until they are final."""
+        outcomes = []
         for payment_id, body in zip(request.payment_ids, _payment_results(request, answer), strict=True):
             if body["outcome"] == UNKNOWN:
                 self._recorder.record_transfer_answer(payment_id, body)
@@ -282,6 +285,8 @@ class Payer:
                 body = await self._poll_outcome(payment_id, location)
             if body is not None:
                 self._recorder.record_transfer_answer(payment_id, body)
+            outcomes.append(UNKNOWN if body is None else body["outcome"])
+        self.answered.append((request, outcomes, time.monotonic()))
         if request.key:
             self._finished_requests.append(request)
 

@@ -9,7 +9,16 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
 from consensus.client.bank import BankClient
-from consensus.client.results import ABORTED, COMMITTED, REFUSED, STATUS_NAMES, UNKNOWN, Run, TxResult
+from consensus.client.results import (
+    ABORTED,
+    COMMITTED,
+    REFUSED,
+    STATUS_NAMES,
+    UNKNOWN,
+    BulkResult,
+    Run,
+    TxResult,
+)
 from consensus.protocol.types import AccountId
 from consensus.verification.checker.bank_total import INSUFFICIENT
 from consensus.verification.checker.history import (
@@ -75,7 +84,7 @@ class Recorder:
         self.record_transfer_answer(str(tx_id), body)
         return result
 
-    async def transfer_many(self, senders: list[int], receivers: list[int], amounts: list[int]) -> None:
+    async def transfer_many(self, senders: list[int], receivers: list[int], amounts: list[int]) -> BulkResult:
         """Resume the call until it is complete, and then record each bulk that it ran."""
         begin_ns, progress = time.monotonic_ns(), None
         runs: list[Run] = []
@@ -97,6 +106,7 @@ class Recorder:
             ]
             if transfers:
                 self._record_bulk(run, begin_ns, transfers)
+        return result
 
     def _record_bulk(self, run: Run, begin_ns: int, transfers: list[BulkTransfer]) -> None:
         result = run.result

@@ -28,7 +28,8 @@ from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.backups import TORN
 from consensus.verification.checker.history import AccountState, Event
-from consensus.verification.nemesis.faults import BACKUP, SITE_KINDS
+from consensus.verification.checker.verdict import Anomaly
+from consensus.verification.nemesis.faults import BACKUP, RESTORE, SITE_KINDS
 from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Outcome, Period, Probe, RestCounters
 from consensus.verification.nemesis.payers import (
     PAYER_COUNT,
@@ -38,6 +39,7 @@ from consensus.verification.nemesis.payers import (
     create_payers,
 )
 from consensus.verification.nemesis.recorder import Recorder
+from consensus.verification.nemesis.restores import Books, Entry, SavedBackup, in_bulk, over_rest
 from consensus.verification.nemesis.schedule import (
     LEADER_SHARE,
     NODE_FAULT_RANGE_S,
@@ -63,6 +65,10 @@ READ_SHARE: Final = 0.3
 AUDIT_INTERVAL_S: Final = 5.0
 """Interval between audits, which sum all balances."""
 BACKUP_INTERVAL_S: Final = 1.0
+BACKUPS_KEPT: Final = 8
+"""The oldest of them is restored."""
+BOOKED_ACCOUNTS: Final = 4
+"""With the fault ``restore``, this many accounts of each cluster are taken from the load clients."""
 AMOUNT_MAX: Final = 300
 BULK_SIZE: Final = 60
 BULK_INTERVAL_S: Final = 0.05
@@ -122,6 +128,7 @@ class _Run:
         self._bank = bank
         self._site = site
         self._client_count = client_count
+        self._seed = seed
         self._random = Random(seed)
         self._on_fault = on_fault
         self._stop = asyncio.Event()
@@ -129,6 +136,7 @@ class _Run:
         self._started_s = 0.0
         self._recorder: Recorder | None = None
         self._backups: list[Period] = []
+        self._saved: dict[Path, SavedBackup] = {}
 
     async def execute(self, duration_s: float) -> Outcome:
         bank = self._bank
@@ -146,10 +154,15 @@ class _Run:
                 for cluster in topology.clusters
             ]
             rest_payers: list[Payer] = []
+            rest = None
             if self._site is not None:
                 rest = await stack.enter_async_context(RestClient(self._site, PAYER_COUNT))
                 rest_payers = create_payers(topology, rest, recorder, self._random)
-            shared_accounts = self._shared_accounts()
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            movable_accounts, booked_accounts = self._shared_accounts(), self._booked_accounts()
+            shared_accounts = [account for account in movable_accounts if account not in booked_accounts]
+            books = Books(client, rest, booked_accounts, Random(f"{self._seed}/books"))
+            keyed_payers = [payer for payer in rest_payers if payer.has_keys]
             self._started_s = time.monotonic()
             schedule = Schedule(
                 bank, self._site, admin, probes, self._kinds, self._random, self._report_fault
@@ -161,23 +174,32 @@ class _Run:
                 bulks = group.create_task(
                     self._send_bulks(recorder, shared_accounts, Random(self._random.random()))
                 )
-                group.create_task(self._move_accounts(admin, shared_accounts, Random(self._random.random())))
+                group.create_task(self._move_accounts(admin, movable_accounts, Random(self._random.random())))
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
                 for payer in rest_payers:
                     group.create_task(payer.run(self._stop))
                 group.create_task(self._audit_periodically(recorder, admin))
-                if BACKUP in self._kinds:
-                    group.create_task(self._back_up_periodically(recorder, admin))
+                if BACKUP in self._kinds or RESTORE in self._kinds:
+                    group.create_task(self._back_up_periodically(recorder, admin, folder))
+                if RESTORE in self._kinds:
+                    booked = group.create_task(self._send_booked_bulks(recorder, client, books))
                 await schedule.run(duration_s)
                 self._stop.set()
                 await asyncio.wait_for(bulks, SETTLE_S)
+                if RESTORE in self._kinds:
+                    await asyncio.wait_for(booked, SETTLE_S)
             await bank.wait_ready(SETTLE_S)
             for account in all_accounts:
                 await self._read_with_retries(recorder, account)
             is_total_conserved = await self._audit(recorder, admin)
+            after_restores = []
+            if RESTORE in self._kinds:
+                if rest is not None:
+                    books.entries += _entries_of(keyed_payers, rest)
+                after_restores = await self._restore_twice(admin, books, folder)
         gaps = {probe.cluster: probe.gaps for probe in probes}
-        rest_counters = _sum_rest_counters(rest_payers, rest) if rest_payers else RestCounters()
+        rest_counters = _sum_rest_counters(rest_payers, rest) if rest else RestCounters()
         return Outcome(
             recorder.events,
             schedule.faults + self._backups,
@@ -185,6 +207,7 @@ class _Run:
             is_total_conserved,
             schedule.outages,
             rest_counters,
+            after_restores,
         )
 
     def _shared_accounts(self) -> list[AccountId]:
@@ -198,6 +221,11 @@ class _Run:
                 last_account = cluster.first_account + SHARED_ACCOUNTS - 1  # the payers have the rest
             accounts += range(first_account, last_account + 1)
         return accounts
+
+    def _booked_accounts(self) -> list[AccountId]:
+        firsts = [cluster.first_account + 2 for cluster in self._bank.topology.clusters]
+        count = BOOKED_ACCOUNTS if RESTORE in self._kinds else 0
+        return [first + offset for first in firsts for offset in range(count)]
 
     async def _read_with_retries(self, recorder: Recorder, account: AccountId) -> None:
         """Read an account. Retries need no pause, because the client library itself waits for a leader."""
@@ -266,31 +294,52 @@ class _Run:
 
     # --- backups -----------------------------------------------------------------------
 
-    async def _back_up_periodically(self, recorder: Recorder, admin: AdminClient) -> None:
+    async def _back_up_periodically(self, recorder: Recorder, admin: AdminClient, folder: Path) -> None:
         """Record what each backup file holds. A backup may fail, for example if its source is killed."""
-        with tempfile.TemporaryDirectory() as folder:
-            path = Path(folder) / "backup.zip"
-            while not self._stop.is_set():
-                await asyncio.sleep(BACKUP_INTERVAL_S)
-                name, begin_s = f"backup-{len(recorder.events)}", time.monotonic()
-                recorder.events.append(Event(name, "invoke", "backup", name, time.monotonic_ns()))
-                try:
-                    await backup.save(admin, path, report=lambda text: None)
-                except (backup.BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
-                    reason = TORN if isinstance(error, backup.TornError) else str(error)
-                    recorder.events.append(
-                        Event(name, "fail", "backup", name, time.monotonic_ns(), reason=reason)
-                    )
-                    continue
-                rows = backup_file.read(path).accounts()
-                accounts = {account: AccountState(version, balance) for account, balance, version in rows}
+        while not self._stop.is_set():
+            await asyncio.sleep(BACKUP_INTERVAL_S)
+            path = folder / f"{len(self._backups) % BACKUPS_KEPT}.zip"
+            name, begin_s = f"backup-{len(recorder.events)}", time.monotonic()
+            recorder.events.append(Event(name, "invoke", "backup", name, time.monotonic_ns()))
+            try:
+                await backup.save(admin, path, report=lambda text: None)
+            except (backup.BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
+                reason = TORN if isinstance(error, backup.TornError) else str(error)
                 recorder.events.append(
-                    Event(name, "ok", "backup", name, time.monotonic_ns(), accounts=accounts)
+                    Event(name, "fail", "backup", name, time.monotonic_ns(), reason=reason)
                 )
-                what = "a backup is taken"
-                self._backups.append(Period(BACKUP, what, EVERYWHERE, 0, False, begin_s, time.monotonic()))
-                for phase in ("begin", "end"):
-                    self._report_fault(BACKUP, what, 0, phase)
+                continue
+            rows = backup_file.read(path).accounts()
+            accounts = {account: AccountState(version, balance) for account, balance, version in rows}
+            recorder.events.append(Event(name, "ok", "backup", name, time.monotonic_ns(), accounts=accounts))
+            self._saved[path] = SavedBackup(path, begin_s)
+            what = "a backup is taken"
+            self._backups.append(Period(BACKUP, what, EVERYWHERE, 0, False, begin_s, time.monotonic()))
+            for phase in ("begin", "end"):
+                self._report_fault(BACKUP, what, 0, phase)
+
+    # --- restores ----------------------------------------------------------------------
+
+    async def _send_booked_bulks(self, recorder: Recorder, client: BankClient, books: Books) -> None:
+        while not self._stop.is_set():
+            transfers = books.draw()
+            result = await recorder.transfer_many(*map(list, zip(*transfers, strict=True)))
+            ask = in_bulk(client, transfers, result.progress)
+            books.entries.append(Entry(transfers, ask, result.statuses, time.monotonic()))
+            await asyncio.sleep(BULK_INTERVAL_S)
+
+    async def _restore_twice(self, admin: AdminClient, books: Books, folder: Path) -> list[Anomaly]:
+        new = SavedBackup(folder / "new.zip", time.monotonic())
+        oldest = min(self._saved.values(), key=lambda saved: saved.began_s, default=new)
+        for saved in (oldest, new):
+            what, begin_s = "a backup is restored", time.monotonic()
+            self._report_fault(RESTORE, what, 0, "begin")
+            await books.restore_under_load(admin, saved, is_new=saved is new)
+            self._report_fault(RESTORE, what, 0, "end")
+            self._backups.append(Period(RESTORE, what, EVERYWHERE, 0, False, begin_s, time.monotonic()))
+            if anomalies := await books.check(since_s=oldest.began_s):
+                return anomalies
+        return []
 
     # --- faults ------------------------------------------------------------------------
 
@@ -299,6 +348,19 @@ class _Run:
         operation_count = self._recorder.operation_count if self._recorder is not None else 0
         report = {"at_s": at_s, "kind": kind, "what": description, "node": node, "phase": phase}
         self._on_fault({**report, "operations": operation_count})
+
+
+def _entries_of(keyed_payers: list[Payer], rest: RestClient) -> list[Entry]:
+    return [
+        Entry(
+            [(sender, receiver, amount) for (sender, _), (receiver, amount) in request.legs_by_payment],
+            over_rest(rest, request.path, request.body, request.key),
+            outcomes,
+            ended_s,
+        )
+        for payer in keyed_payers
+        for request, outcomes, ended_s in payer.answered
+    ]
 
 
 def _sum_rest_counters(rest_payers: list[Payer], rest: RestClient) -> RestCounters:

@@ -87,7 +87,7 @@ class Table:
         run, account = self.next_plan or await self.plan()
         self.next_plan = None
         answer = await self._post(f"redistributions/{run}/apply/")
-        assert answer.status_code in (200, 202, 409), answer.text
+        assert answer.status_code in (200, 202, 409, 503), answer.text
         self.runs.append((run, account, self.world.restores))
         return run
 
@@ -101,8 +101,9 @@ class Table:
 
     async def _check_redistributions(self) -> None:
         """A run that is done has moved its account, and taking it back brings that home or is refused."""
-        for run, account, restores in self.runs:
-            is_done = (await self._ended(run))["status"] == "done"
+        ends = [await self._ended(run) for run, _, _ in self.runs]
+        for (run, account, restores), end in zip(self.runs, ends, strict=True):
+            is_done = end["status"] == "done"
             cluster = (await self.world.get(f"accounts/{account}/"))["cluster"]
             is_current = restores == self.world.restores
             assert not is_current or cluster == (2 if is_done else 1)
