@@ -112,6 +112,9 @@ bench-peers: $(RUN) ## The bank, PostgreSQL and etcd under the same load: ARGS="
 bench-partition: $(RUN) ## Cuts of the partitioner, effect and time of plans: MTKAHYPAR_PYTHON=python ARGS="--only plans"
 	@exec $(PY) -m consensus.cli.partition_bench $(ARGS)
 
+bench-traces: $(RUN) ## A folder of traces in epochs, under our placement and others: ARGS="FOLDER --rounds 3"
+	@exec $(PY) -m consensus.cli.traces_bench $(ARGS)
+
 bench-redistribution: $(RUN) ## Throughput, unavailability and outcomes while accounts move
 	@exec $(PY) -m consensus.cli.redistribution_bench $(ARGS)
 

@@ -30,6 +30,7 @@ from consensus.benchmark import csvfile, htmlfile
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, PAXOS, TITLES
 from consensus.benchmark.engines.missing import missing_engines
+from consensus.benchmark.epochs.options import USERS, misplaced_parameter, missing_partitioner
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import build_options
 from consensus.benchmark.parameters import BANK, BY_NAME, FILE, site_parameter_names
@@ -61,6 +62,10 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
     for name in site_parameter_names(FILE):  # the parameters that say how to read a replayed file
         if name in parameters and "replay" not in parameters:
             raise invalid(name, "goes with a file to replay only")
+    if request_fields["dry_run"]:
+        parameters["dry_run"] = True
+    if misplaced := misplaced_parameter(parameters):
+        raise invalid(*misplaced)
     if "\x00" in parameters.get("columns", ""):
         raise invalid("columns", f"must be text without zero bytes, not {brief(parameters['columns'])}")
     try:
@@ -92,6 +97,8 @@ def validate_request(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
         raise
     if install_hint := missing_engines().get(parameters.get("engine", PAXOS)):
         raise invalid("engine", install_hint)
+    if install_hint := missing_partitioner(parameters.get("placement", "")):
+        raise invalid("placement", install_hint)
     return parameters, bank
 
 
@@ -168,6 +175,8 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     bank = body.get("bank") or PRIVATE
     if bank == SHOWN:
+        if parameters.get("dry_run"):
+            raise invalid("dry_run", "needs no bank; leave out the live one")
         if parameters.get("engine", PAXOS) != PAXOS:
             raise invalid("engine", "is started for the run; it cannot be the live bank")
         for name in site_parameter_names(BANK):  # the parameters that set the size of a private bank
@@ -227,6 +236,8 @@ class BenchmarkList(BankView):
             # The schema reports it as an unknown engine. Give the real reason instead.
             if problem.field == "engine" and f"'{COMMAND}" in problem.detail:
                 raise invalid("engine", COMMAND_LINE_ONLY) from problem
+            if problem.field == "placement" and any(f"'{prefix}" in problem.detail for prefix in USERS):
+                raise invalid("placement", "your own program runs only from the command line") from problem
             raise
         row = await queue_benchmark(body, actor_of(request))
         if body.get("workload") is None:
@@ -284,7 +295,10 @@ class BenchmarkHtml(BankView):
 class BenchmarkCsv(BankView):
     @documented("A benchmark's figures as CSV", {(200, "text/csv"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """Parameters, metrics, latencies by kind and the timeline, in the columns section, name, value."""
+        """Parameters, metrics, latencies by kind and the timeline, in the columns section, name, value.
+
+        A replay in epochs has a row for each epoch instead.
+        """
         row = await _find_run_with_result(benchmark)
         content = await asyncio.to_thread(csvfile.text, row.result)
         return attachment(content, "text/csv", f"benchmark-{benchmark}.csv")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.urls import path
 
-from bankweb.benchmarks import api
+from bankweb.benchmarks import api, epochs, names
 from bankweb.identity.roles import open_to_viewers
 
 urlpatterns = [
@@ -20,6 +20,12 @@ urlpatterns = [
         open_to_viewers(api.BenchmarkJson.as_view()),
         name="api-benchmark-json",
     ),
+    path(
+        "benchmarks/<int:benchmark>/names.csv",
+        open_to_viewers(epochs.BenchmarkNames.as_view()),
+        name="api-benchmark-names",
+    ),
+    path("names.csv", open_to_viewers(names.Names.as_view()), name="api-names"),
     path(
         "benchmarks/<int:benchmark>/report.html",
         open_to_viewers(api.BenchmarkHtml.as_view()),

@@ -18,6 +18,7 @@ from consensus.benchmark.parameters import (
     BANK,
     BY_NAME,
     DRAWN,
+    EPOCHS,
     LOAD,
     PARAMETERS,
     Parameter,
@@ -68,6 +69,8 @@ class BenchmarkForm(forms.Form):
         help_text="shows how the waiting time grows with the load",
     )
 
+    dry_run = forms.BooleanField(required=False, label="Only count, without a bank")
+
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._offer_engines()
@@ -98,6 +101,7 @@ class BenchmarkForm(forms.Form):
             *site_parameter_names(LOAD),
             *site_parameter_names(DRAWN),
             *site_parameter_names(BANK),
+            *site_parameter_names(EPOCHS),
             "speed",
         ):
             field = self.fields[name]
@@ -177,6 +181,11 @@ class BenchmarkForm(forms.Form):
     @property
     def drawn(self) -> list[Any]:
         return self.group(site_parameter_names(DRAWN))
+
+    @property
+    def epoch_terms(self) -> list[Any]:
+        """The fields of a replay in epochs, but for their number."""
+        return self.group(site_parameter_names(EPOCHS)[1:])
 
     @property
     def size(self) -> list[Any]:

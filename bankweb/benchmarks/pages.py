@@ -25,6 +25,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import post_snippets
 from bankweb.runs.records import FINAL_STATUSES
 from consensus.benchmark.engines import PAXOS, TITLES
+from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import explain_result, explain_unfinished_run, format_latency, number
 from consensus.benchmark.options import build_options
 from consensus.benchmark.parameters import LABELS, format_value, label
@@ -36,6 +37,15 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 DEFAULT_PRESET: Final = "default"
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
+TIME_CHARTS: Final = (
+    ("rate", "Operations per second", "Operations per second"),
+    ("latency", "Latency, ms", "Latency"),
+)
+EPOCH_CHARTS: Final = (
+    ("across", "Across clusters, %", "Transfers across clusters"),
+    ("imbalance", "Busiest cluster above the mean, %", "Load imbalance"),
+)
+"""Each chart has a name in ``benchmark.js``, a heading and a label."""
 KINDS: Final = (
     ("all", "all"),
     ("intra", "within a cluster"),
@@ -64,7 +74,8 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         await asyncio.to_thread(form.is_valid)  # in a thread, because validation reads the uploaded file
         file = await _uploaded_file(request, form)
         plan = file.plan(form.filled_in_values) if file else preview_run(form.filled_in_values)
-        must_show_plan = file.needs_preview if file else form.has_changed_preset
+        is_in_epochs = bool(form.filled_in_values.get("epochs"))  # then no speed was chosen for the user
+        must_show_plan = (file.needs_preview and not is_in_epochs) if file else form.has_changed_preset
         # The button "look" asks for a preview, and "forget" removes the uploaded file.
         is_start_request = not request.POST.keys() & {"look", "forget"}
         if is_start_request and not form.errors and not must_show_plan:
@@ -160,6 +171,8 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         "load": "" if parameters.get("replay") else preview_run(parameters).words,
         "now": describe_progress(progress, measurements, parameters.get("engine", PAXOS)),
         "measurements": measurements[::stride],
+        "epochs": report.table(epochs) if (epochs := (row["result"] or progress).get("epochs")) else None,
+        "charts": EPOCH_CHARTS if parameters.get("epochs") else TIME_CHARTS,
         "beside": await _counterpart_id(row),
         "sentences": await asyncio.to_thread(_explain_outcome, row),
         "kinds": _metrics_by_kind(row["result"]) if row["result"] else [],
@@ -220,7 +233,8 @@ async def compare(request: HttpRequest) -> HttpResponse:
     newest_runs = map(api.summary, await records.newest(RUNS_LISTED_MAX))
     selectable_runs = [run for run in newest_runs if run["throughput_tps"] is not None]
     chosen_ids = chosen_ids or [run["id"] for run in selectable_runs[:2]]
-    rows = [api.detail(row) for row in await records.find_many(chosen_ids) if row.result is not None]
+    rows = [api.detail(row) for row in await records.find_many(chosen_ids)]
+    rows = [row for row in rows if row["throughput_tps"] is not None]  # a dry run has none
     response = render(
         request,
         "compare.html",

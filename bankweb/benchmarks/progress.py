@@ -37,6 +37,8 @@ def describe_progress(
     if not progress:
         system = "the bank" if engine == PAXOS else TITLES[engine]
         return f"Starting {system}, then a short warm-up; measuring begins in some seconds."
+    if epochs := progress.get("epochs"):
+        return f"{progress['ended']:,} of {progress['of']:,} transfers; epoch {len(epochs)} is over."
     text = f"{progress['ended']:,} operations in {progress['seconds']:.1f} s"
     if progress.get("steps", 1) > 1:
         target_rate = progress.get("rate")

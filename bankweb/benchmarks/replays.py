@@ -7,6 +7,8 @@ one file, which is deleted when no benchmark uses it. A run records the file's n
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import hashlib
 import re
 import tempfile
@@ -20,7 +22,7 @@ from bankweb.benchmarks.models import Benchmark
 from bankweb.rest.problems import Problem, invalid
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.length import format_duration, speed_suggestion
-from consensus.text_files.workbooks import from_base64
+from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -38,10 +40,19 @@ def path(name: str) -> Path:
     return Path(settings.BANK_DATA) / FOLDER / name
 
 
+def record_path(benchmark: int) -> Path:
+    """Where a replay in epochs keeps its :class:`~consensus.benchmark.epochs.record.Record`."""
+    return Path(settings.BANK_DATA) / FOLDER / f"epochs-{benchmark}.npz"
+
+
 def store_for_run(text: str, parameters: dict[str, Any] | None = None) -> str:
     """Store a file and return its name. This function does blocking I/O."""
     parameters = parameters or {}
     name, trace = store_and_parse(text, parameters)
+    if epochs := parameters.get("epochs"):  # they run at full speed
+        if epochs > trace.transfers:
+            raise invalid("epochs", f"the file has only {trace.transfers:,} transfers")
+        return name
     # The time limit does not apply to files in Paxos Bank's native format (with numeric accounts), because
     # the first release accepted them at any length.
     is_native_format = not trace.accounts  # accounts are counted only for other formats
@@ -64,7 +75,19 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
             raise invalid("replay", f"there is no file {text} any more")
         path(text).touch()  # so that prune() keeps it
         return text, _parse_trace(path(text), text, parameters or {})
-    data = from_base64(text) or text.encode(errors="replace")
+    return store_data(_from_base64(text) or text.encode(errors="replace"), parameters or {})
+
+
+def _from_base64(text: str) -> bytes | None:
+    """The workbook or the compressed file that ``text`` holds in base64, if any."""
+    with contextlib.suppress(ValueError):  # it is not base64, so it is a table
+        if base64.b64decode(text[:8], validate=True).startswith((ZIP, *COMPRESSED_MAGICS)):
+            return base64.b64decode("".join(text.split()), validate=True)
+    return None
+
+
+def store_data(data: bytes, parameters: dict[str, Any]) -> tuple[str, Trace]:
+    """:func:`store_and_parse` for a file as it comes."""
     name = f"{hashlib.sha256(data).hexdigest()[:16]}.csv"
     stored_path = path(name)
     stored_path.parent.mkdir(parents=True, exist_ok=True)
@@ -72,7 +95,7 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
     try:
         temporary_path.write_bytes(data)
         try:
-            trace = _parse_trace(temporary_path, name, parameters or {})
+            trace = _parse_trace(temporary_path, name, parameters)
         except Problem as problem:
             if "columns" in problem.extra:
                 temporary_path.replace(stored_path)
@@ -89,15 +112,9 @@ def _parse_trace(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
     from consensus.benchmark.replay.table import ColumnsError
     from consensus.benchmark.replay.trace import ParseOptions, prepare
 
-    parse_options = ParseOptions(
-        columns=parameters.get("columns", ""),
-        times=parameters.get("time_format", ""),
-        decimal=parameters.get("decimal", ""),
-        rows=parameters.get("transactions", 0),
-    )
     try:
         with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
-            return prepare(str(file), folder, parse_options)
+            return prepare(str(file), folder, ParseOptions.of(parameters))
     except LoadError as error:
         # The message is written for the command line, so remove the file's path and the dashes of options.
         reason = str(error).removeprefix("replay: ").replace(str(file), "the file").replace("--", "")
@@ -116,6 +133,7 @@ def prune() -> None:
     used_names = set(
         Benchmark.objects.exclude(parameters__replay=None).values_list("parameters__replay", flat=True)
     )
+    used_names |= {record_path(key).name for key in Benchmark.objects.values_list("pk", flat=True)}
     for file in folder.iterdir():
         if file.name not in used_names and time.time() - file.stat().st_mtime > UNUSED_MAX_AGE_S:
             file.unlink(missing_ok=True)

@@ -40,7 +40,8 @@ class Benchmark(Body, kw_only=True):
         about(
             "The latest progress report. `seconds` is the elapsed time. `ended`, `succeeded` and `aborted` "
             "count operations, and `of` is their planned number. `p50_ms` and `p99_ms` are the latencies so "
-            "far; `recent_p50_ms` and `recent_p99_ms` are those since the previous report."
+            "far; `recent_p50_ms` and `recent_p99_ms` are those since the previous report. "
+            "A replay in epochs adds the `epochs` so far, and its `baselines`."
         ),
     ]
     throughput_tps: float | None
@@ -69,13 +70,16 @@ class _BenchmarkRequestBase(RequestBody):
         | None
     ) = None
     sweep: Annotated[bool, about("Measure again at rising rates.")] | None = None
+    dry_run: Annotated[bool, about("With `epochs`: the same placements, counted without a bank.")] | None = (
+        None
+    )
     replay: (
         Annotated[
             str,
             Meta(min_length=1),
             about(
                 "Transfers to replay: CSV text with columns such as time,from,to,amount, "
-                "an .xlsx file in base64, or the name of a stored file."
+                "an .xlsx or a compressed file in base64, or the name of a stored file."
             ),
         ]
         | None

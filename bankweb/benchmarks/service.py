@@ -51,7 +51,8 @@ class Benchmarks(Processes[Benchmark]):
         return self.word, {"bank": row.bank, **row.parameters}
 
     def options(self, row: Benchmark) -> list[str]:
-        return ["bench", *bench_arguments(row.parameters, row.bank), "--json", "--progress"]
+        owners = ["--owners", str(replays.record_path(row.pk))] if row.parameters.get("epochs") else []
+        return ["bench", *bench_arguments(row.parameters, row.bank), *owners, "--json", "--progress"]
 
     def experiment(self, row: Benchmark) -> Experiment | None:
         if row.bank != SHOWN:
@@ -61,6 +62,7 @@ class Benchmarks(Processes[Benchmark]):
     def on_start(self, row: Benchmark) -> None:
         self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts the finished operations
         self._step_offset_s = 0.0
+        replays.record_path(row.pk).unlink(missing_ok=True)  # of a run in a database that was lost
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "begin", "name": row.name})
 
     def on_end(self, row: Benchmark) -> None:
@@ -103,6 +105,8 @@ def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:
         options += ["--replay", str(replays.path(parameters["replay"]))]
     if parameters.get("sweep"):
         options.append("--sweep")
+    if parameters.get("dry_run"):
+        options.append("--dry-run")
     if bank == SHOWN:
         options += ["--bank", str(settings.BANK_DATA)]
     return options

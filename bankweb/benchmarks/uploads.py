@@ -18,6 +18,7 @@ from bankweb.benchmarks.plan import Plan, preview_run
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
+from consensus.benchmark.options import BULK_CLIENTS, EPOCH_BULK
 from consensus.benchmark.parameters import FILE
 from consensus.benchmark.parameters import site_parameter_names as parameter_names
 from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
@@ -132,7 +133,7 @@ class TransferFile:
         return self.is_new and self.speed != 1
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        default_speed = {} if self.speed == 1 else {"speed": float(self.speed)}
+        default_speed = {} if self.speed == 1 or given.get("epochs") else {"speed": float(self.speed)}
         overrides = {name: value for name, value in given.items() if name != "preset"}
         return {
             "name": self.name,
@@ -152,6 +153,23 @@ class TransferFile:
         values["transactions"] = "all of the file"
         if self.trace is None:
             return Plan("The file cannot be replayed yet.", values)
+        if epochs := given.get("epochs"):
+            return Plan(
+                f"The {self.trace.transfers:,} transfers of {self.name} at full speed, in {epochs:,} epochs "
+                "with a redistribution between them.",
+                values
+                | {
+                    "speed": "full",
+                    "bulk": f"{EPOCH_BULK}",
+                    "clients": f"{BULK_CLIENTS}",
+                    "accounts": "enough",
+                },
+            )
+        if not self.trace.times:
+            return Plan(
+                f"The {self.trace.transfers:,} transfers of {self.name} in their order, at full speed.",
+                values,
+            )
         speed = float(given.get("speed") or self.speed)
         length_text = format_duration(self.trace.length_s)
         description = (

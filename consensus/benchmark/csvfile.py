@@ -8,8 +8,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from consensus.benchmark.epochs import report
+
 SCALAR_FIELDS = (
     "throughput_tps",
+    "cross_shard_pct",
     "committed",
     "reads",
     "unknown",
@@ -54,6 +57,9 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
 
 
 def text(result: dict[str, Any]) -> str:
+    """A replay in epochs has a row for each epoch instead."""
+    if "epochs" in result:
+        return table_text(report.tidy_rows(result))
     buffer = io.StringIO()
     writer = csv.writer(buffer, lineterminator="\n")
     writer.writerow(("section", "name", "value"))
@@ -69,11 +75,15 @@ def write_csv(path: str, result: dict[str, Any]) -> None:
     Path(path).write_text(text(result), encoding="utf-8")
 
 
+def table_text(table: Sequence[Mapping[str, Any]], columns: Sequence[str] = ()) -> str:
+    """A tidy table: a line for each row, and a column for each key, or for each of ``columns``."""
+    buffer = io.StringIO()
+    columns = columns or list(dict.fromkeys(key for row in table for key in row))
+    writer = csv.DictWriter(buffer, columns, lineterminator="\n")
+    writer.writeheader()
+    writer.writerows({key: _escape_formula(cell) for key, cell in row.items()} for row in table)
+    return buffer.getvalue()
+
+
 def write_table(path: str, table: Sequence[Mapping[str, Any]]) -> None:
-    """Write a tidy table: a line for each row, and a column for each key."""
-    with Path(path).open("w", encoding="utf-8", newline="") as file:
-        writer = csv.DictWriter(
-            file, list(dict.fromkeys(key for row in table for key in row)), lineterminator="\n"
-        )
-        writer.writeheader()
-        writer.writerows({key: _escape_formula(cell) for key, cell in row.items()} for row in table)
+    Path(path).write_text(table_text(table), encoding="utf-8", newline="")

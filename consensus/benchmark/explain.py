@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from consensus.benchmark import ycsb
 from consensus.benchmark.distribution import HOTSPOT, ZIPF
+from consensus.benchmark.epochs import report
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.trace.narrate import SENTENCES
@@ -20,6 +21,7 @@ from consensus.trace.narrate import SENTENCES
 SHORTFALL_MAX: Final = 0.05
 """The bank counts as overloaded if it misses the requested rate by more than this share."""
 ABORT_SHARE_MIN: Final = 0.01
+HUB_SHARE_MIN: Final = 0.1
 SATURATED_SHARE: Final = 0.9
 PAUSE_S: Final = 0.5
 PAUSE_OPERATIONS: Final = 10
@@ -78,6 +80,11 @@ class Figures:
     @property
     def replay_was_late(self) -> bool:
         return "length_s" in self.replay and self.duration_s > 1.1 * self.planned_s + 1
+
+    @property
+    def has_hub(self) -> bool:
+        payments = int(self.replay.get("busiest_payments") or 0)
+        return not self.bulk and payments >= max(OPERATIONS_MIN, HUB_SHARE_MIN * self.finished_count)
 
     @cached_property
     def pause(self) -> tuple[float, float]:
@@ -139,6 +146,8 @@ class Figures:
             "finished_count": f"{self.finished_count:,}",
             "planned": seconds(self.planned_s),
             "transfers": f"{int(self.replay.get('transfers') or self.finished_count):,}",
+            "hub": str(self.replay.get("busiest_payer")),
+            "hub_share": percent(int(self.replay.get("busiest_payments") or 0) / max(self.finished_count, 1)),
             "committed": f"{self.committed:,}",
             "aborted": f"{self.aborted:,}",
             "aborted_share": percent(self.aborted / decided_transfers if decided_transfers else 0),
@@ -177,6 +186,11 @@ OPENING_SENTENCES: Final = (
     ),
     Sentence(lambda run: not run.answered, "No operation completed in {duration}."),
     Sentence(
+        lambda run: run.replay.get("times") == "",
+        "The file has no times, so its {transfers} transfers were all due at once, and took {duration}: "
+        "{achieved_rate} a second. Most of the latency is time spent in the queue.",
+    ),
+    Sentence(
         lambda run: run.replayed and run.replay_was_late,
         "The {transfers} transfers of the file were scheduled over {planned}, but took {duration}: "
         "the queue grew, so most of the latency is time spent in the queue.",
@@ -212,6 +226,11 @@ FURTHER_SENTENCES: Final = (
     Sentence(
         lambda run: run.aborted >= ABORT_SHARE_MIN * max(1, run.committed + run.aborted),
         "{aborted} transfers ({aborted_share}) moved no money: {abort_reasons}.",
+    ),
+    Sentence(
+        lambda run: run.has_hub,
+        "Account {hub} pays {hub_share} of the transfers, and single transfers from one account wait for "
+        "each other. With --bulk 1000 they go together.",
     ),
     Sentence(lambda run: run.refused > 0, "{refused} were refused: {refusal_reasons}."),
     Sentence(
@@ -252,6 +271,12 @@ FURTHER_SENTENCES: Final = (
 
 def explain_result(result: Mapping[str, Any]) -> list[str]:
     figures = Figures(result)
+    if "epochs" in result:
+        problems = (OPENING_SENTENCES[0], FURTHER_SENTENCES[0])  # a failed check, and aborts
+        texts = [
+            each.text.format_map(figures.placeholder_values()) for each in problems if each.applies(figures)
+        ]
+        return [*texts, *report.sentences(result), *result["notes"]]
     first_sentence = next(sentence for sentence in OPENING_SENTENCES if sentence.applies(figures))
     further_sentences = [sentence for sentence in FURTHER_SENTENCES if sentence.applies(figures)]
     placeholders = figures.placeholder_values()

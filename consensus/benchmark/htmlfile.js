@@ -3,7 +3,9 @@
 (() => {
   const result = JSON.parse(document.getElementById("result").textContent);
   const dark = matchMedia("(prefers-color-scheme: dark)");
-  const settings = { responsive: true, displaylogo: false, toImageButtonOptions: { format: "png", scale: 2 } };
+  const settings = {
+    responsive: true, displaylogo: false, showSendToCloud: false, toImageButtonOptions: { format: "png", scale: 2 },
+  };
 
   function hues() {
     return dark.matches ? ["#3fa4e0", "#f08a3c", "#2fc79b", "#dd96be"] : ["#0072b2", "#d55e00", "#009e73", "#b8578f"];
@@ -63,7 +65,23 @@
       { title: { text: "operations done per second" }, rangemode: "tozero" }, { title: { text: "ms" } })];
   }
 
-  const charts = { timeline, distribution, kinds, sweep };
+  function epochs() {
+    const x = result.epochs.map((epoch) => epoch.epoch);
+    const of = (key) => result.epochs.map((epoch) => epoch[key]);
+    const hovertemplate = "epoch %{x}: %{y:.1f} %";
+    const edge = { line: { width: 0 }, hoverinfo: "skip" };
+    const baselines = result.baselines.map(({ name, cross_shard_pct: y }, i) => (
+      { x, y, name, hovertemplate, mode: "lines", line: { color: "#7d8794", dash: ["dash", "dashdot", "dot"][i] } }));
+    return [[
+      lines(x, of("predicted_low_pct"), "", "", { ...edge, showlegend: false }),
+      lines(x, of("predicted_high_pct"), "predicted range", "", { ...edge, fill: "tonexty", fillcolor: "#3fa4e033" }),
+      ...baselines,
+      lines(x, of("cross_shard_pct"), "this bank", hues()[0], { mode: "lines+markers", hovertemplate }),
+    ], layout("Transfers across clusters, before any plan saw them",
+      { title: { text: "epoch" }, dtick: Math.ceil(x.length / 20) }, { title: { text: "%" } })];
+  }
+
+  const charts = { timeline, distribution, kinds, sweep, epochs };
   function draw() {
     for (const root of document.querySelectorAll("[data-chart]")) {
       globalThis.Plotly.react(root, ...charts[root.dataset.chart](), settings);

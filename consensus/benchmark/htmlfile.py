@@ -14,6 +14,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
 
+from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import explain_result
 from consensus.benchmark.parameters import format_value, label
 from consensus.text_files import templates
@@ -40,6 +41,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
         now=datetime.datetime.now(datetime.UTC),
         sentences=list(explain_result(result)),
         kinds=[(KINDS.get(kind, kind.replace("_", " ")), metrics) for kind, metrics in by_kind.items()],
+        epochs=report.table(result["epochs"]) if "epochs" in result else None,
         latencies=LATENCIES,
         timeline=_timeline(result),
         facts={"began": about.get("began"), "version": about.get("commit"), **about.get("machine", {})},

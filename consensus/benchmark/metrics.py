@@ -296,8 +296,10 @@ class RunMetrics:
         """
         inverse_duration = 1 / duration_s if duration_s > 0 else 0.0
         transfers = self.finished_count - self.reads.succeeded - self.reads_refused
+        answered = self.intra.latency.count + self.cross.latency.count
         return {
             "throughput_tps": round((self.committed + self.reads.succeeded) * inverse_duration, 1),
+            "cross_shard_pct": round(100 * self.cross.latency.count / answered, 2) if answered else None,
             "committed": self.committed,
             "reads": self.reads.succeeded,
             "aborted": dict(self.aborted),

@@ -37,6 +37,9 @@ ANYBODY: Final = POPULATIONS[0]
 BULK_CLIENTS: Final = 2
 """The default number of clients that send bulk calls: while one call ends, the next keeps the bank busy."""
 
+EPOCH_BULK: Final = 20_000
+"""A replay in epochs sends bulk calls by default, since single transfers from one hub wait for each other."""
+
 SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
 """The rates of a sweep (a series of runs at rising rates), as shares of the maximum throughput."""
 
@@ -144,7 +147,9 @@ def build_options(given: Mapping[str, Any]) -> BenchOptions:
     if given.get("duration") is not None and given.get("transactions") is None:
         # Clear the preset's number of operations, which would take precedence over the user's duration.
         values["transactions"] = 0
-    if given.get("bulk") and given.get("clients") is None:
+    if given.get("epochs") and given.get("bulk") is None:
+        values["bulk"] = min(EPOCH_BULK, BULK_IN_FLIGHT_MAX // max(given.get("clients") or 1, 1))
+    if values.get("bulk") and given.get("clients") is None:
         values["clients"] = max(BULK_CLIENTS, values.get("generators", 1), values.get("connections", 0))
     if given.get("sweep") and given.get("rate") is None:
         # A sweep first measures the maximum throughput, with no rate limit, and derives its rates from that.

@@ -63,6 +63,7 @@ LOAD: Final = "load"  # how much is sent
 DRAWN: Final = "drawn"  # how operations are chosen
 BANK: Final = "bank"  # the size of a private bank
 FILE: Final = "file"  # how a file of transfers is read
+EPOCHS: Final = "epochs"  # how accounts are placed between the epochs of a replay
 
 
 class Parameter(NamedTuple):
@@ -73,7 +74,7 @@ class Parameter(NamedTuple):
         least, most: the bounds of a number; for a string, ``most`` is the maximum length.
         zero_means: the text that is shown for 0 or an empty string, if that value has a special meaning.
         field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if that class lacks it.
-        group: one of the four groups above; empty for the parameters ``preset`` and ``engine``.
+        group: one of the groups above; empty for the parameters ``preset`` and ``engine``.
         at_site: whether the Django site offers it. The command offers every parameter.
     """
 
@@ -376,6 +377,74 @@ PARAMETERS: Final = (
         zero_means="recognised",
         group=FILE,
     ),
+    Parameter(
+        "zero_values",
+        str,
+        "",
+        "Its rows of value 0",
+        "whether rows of value 0, such as calls of contracts, are skipped or count as transfers of 1",
+        choices=("skip", "count"),
+        zero_means="skip",
+        group=FILE,
+    ),
+    Parameter(
+        "epochs",
+        int,
+        0,
+        "Epochs",
+        "replay the file in this many equal parts, with a redistribution between them",
+        most=1_000,
+        zero_means="none",
+        group=EPOCHS,
+    ),
+    Parameter(
+        "placement",
+        str,
+        "ours",
+        "Placement",
+        "what places the accounts between epochs",
+        choices=("ours", "hash", "ranges", "metis", "mtkahypar"),
+        group=EPOCHS,
+    ),
+    Parameter(
+        "newcomers",
+        str,
+        "",
+        "New accounts open",
+        "beside their first partner, or anywhere: by hash, or in their range",
+        choices=("beside", "anywhere"),
+        zero_means="beside, except under hash and ranges",
+        group=EPOCHS,
+    ),
+    Parameter(
+        "move_price",
+        float,
+        1.0,
+        "Price of a move",
+        "transfers across clusters that a move must save",
+        most=1e6,
+        group=EPOCHS,
+    ),
+    Parameter(
+        "max_moves",
+        int,
+        0,
+        "Most moves",
+        "the most moves between two epochs",
+        most=10**9,
+        zero_means="no limit",
+        group=EPOCHS,
+    ),
+    Parameter(
+        "load_slack",
+        float,
+        5.0,
+        "Load above the mean, %",
+        "percent by which a plan may load a cluster above the mean",
+        most=10_000,
+        group=EPOCHS,
+    ),
+    Parameter("fade", float, 0.6, "Fading", "weight of an epoch, relative to the next", most=1, group=EPOCHS),
 )
 """All parameters, in the order used by the form and the command's help.
 

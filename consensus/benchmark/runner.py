@@ -19,6 +19,7 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor.audit import audit
 
 PROGRESS_S: Final = 0.5
+STATUS_TIMEOUT_S: Final = 3.0
 BOTTLENECK_CPU_SHARE: Final = 0.9
 """A generator that used more than this share of a core may have limited the throughput."""
 
@@ -56,7 +57,7 @@ async def run_bench(
         metrics, windows = await _run_unless_engine_fails(measurement, engine.ended)
     else:
         measure = _measure_in_this_process if options.generators == 1 else _measure_in_child_processes
-        async with _delayed_links(topology, secret, options):
+        async with delayed_links(topology, secret, options):
             metrics, windows = await measure(topology, secret, options, progress)
     duration_s = max(window.ended_s for window in windows) - min(window.began_s for window in windows)
     if progress is not None:
@@ -66,7 +67,7 @@ async def run_bench(
         audit_result = await engine.audit()
     else:
         async with AdminClient(topology, secret) as admin:
-            audit_result = await audit(admin)
+            audit_result = await final_checks(admin)
     return {
         **metrics.report(duration_s),
         "longest_without_success_ms": round(max(window.stalled_s for window in windows) * 1e3, 1),
@@ -76,8 +77,25 @@ async def run_bench(
     }
 
 
+async def final_checks(admin: AdminClient) -> dict[str, Any]:
+    """The audit, among the nodes that are up. A node that is down is named, and is no disagreement."""
+    statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
+    up = {node for node, status in statuses.items() if status.get("state", "up") == "up"}
+    down = [node for node in admin.topology.nodes if node not in up]
+    checks = await audit(admin, without=down)
+    if not down:
+        return checks
+    checks["audit"]["down"] = down
+    if checks["audit"]["total"] is None:  # a cluster has no majority, so the money could not be counted
+        checks["conserved"] = None
+    if not checks["audit"]["clusters"]:
+        checks["replicas_agree"] = None
+    nodes = f"Node {down[0]} was" if len(down) == 1 else f"Nodes {', '.join(map(str, down))} were"
+    return {**checks, "notes": [f"{nodes} down, and left out of the comparison of replicas."]}
+
+
 @asynccontextmanager
-async def _delayed_links(topology: Topology, secret: str, options: BenchOptions) -> AsyncIterator[None]:
+async def delayed_links(topology: Topology, secret: str, options: BenchOptions) -> AsyncIterator[None]:
     """Delay the messages between nodes as ``options`` ask, in place of any fault that those links had."""
     delays_ms = {
         (sender, receiver): delay_ms

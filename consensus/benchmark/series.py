@@ -11,6 +11,14 @@ from typing import Any, Final
 from consensus.benchmark.parameters import BY_NAME, PARAMETERS
 
 FIGURES: Final = {"throughput_tps": "operations per second", "p50_ms": "p50, ms", "p99_ms": "p99, ms"}
+EPOCH_FIGURES: Final = {
+    "cross_shard_pct": "across, %",
+    "load_imbalance_pct": "imbalance, %",
+    "moves": "moves",
+    "throughput_tps": "per second",
+    "throughput_with_moves_tps": "with the moves' time",
+}
+"""Of replays in epochs. All are from the second epoch on."""
 HUES: Final = ("#0072b2", "#d55e00", "#009e73", "#b8578f", "#56b4e9", "#b87d00")
 _NAMES: Final = {parameter.field: parameter.name for parameter in PARAMETERS if parameter.field}
 Row = dict[str, Any]
@@ -26,6 +34,7 @@ def rows_of(result: Mapping[str, Any], round_number: int, varied: dict[str, Any]
     counts |= {name: sum(result[name].values()) for name in ("aborted", "refused")}
     run = {
         **varied, "round": round_number, "sweep_step": 0, "throughput_tps": result["throughput_tps"],
+        "cross_shard_pct": result.get("cross_shard_pct"), **result.get("summary", {}),
         **{f"{name}_ms": value for name, value in result["latency_ms"].items()}, **counts,
         "conserved": result["conserved"], "replicas_agree": result["replicas_agree"],
         **parameters | varied, **{name: about[name] for name in ("began", "version", "commit")},
@@ -40,14 +49,22 @@ def rows_of(result: Mapping[str, Any], round_number: int, varied: dict[str, Any]
     return [run, *steps]
 
 
+def figures_of(rows: Sequence[Row]) -> dict[str, str]:
+    """The headings of the figures to show, by column."""
+    if "moves" not in rows[0]:
+        return FIGURES
+    return {name: heading for name, heading in EPOCH_FIGURES.items() if rows[0][name] is not None}
+
+
 def points(rows: Sequence[Row], varied: Sequence[str]) -> dict[tuple[Any, ...], dict[str, list[float]]]:
-    """For each combination of the varied values, what each of :data:`FIGURES` was in each round."""
+    """For each combination of the varied values, what each figure was in each round."""
     found: dict[tuple[Any, ...], dict[str, list[float]]] = {}
+    names = figures_of(rows)
     for row in rows:
         if not row["sweep_step"]:
-            figures = found.setdefault(tuple(row[name] for name in varied), {name: [] for name in FIGURES})
+            figures = found.setdefault(tuple(row[name] for name in varied), {name: [] for name in names})
             for name, values in figures.items():
-                if row[name] is not None:
+                if row.get(name) is not None:
                     values.append(row[name])
     return found
 
@@ -61,10 +78,11 @@ def chart(rows: Sequence[Row], varied: Sequence[str]) -> str:
         line = ", ".join(f"{name} {value}" for name, value in zip(varied[1:], others, strict=True))
         by_line.setdefault(line, {})[x] = figures
     is_number = BY_NAME[varied[0]].is_number
-    figure = make_subplots(1, len(FIGURES), subplot_titles=list(FIGURES.values()))
+    headings = figures_of(rows)
+    figure = make_subplots(1, len(headings), subplot_titles=list(headings.values()))
     for index, (line, by_x) in enumerate(by_line.items()):
         style = {"name": escape(line), "legendgroup": line, "marker_color": HUES[index % len(HUES)], "row": 1}
-        for column, name in enumerate(FIGURES, 1):
+        for column, name in enumerate(headings, 1):
             spread = {x: by_x[x][name] for x in (sorted(by_x) if is_number else by_x) if by_x[x][name]}
             figure.add_scatter(
                 x=list(spread), y=[median(values) for values in spread.values()],
@@ -95,13 +113,13 @@ def chart(rows: Sequence[Row], varied: Sequence[str]) -> str:
         title=f"Paxos Bank by {' and '.join(varied)}: median and range of {rounds} round{'s' * (rounds > 1)}",
         template="plotly_white", font_size=15, margin_b=90 + 18 * len(conditions),
     )  # fmt: skip
-    return str(figure.to_html(config={"displaylogo": False}, default_height="96vh"))
+    return str(figure.to_html(config={"displaylogo": False, "showSendToCloud": False}, default_height="96vh"))
 
 
 def _conditions(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:
     first = rows[0]
     names = [name for name in (*BY_NAME, "population", "replay") if name in first and name not in varied]
-    values = {name: dict.fromkeys(row[name] for row in rows if not row["sweep_step"]) for name in names}
+    values = {name: dict.fromkeys(row.get(name) for row in rows if not row["sweep_step"]) for name in names}
     where = "Version {version} {commit}, {began}. {processor}, {cores} cores, {memory_gb} GB, {system}"
     return [
         f"{where.format_map(first)}, Python {first['python']}.",

@@ -47,6 +47,12 @@ class OperationSource(Protocol):
         """Draw a transfer, as (payer, -amount, payee, amount)."""
 
 
+def retry_pause_s(attempts: int, jitter_rng: random.Random) -> float:
+    doublings = min(attempts - 1, 8)  # further doublings would make no difference
+    # Jitter prevents the same transfers from colliding again.
+    return min(RETRY_PAUSE_S * (1 << doublings), RETRY_PAUSE_MAX_S) * jitter_rng.uniform(0.5, 1.5)
+
+
 class Run(Protocol):
     """The state that the streams of a run share. Once it is ``stopping``, clients start no operation."""
 
@@ -224,10 +230,7 @@ class Client:
         if not self._age_us:
             # This is the first retry, so work out when the first attempt was sent.
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)
-        doublings = min(self._attempts - 1, 8)  # further doublings would make no difference
-        pause_s = min(RETRY_PAUSE_S * (1 << doublings), RETRY_PAUSE_MAX_S)
-        # Jitter prevents the same transfers from colliding again.
-        asyncio.get_running_loop().call_later(pause_s * stream.jitter_rng.uniform(0.5, 1.5), self._retry)
+        asyncio.get_running_loop().call_later(retry_pause_s(self._attempts, stream.jitter_rng), self._retry)
 
     def _retry(self) -> None:
         stream = self._stream

@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import datetime
 import os
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -18,11 +19,13 @@ from consensus.benchmark import machine
 from consensus.benchmark.csvfile import write_csv
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, PAXOS
+from consensus.benchmark.epochs.options import USERS
 from consensus.benchmark.explain import explain_result
 from consensus.benchmark.htmlfile import write_html
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import BANK, BY_NAME, PARAMETERS
 from consensus.benchmark.population import Population
+from consensus.benchmark.replay.name_book import NameBook, incarnation_of
 from consensus.benchmark.runner import Engine, Progress, run_bench
 from consensus.benchmark.ycsb_file import read_property_file
 from consensus.cli import against_floor as floor
@@ -47,6 +50,7 @@ from consensus.cli.command import (
 from consensus.cli.harness import check_rounds
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import TOKEN_VARIABLE, site_backend
+from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor.experiment_lock import claimed
@@ -65,6 +69,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         if parameter.group != BANK:  # add_sizes() below adds the options for the bank's size
             if parameter.name == "engine":
                 parameter = parameter._replace(choices=bench_engines.CHOICES)
+            if parameter.name == "placement":
+                choices = f"{', '.join(parameter.choices)}, command:PROGRAM or python:FILE:FUNCTION"
+                parser.add_argument(
+                    parameter.flag, metavar="NAME", help=f"{parameter.hint}: {choices} (ours)"
+                )
+                continue
             sets_run_length = parameter.name in ("transactions", "duration")
             add_parameter(run_length_group if sets_run_length else parser, parameter)
     parser.set_defaults(engine=PAXOS)
@@ -100,6 +110,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _add_file_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--replay", metavar="FILE", default="", help="replay the transfers of a file at their recorded times"
+    )
+    parser.add_argument(
+        "--dry-run", action="store_true", help="with --epochs: the same placements, counted without a bank"
+    )
+    parser.add_argument("--names", metavar="FILE", default="", help="write the account of each name as CSV")
+    parser.add_argument(
+        "--owners", metavar="FILE", default="", help="write each name's cluster in each epoch, as .npz"
     )
     parser.add_argument(
         "--workload", metavar="FILE", default="", help="run a YCSB property file (workloada …)"
@@ -154,15 +171,15 @@ async def _main(options: dict[str, Any]) -> int:
             if options[name]:
                 to_stderr(f"bench: --{name} has no effect with --against-floor")
         return await _against_floor(options)
-    for name in ("csv", "html"):
-        require_writable(f"--{name}", options[name], options["replay"], options["workload"])
+    for name in ("csv", "html", "names", "owners"):
+        require_writable(f"--{name}", options.get(name), options["replay"], options["workload"])
     if options.get("vary"):
-        return await bench_series.run_series(options, _check_run, _measure)
+        return await bench_series.run_series(options, _check_run, measure)
     options = with_workload(options)
     if options["site"]:
         _checked_load(options)
         return await _measure_via_site(options)
-    return deliver_result(options, await _measure(options | {"workload": ""}))
+    return deliver_result(options, await measure(options | {"workload": ""}))
 
 
 def _checked_load(options: dict[str, Any]) -> BenchOptions:
@@ -188,17 +205,37 @@ def _check_run(options: dict[str, Any]) -> None:
         Population(topology_file.generate(**adjusted), bench)
 
 
-async def _measure(options: dict[str, Any]) -> dict[str, Any]:
+async def measure(options: dict[str, Any]) -> dict[str, Any]:
     options = with_workload(options)
     bench = _checked_load(options)
     existing_bank = running_bank(options["bank"]) if options["bank"] else None
-    if existing_bank:
-        topology, _ = existing_bank
-        accounts = topology.accounts
-    else:
-        accounts = bench_replay.accounts_of(options)
-    with bench_replay.prepare_trace(options, accounts) as trace:
-        return await _measure_locally(options, bench, trace, existing_bank)
+    # The lock keeps other benchmarks and scenarios away from the bank, and from its names, during the run.
+    lock_info = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
+    async with claimed(Path(options["bank"]), lock_info, to_stderr) if existing_bank else nullcontext():
+        began_at = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
+        if options.get("epochs"):
+            from consensus.cli import bench_epochs  # loads NumPy
+
+            result = await bench_epochs.measure(options, bench, existing_bank)
+        else:
+            accounts = existing_bank[0].accounts if existing_bank else bench_replay.accounts_of(options)
+            book = await _name_book(options, *existing_bank) if existing_bank and bench.replay else None
+            with bench_replay.prepare_trace(options, accounts, book) as trace:
+                result = await _measure_locally(options, bench, trace, existing_bank)
+    result["parameters"] |= {"engine": options["engine"], "preset": options["preset"]}
+    result["explanation"] = explain_result(result)
+    result["about"] = {
+        "began": began_at,
+        "version": project.version(),
+        "commit": machine.commit(),
+        "machine": machine.facts(),
+    }
+    return result
+
+
+async def _name_book(options: dict[str, Any], topology: Topology, secret: str) -> NameBook:
+    async with AdminClient(topology, secret) as admin:
+        return NameBook(Path(options["bank"]), await incarnation_of(admin))
 
 
 async def _measure_locally(
@@ -207,16 +244,12 @@ async def _measure_locally(
     trace: Trace | None,
     existing_bank: tuple[Topology, str] | None,
 ) -> dict[str, Any]:
-    began_at = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
     on_progress: Progress = JsonProgressPrinter() if options["progress"] else print_progress
     bench_with_trace = bench_replay.with_trace(bench, trace)
     if existing_bank is not None:
         topology, secret = existing_bank
         bench_replay.check_bank(trace, topology)
-        # The lock keeps other benchmarks and scenarios away from the bank during the run.
-        lock_info = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
-        async with claimed(Path(options["bank"]), lock_info, to_stderr):
-            result = await measure_load(topology, secret, bench_with_trace, on_progress, options["sweep"])
+        result = await measure_load(topology, secret, bench_with_trace, on_progress, options["sweep"])
     else:
         requested_sizes = {
             **{name: options[name] for name in DEFAULT_BANK_SIZES},
@@ -224,29 +257,15 @@ async def _measure_locally(
         }
         topology = topology_of(**bench_engines.adjust_sizes(options["engine"], requested_sizes))
         result = await _start_and_measure(options, topology, bench_with_trace, on_progress)
-    sizes = {
-        "clusters": len(topology.clusters),
-        "nodes": len(topology.clusters[0].members),
-        "accounts": topology.accounts,
-        "balance": topology.initial_balance,
-    }
-    parameters = {
-        **sizes,
+    result["parameters"] = {
+        **bench_replay.sizes_of(topology),
         **msgspec.to_builtins(bench),
-        "engine": options["engine"],
-        "preset": options["preset"],
+        "connections": bench_engines.connections(options["engine"], topology, bench),
     }
-    parameters["connections"] = bench_engines.connections(options["engine"], topology, bench)
-    result["parameters"] = parameters
     if trace is not None:
         result["replay"] = bench_replay.outcome(trace, result, bench.speed)
-    result["explanation"] = explain_result(result)
-    result["about"] = {
-        "began": began_at,
-        "version": project.version(),
-        "commit": machine.commit(),
-        "machine": machine.facts(),
-    }
+        if remarks := bench_replay.remarks(trace, result, topology):
+            result["notes"] = [*result.get("notes", ()), *remarks]
     return result
 
 
@@ -307,7 +326,7 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
     if options["bank"]:
         raise UsageError("--bank: the site loads its own bank; leave out --bank or --site")
     request = {
-        parameter.name: options[parameter.name]
+        parameter.name: options.get(parameter.name)
         for parameter in PARAMETERS
         if parameter.group != BANK and parameter.name != "engine"
     }
@@ -315,6 +334,8 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
     for name in request:
         if not BY_NAME[name].at_site:
             raise UsageError(f"{BY_NAME[name].flag}: cannot be combined with --site; leave out one of them")
+    if str(request.get("placement")).startswith(USERS):
+        raise UsageError("--placement: a site does not run your program; use --bank in place of --site")
     request |= bench_replay.request_fields(options)
     if options["sweep"]:
         request["sweep"] = True
@@ -373,6 +394,7 @@ async def measure_load(
             {
                 "rate": rate,
                 "throughput_tps": step_result["throughput_tps"],
+                "cross_shard_pct": step_result["cross_shard_pct"],
                 **{name: latency[name] for name in ("p50", "p95", "p99")},
             }
         )
@@ -386,7 +408,7 @@ async def measure_load(
             else:
                 result[name] = True
         if "notes" in step_result:  # append them, without duplicates
-            result["notes"] = list(dict.fromkeys([*result["notes"], *step_result["notes"]]))
+            result["notes"] = list(dict.fromkeys([*result.get("notes", ()), *step_result["notes"]]))
     return {**result, "sweep": sweep_rows}
 
 

@@ -8,6 +8,7 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
+from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import explain_result
 from consensus.benchmark.metrics import Latencies, RunMetrics
 from consensus.benchmark.runner import Progress
@@ -30,7 +31,7 @@ class JsonProgressPrinter:
     """
 
     def __init__(self) -> None:
-        self.step: dict[str, float] = {}  # in a sweep, further fields of each line
+        self.step: dict[str, Any] = {}  # in a sweep or in epochs, further fields of each line
         self._previous_histogram: dict[int, int] = {}
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
@@ -70,10 +71,13 @@ def next_step(on_progress: Progress, step: int, steps: int, rate: float) -> None
 
 
 def show_result(console: Console, result: dict[str, Any]) -> None:
+    if "epochs" in result:
+        _show_epochs(console, result)
+        return
     parameters = result["parameters"]
     connections = parameters["connections"]
     for sentence in explain_result(result):
-        console.print(sentence, highlight=False, soft_wrap=True)
+        console.print(sentence, highlight=False, markup=False, soft_wrap=True)
     console.print(
         f"{parameters['clients']} clients on {connections} connection{'' if connections == 1 else 's'}, "
         f"{parameters['clusters']} clusters of {parameters['nodes']} nodes, {result['duration_s']:g} s"
@@ -84,6 +88,21 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
     if result.get("sweep"):
         console.print(_sweep_table(result["sweep"]))
     _show_outcomes(console, result)
+
+
+def _show_epochs(console: Console, result: dict[str, Any]) -> None:
+    headings, rows = report.table(result["epochs"])
+    table = Table(box=None, header_style="bold")
+    for heading in headings:
+        table.add_column(heading, justify="right")
+    for row in rows:
+        table.add_row(*row)
+    console.print(table)
+    for sentence in explain_result(result):
+        console.print(sentence, highlight=False, markup=False, soft_wrap=True)
+    if not result["parameters"]["dry_run"]:
+        console.print(f"committed {result['committed']:,} of {result['replay']['transfers']:,}")
+        _show_checks(console, result)
 
 
 def _latency_table(result: dict[str, Any]) -> Table:
@@ -144,6 +163,10 @@ def _show_outcomes(console: Console, result: dict[str, Any]) -> None:
         f"transfers {result['transfers']:,} in {result['attempts']:,} attempts; longest time of a client "
         f"without success {result['longest_without_success_ms']:,.0f} ms"
     )
+    _show_checks(console, result)
+
+
+def _show_checks(console: Console, result: dict[str, Any]) -> None:
     console.print(
         f"conserved: {format_check_result(result['conserved'])}, "
         f"replicas agree: {format_check_result(result['replicas_agree'])}"

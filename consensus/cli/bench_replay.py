@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from consensus.benchmark.csvfile import table_text
+from consensus.benchmark.epochs.options import EpochOptions, misplaced_parameter
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
 from consensus.benchmark.parameters import BY_NAME, FILE, site_parameter_names
 from consensus.benchmark.replay.length import describe_length
+from consensus.benchmark.replay.name_book import NameBook
 from consensus.benchmark.replay.text import open_text
 from consensus.cli.command import UsageError
 from consensus.protocol.topology import Topology
-from consensus.spreadsheets import repair_legacy_encoding
+from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, repair_legacy_encoding
 from consensus.supervisor.temporary_bank import to_stderr
-from consensus.text_files import DECOMPRESSION_ERRORS
+from consensus.text_files import DECOMPRESSION_ERRORS, read_start
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -30,35 +35,61 @@ UNIT_NAMES: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}  # by 
 
 
 def check(options: dict[str, Any]) -> None:
+    if misplaced := misplaced_parameter(options):
+        name, reason = misplaced
+        raise UsageError(f"--{name.replace('_', '-')}: {reason.replace('with epochs', 'with --epochs')}")
+    if options.get("epochs"):
+        EpochOptions.of(options)
+    if options.get("dry_run") and (options["bank"] or options["site"]):
+        raise UsageError("--dry-run: needs no bank; leave out --bank and --site")
+    for name, needed in (("names", "replay"), ("owners", "epochs")):
+        if options.get(name) and (not options[needed] or options["site"] or options["vary"]):
+            raise UsageError(f"--{name}: goes with --{needed}, and with neither --site nor --vary")
     if options["replay"]:
         return
     for name in site_parameter_names(FILE):
-        if options[name]:
+        if options.get(name):
             raise UsageError(f"{BY_NAME[name].flag}: goes with --replay only")
 
 
 @contextmanager
-def prepare_trace(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
+def prepare_trace(
+    options: dict[str, Any], accounts: int, book: NameBook | None = None
+) -> Iterator[Trace | None]:
+    """``book`` has the names of a running bank with so many ``accounts``, and gets the new ones."""
     if not options["replay"]:
         yield None
         return
     # Imported here, since other loads do not need NumPy.
     from consensus.benchmark.replay.trace import ParseOptions, prepare
 
-    parse_options = ParseOptions(
-        options["columns"] or "",
-        options["time_format"] or "",
-        options["decimal"] or "",
-        options["transactions"] or 0,
-    )
+    named: dict[str, int] = {}
+
+    def numbering(names: list[str]) -> Sequence[int]:
+        numbers = book.number(names, accounts) if book else range(1, len(names) + 1)
+        named.update(zip(names, numbers, strict=True))
+        return numbers
+
     with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
-        path = options["replay"]
+        needs_names = book is not None or options.get("names")
         trace = prepare(
-            path, folder, parse_options, accounts, lambda rows: to_stderr(f"  read {rows:,} transfers")
+            options["replay"],
+            folder,
+            ParseOptions.of(options),
+            accounts,
+            print_rows_read,
+            numbering if needs_names else None,
         )
-        for line in describe_trace(trace, options["speed"] or BY_NAME["speed"].default):
+        if options.get("names"):
+            table = [{"name": name, "account": account} for name, account in named.items()]
+            Path(options["names"]).write_text(table_text(table, ("name", "account")), encoding="utf-8")
+        for line in describe_trace(trace, options["speed"] or BY_NAME["speed"].default, book is not None):
             to_stderr(line)
         yield trace
+
+
+def print_rows_read(rows: int) -> None:
+    to_stderr(f"  read {rows:,} transfers")
 
 
 def request_fields(options: dict[str, Any]) -> dict[str, Any]:
@@ -69,6 +100,9 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
             text = repair_legacy_encoding(file.read(SITE_BYTES_MAX))
         except DECOMPRESSION_ERRORS as error:
             raise UsageError(f"--replay: {options['replay']} cannot be read: {error}") from error
+    if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS_BYTES:
+        data = read_start(Path(options["replay"]), SITE_BYTES_MAX)
+        text = base64.b64encode(data).decode() if data.startswith((ZIP, *COMPRESSED_MAGICS)) else text
     if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS_BYTES:
         raise UsageError(
             f"--replay: a site takes files of up to {SITE_BYTES_MAX >> 20} MB; replay a part of this one, or "
@@ -96,6 +130,15 @@ def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
     return {"accounts": max(accounts, trace.highest), "balance": max(balance, trace.balance)}
 
 
+def sizes_of(topology: Topology) -> dict[str, int]:
+    return {
+        "clusters": len(topology.clusters),
+        "nodes": len(topology.clusters[0].members),
+        "accounts": topology.accounts,
+        "balance": topology.initial_balance,
+    }
+
+
 def check_bank(trace: Trace | None, topology: Topology) -> None:
     if trace is None:
         return
@@ -104,6 +147,10 @@ def check_bank(trace: Trace | None, topology: Topology) -> None:
             f"--replay: the trace has accounts up to {trace.highest:,}, the bank {topology.accounts:,}; "
             "replay it on a private bank, without --bank"
         )
+    warn_of_balances(trace, topology)
+
+
+def warn_of_balances(trace: Trace, topology: Topology) -> None:
     if trace.balance > topology.initial_balance:
         to_stderr(
             f"warning: a payer needs up to {trace.balance:,} and accounts began with "
@@ -125,7 +172,31 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
     }
 
 
-def describe_trace(trace: Trace, speed: float) -> list[str]:
+def remarks(trace: Trace, result: dict[str, Any], topology: Topology) -> list[str]:
+    cluster = topology.initial_owner(trace.lowest)
+    is_in_one_range = len(topology.clusters) > 1 and cluster == topology.initial_owner(trace.highest)
+    if not is_in_one_range or result["cross_shard_pct"]:
+        return []
+    remark = (
+        f"All accounts of the file, {trace.lowest:,} to {trace.highest:,}, lie in one cluster: only cluster "
+        f"{cluster} worked, and no transfer crossed. With --epochs, the bank spreads them."
+    )
+    return [remark]
+
+
+def describe_trace(trace: Trace, speed: float, has_book: bool = False) -> list[str]:
+    lines = [
+        *describe_reading(trace),
+        "  first: " + ", ".join(f"{payer} to {payee}: {amount}" for payer, payee, amount in trace.first),
+    ]
+    if trace.numbered and not has_book:
+        lines.append(f"  accounts: numbered 1 to {trace.accounts:,} in the order of their first appearance")
+    elif trace.numbered:
+        lines.append(f"  accounts: {trace.accounts:,} names; those of earlier files keep their numbers")
+    return [*lines, f"  {describe_length(trace.length_s, speed)}"] if trace.times else lines
+
+
+def describe_reading(trace: Trace) -> list[str]:
     columns = trace.columns
     unit = UNIT_NAMES.get(trace.power, f"units of 1e{-trace.power}")
     column_mapping = ", ".join(f"{field}={columns[field]}" for field in TRANSFER_FIELDS if field in columns)
@@ -133,13 +204,12 @@ def describe_trace(trace: Trace, speed: float) -> list[str]:
         f"{trace.source}: {trace.transfers:,} transfers",
         f"  columns: {', '.join(trace.names)}",
         f"  read as: {column_mapping}",
-        f"  amounts in {unit}, times in {trace.times}",
-        "  first: " + ", ".join(f"{payer} to {payee}: {amount}" for payer, payee, amount in trace.first),
+        f"  amounts in {unit}" + (f", times in {trace.times}" if trace.times else ""),
     ]
-    if trace.numbered:
-        lines.append(f"  accounts: numbered 1 to {trace.accounts:,} in the order of their first appearance")
     if "amount" not in columns:
         lines.append("  no column of amounts: each transfer moves 1")
+    if "time" not in columns:
+        lines.append("  no column of times: the transfers are sent in the file's order, at full speed")
     if trace.clock:  # the name of a separate column with the time of day
         lines.append(f"  times of day: {trace.clock}")
     if trace.reversed:  # payer and payee were swapped, as for cash deposits
@@ -149,6 +219,8 @@ def describe_trace(trace: Trace, speed: float) -> list[str]:
     if trace.left_out:
         reasons = ", ".join(f"{count:,} with {reason}" for reason, count in trace.left_out_for.items())
         lines.append(f"  left out: {reasons}; {trace.first_left_out}")
+    if "an amount of zero" in trace.left_out_for:
+        lines.append("  --zero-values count replays the rows of value 0, too")
     if trace.rounded:
         lines.append(f"  rounded: {trace.rounded:,} amounts")
-    return [*lines, f"  {describe_length(trace.length_s, speed)}"]
+    return lines

@@ -11,6 +11,7 @@ from typing import Any, Final
 from rich.table import Table
 
 from consensus.benchmark import csvfile, series
+from consensus.benchmark.epochs.options import USERS
 from consensus.benchmark.parameters import BANK, BY_NAME
 from consensus.cli.bench_output import has_passed_checks
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, table_console
@@ -40,7 +41,8 @@ def varied_values(options: Options) -> dict[str, list[Any]]:
             kind = "whole numbers" if parameter.kind is int else "numbers"
             raise UsageError(f"--vary: {word} takes {kind}, not {words!r}") from None
         for value in values:
-            if parameter.choices and not parameter.allows(value):
+            is_program = parameter.name == "placement" and str(value).startswith(USERS)
+            if parameter.choices and not parameter.allows(value) and not is_program:
                 raise UsageError(f"--vary: {word} {parameter.requirement}, not {value!r}")
         varied[parameter.name] = list(dict.fromkeys(values))
     return varied
@@ -87,19 +89,20 @@ async def run_series(
 
 def _show(rows: list[series.Row], varied: list[str], has_passed: bool) -> None:
     table = Table(box=None, header_style="bold", caption="median (lowest to highest round)")
-    for heading in (*varied, *series.FIGURES.values()):
+    for heading in (*varied, *series.figures_of(rows).values()):
         table.add_column(heading, justify="right")
     for values, figures in series.points(rows, varied).items():
         table.add_row(
             *(f"{value:g}" if isinstance(value, float) else str(value) for value in values),
-            *map(_spread, figures.values()),
+            *map(format_spread, figures.values()),
         )
     console = table_console()
     console.print(table)
-    console.print(f"money conserved and replicas agree in every run: {format_check_result(has_passed)}")
+    if not rows[0].get("dry_run"):
+        console.print(f"money conserved and replicas agree in every run: {format_check_result(has_passed)}")
 
 
-def _spread(values: list[float]) -> str:
+def format_spread(values: list[float]) -> str:
     return (
         "{} ({} to {})".format(*map(format_number, (median(values), min(values), max(values))))
         if values

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from typing import Any, Final
 
 from consensus.client.admin_client import AdminClient, Status
-from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import NodeId
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor.consistent_cut import CutError, take_cut
 
 SETTLE_TIMEOUT_S: Final = 10.0
 POLL_S: Final = 0.05
 
 
-async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict[str, Any]:
+async def audit(
+    fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S, without: Collection[NodeId] = ()
+) -> dict[str, Any]:
     """Add up the money of the whole bank, then compare the state of its nodes once they are idle.
+
+    The nodes in ``without`` are not compared.
 
     Returns:
         A dict with three keys.
@@ -31,7 +36,7 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
     topology = fleet.topology
     expected_total = topology.accounts * topology.initial_balance
     money_count = await _count_money(fleet, timeout_s)
-    cluster_states = await _compare_replicas(fleet, timeout_s)
+    cluster_states = await _compare_replicas(fleet, timeout_s, without)
     return {
         "conserved": money_count.get("total") == expected_total,
         "replicas_agree": bool(cluster_states) and all(state["agree"] for state in cluster_states),
@@ -39,22 +44,28 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
     }
 
 
-async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
+async def _compare_replicas(
+    fleet: AdminClient, timeout_s: float, without: Collection[NodeId] = ()
+) -> list[dict[str, Any]]:
     """Compare the nodes of each cluster at a common slot. Returns an empty list on timeout.
 
     For a while after a load, leaders still append log entries for finished transactions. So a node may
     apply a slot between two queries. The nodes are queried again until all answers refer to the same slots.
     """
     topology = fleet.topology
-    nodes = list(topology.nodes)
+    nodes = [node for node in topology.nodes if node not in without]
+    members = {
+        cluster.id: [node for node in cluster.members if node in nodes] for cluster in topology.clusters
+    }
     try:
         async with asyncio.timeout(timeout_s):
             while True:
-                await fleet.wait(nodes, lambda statuses: at_rest(topology, statuses), timeout_s)
+                await fleet.wait(nodes, lambda statuses: at_rest(topology, statuses, without), timeout_s)
                 # Slot 0 asks for the hash at the slot that each node has applied last.
                 hashes_before = await fleet.ask(nodes, "hash", slot=0)
                 cluster_states = [
-                    await _cluster_state(fleet, cluster, hashes_before) for cluster in topology.clusters
+                    await _cluster_state(fleet, cluster, members[cluster], hashes_before)
+                    for cluster in members
                 ]
                 hashes_after = await fleet.ask(nodes, "hash", slot=0)
                 have_common_slots = all(state["slot"] is not None for state in cluster_states)
@@ -65,15 +76,16 @@ async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[s
         return []
 
 
-async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:
-    members = cluster.members
+async def _cluster_state(
+    fleet: AdminClient, cluster: ClusterId, members: list[NodeId], hashes: dict[NodeId, Any]
+) -> dict[str, Any]:
     summaries = await fleet.ask(members, "summary", **{"from": 1, "to": fleet.topology.accounts})
     totals = [summaries[node]["total"] if node in summaries else None for node in members]
     hash_replies = [hashes.get(node) for node in members]
     slots = {reply["slot"] if reply is not None else None for reply in hash_replies}
     has_same_hash = all(reply == hash_replies[0] for reply in hash_replies)
     return {
-        "cluster": cluster.id,
+        "cluster": cluster,
         "totals": totals,
         "agree": has_same_hash and all(total == totals[0] for total in totals),
         "slot": slots.pop() if len(slots) == 1 else None,
@@ -91,11 +103,16 @@ async def _count_money(fleet: AdminClient, timeout_s: float) -> dict[str, Any]:
     return {"total": cut.total, "in_flight": cut.in_flight}
 
 
-def at_rest(topology: Topology, statuses: dict[NodeId, Status]) -> bool:
-    if len(statuses) < len(topology.nodes):
+def at_rest(topology: Topology, statuses: dict[NodeId, Status], without: Collection[NodeId] = ()) -> bool:
+    if len(statuses) < len(topology.nodes) - len(without):
         return False
     for cluster in topology.clusters:
-        slots = {statuses[node][key] for node in cluster.members for key in ("applied", "watermark")}
+        slots = {
+            statuses[node][key]
+            for node in cluster.members
+            if node not in without
+            for key in ("applied", "watermark")
+        }
         if len(slots) != 1:
             return False
     return True

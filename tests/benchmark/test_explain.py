@@ -53,6 +53,13 @@ REPLAY_OVERRIDES = {"parameters": {"replay": "x.paxos", "rate": 0.0}, "committed
 # Each case has the overrides for make_result(), and the expected opening sentence.
 OPENING_CASES = [
     (
+        {**REPLAY_OVERRIDES, "replay": {"times": "", "transfers": 2_000}},
+        (
+            "The file has no times, so its 2,000 transfers were all due at once, and took 10 s: "
+            "200 a second. Most of the latency is time spent in the queue."
+        ),
+    ),
+    (
         {"balances_right": False},
         "The final check failed: the balances do not match the answers. This run is not valid.",
     ),
@@ -113,6 +120,16 @@ OPENING_CASES = [
 BINS_WITH_GAP = [100] * 30 + [0] * 13 + [100] * 57
 # Each case has the overrides for make_result(), and the sentences expected after the opening one.
 FURTHER_CASES = [
+    (
+        {**REPLAY_OVERRIDES, "replay": {"busiest_payer": "0xab", "busiest_payments": 1_000}},
+        [
+            (
+                "Account 0xab pays 50 % of the transfers, and single transfers from one account wait for "
+                "each other. With --bulk 1000 they go together."
+            )
+        ],
+    ),
+    ({"parameters": {"bulk": 1_000}, "replay": {"busiest_payer": "0xab", "busiest_payments": 9_000}}, []),
     ({}, []),
     (
         {"aborted": {"lock_timeout": 100, "insufficient_funds": 900}},

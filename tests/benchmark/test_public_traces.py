@@ -126,16 +126,13 @@ def test_description_reports_deposits_skipped_rows_and_default_amount(tmp_path: 
     [
         (
             "txId1,txId2\n230425980,5530458\n",
-            r"it has txId1, txId2\. A transfer needs a payer, a payee and a time",
+            r"it has txId1, txId2\. A transfer needs a payer and a payee",
         ),
         (
             "0.5,101,202,5\n0.75,303,404,1\n",
             "no line with names of columns; it begins with 0.5, 101, 202, 5. .*number",
         ),
-        (
-            "Source,Target,Weight,typeTrans\n'C1','M2',4.5,'es_food'\n",
-            "no column time; it has Source, Target",
-        ),
+        ("Source,Goal,Weight,Step\n'C1','M2',4.5,1\n", "no column to; it has Source, Goal"),
         ('[{"from":1,"to":2}]', "one JSON array; it needs one object per line"),
         ('{"from":1,"to":2,"value":3,"time":4}\n{"from"\n', "line 2 is not a JSON object"),
     ],

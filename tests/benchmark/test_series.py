@@ -63,8 +63,9 @@ def test_series_has_a_row_for_each_run_with_all_its_conditions(tmp_path: Path) -
     assert [(row["round"], row["seed"], row["cluster_delay"]) for row in rows] == [
         ("1", "1", "0.0"), ("1", "1", "30.0"), ("2", "2", "0.0"), ("2", "2", "30.0"),
     ]  # fmt: skip
-    of_the_load = {parameter.name for parameter in PARAMETERS if parameter.field or parameter.group != "file"}
+    of_the_load = {each.name for each in PARAMETERS if each.field or each.group not in ("file", "epochs")}
     assert of_the_load | {"version", "commit", "processor", "cores", "throughput_tps"} <= rows[0].keys()
+    assert {row["cross_shard_pct"] for row in rows} == {"100.0"}
     # A lower bound holds on any machine: the prepare and the vote are each delayed.
     assert all(float(row["p50_ms"]) >= 58 for row in rows[1::2])
     assert f"Version {rows[0]['version']}" in (tmp_path / "runs.html").read_text()

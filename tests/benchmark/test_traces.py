@@ -226,7 +226,7 @@ def test_file_above_the_row_limit_can_only_be_read_in_part(
     ("content", "error_pattern"),
     [
         (b"", "is empty"),
-        (b"\xd0\xcf\x11\xe0", "is an old Excel workbook; save the sheet as CSV"),
+        (b"\xd0\xcf\x11\xe0", "is an old Excel workbook.*; save the sheet as CSV"),
         (b"PK\x03\x04rest", "cannot be unpacked"),
         (b"payer,payee,amount,time\na,a,1,1\n", "has 0 transfers: line 2: 'a' pays itself"),
     ],

@@ -13,6 +13,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from consensus.benchmark.engines import ETCD, POSTGRES
 from consensus.benchmark.engines.missing import missing_engines
+from consensus.benchmark.epochs.generated import generate
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import api_get
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, check_legend_toggles, read_clipboard
@@ -252,3 +253,33 @@ def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     expect(state_panel.locator(".facts div").filter(has_text="Committed")).to_contain_text("2")
     run_parameters = fetch_run_parameters(visitor)
     assert (run_parameters["columns"], run_parameters["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)
+
+
+def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
+    visitor = visit()
+    page = visitor.open_live_page()
+    fill_benchmark_form(page)
+    rows = "".join(f"a{payer},a{payee},{payer % 9}\n" for payer, payee in generate(900, 100).tolist())
+    choose_replay_file(page, "mine.csv", f"payer,payee,amount\n{rows}")
+    expect(page.locator("#plan")).to_contain_text("in their order")
+    page.get_by_label("Its rows of value 0").select_option("count")
+    expect(page.locator("#plan")).to_contain_text("The 900 transfers")
+    page.get_by_label("Epochs", exact=True).fill("3")
+    expect(page.locator("#plan")).to_contain_text("in 3 epochs")
+    page.get_by_text("Between epochs", exact=True).click()
+    page.get_by_label("Placement", exact=True).select_option("ours")
+    page.get_by_label("New accounts open").select_option("anywhere")
+    typed = {"Price of a move": "2", "Most moves": "20", "Load above the mean, %": "30", "Fading": "0.5"}
+    for label, value in typed.items():
+        page.get_by_label(label, exact=True).fill(value)
+    page.get_by_label("Only count").check()
+    submit_benchmark_form(page)
+    expect(page.locator(".finding")).to_contain_text("with 40 moves", timeout=RUN_TIMEOUT_MS)
+    expect(page.get_by_role("region", name="Epochs").locator("tbody tr")).to_have_count(3)
+    expect(page.locator("[data-course=across]")).to_have_attribute("aria-label", re.compile(r"by hash \d"))
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Names").click()
+    assert Path(download.value.path()).read_text().startswith("name,account,cluster\n")
+    for button in page.locator("[data-png]").all():
+        with page.expect_download():
+            button.click()

@@ -141,6 +141,12 @@ class Block:
     def texts(self, cells: Cells) -> Iterator[str]:
         return map(self._decode, cells.starts.tolist(), cells.ends.tolist())
 
+    def joined(self, cells: Cells) -> bytes:
+        """The bytes of ``cells``, one after the other."""
+        lengths = cells.lengths
+        shifts = np.repeat(cells.starts - (np.cumsum(lengths) - lengths), lengths)
+        return bytes(self._data[np.arange(len(shifts)) + shifts])
+
     def parse_distinct(self, cells: Cells, parse: Callable[[str], T]) -> tuple[list[T], IntArray]:
         """Call ``parse`` once for each distinct text among ``cells``.
 

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray, packed
-from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, too_many_accounts_error
+from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, Spellings, too_many_accounts_error
 from consensus.benchmark.replay.table import Table, looks_like_comment
 from consensus.benchmark.replay.times import Times, is_date, parse_time_of_day
 from consensus.benchmark.replay.transfers import RECORD
@@ -50,6 +50,8 @@ REASONS: Final = {
 }
 OWN_TIME_MAX_S: Final = 1e11
 """The limit for times in the project's own format. Larger values are assumed to be UNIX milliseconds."""
+UNTIMED_STEP_S: Final = 1e-9
+"""The rows of a file without times are this far apart: all are due at once, in their order."""
 DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
 """Transaction types in which the account in the payer column receives the money.
 
@@ -163,15 +165,18 @@ class OwnFormatParser:
 class ForeignFormatParser:
     """Skips rows that are not transfers. ``reversed`` counts the deposits (see ``DEPOSIT_TYPES``)."""
 
-    def __init__(self, table: Table, numbers: Numbers, times: Times) -> None:
+    def __init__(self, table: Table, numbers: Numbers, times: Times, *, counts_zeros: bool = False) -> None:
+        self._counts_zeros = counts_zeros
         self._table = table
         self._number_parser = numbers
         self._time_parser = times
         self._name_parser = Names()
         self.accounts = Accounts()
+        self.names = Spellings()
         self.left_out = SkippedRows()
         self.reversed = 0
         self._transfers_so_far = 0
+        self._rows_so_far = 0
 
     def read(self, block: Block, transfers_max: int) -> NDArray[Any]:
         """Parse the first ``transfers_max`` transfers of a block.
@@ -182,10 +187,15 @@ class ForeignFormatParser:
         digits, powers, is_number = self._parse_amounts(block)
         at_s = self._parse_times(block)
         reasons = np.select(
-            [~is_number, digits < 0, digits == 0, ~np.isfinite(at_s)],
+            [~is_number, digits < 0, (digits == 0) & (not self._counts_zeros), ~np.isfinite(at_s)],
             [NO_AMOUNT, NEGATIVE, ZERO, NO_TIME],
             VALID,
         )
+        if len(self._table.columns) == 2:  # no cell must be a number, so a comment would pass for two names
+            first_bytes = block.heads(block.column(0)) & np.uint64(0xFF)
+            reasons[np.isin(first_bytes, (ord("#"), ord("%"))) & (block.widths != len(self._table.names))] = (
+                BLANK_OR_COMMENT
+            )
         rows = np.flatnonzero(reasons == VALID)
         payers, payees = (
             self._name_parser.read(block, cells.select_rows(rows)) for cells in (payer_cells, payee_cells)
@@ -205,13 +215,22 @@ class ForeignFormatParser:
         rows = rows[usable_positions]
         _refuse_extra_cells(block, self._table, rows)
         records["at_s"], records["amount"], records["power"] = at_s[rows], digits[rows], powers[rows]
+        records["power"][records["amount"] == 0] = 0
         # Interleave payers and payees, so that the accounts are registered in order of appearance.
         keys = np.stack((payers.keys[usable_positions], payees.keys[usable_positions]), 1).ravel()
         numbers = np.stack((payers.numbers[usable_positions], payees.numbers[usable_positions]), 1).ravel()
+        known_count = self.accounts.count
         indexes = self.accounts.add(keys, numbers)
         if self.accounts.count > ACCOUNTS_MAX:
             transfers_that_fit = int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2  # two indexes per transfer
             raise too_many_accounts_error(self._transfers_so_far + transfers_that_fit)
+        if self.accounts.count > known_count:
+            # Indexes are handed out in order, so a new one is higher than all before it.
+            is_new = np.diff(np.maximum.accumulate(np.r_[known_count - 1, indexes])) > 0
+            both = (
+                np.column_stack((a[rows], b[rows])) for a, b in zip(payer_cells, payee_cells, strict=True)
+            )
+            self.names.add(block, Cells(*(offsets.ravel()[is_new] for offsets in both)))
         self._transfers_so_far += len(usable_positions)
         records["payer"], records["payee"] = indexes[::2], indexes[1::2]
         self._reverse_deposits(block, rows, records)
@@ -223,6 +242,12 @@ class ForeignFormatParser:
         return np.ones(block.rows, np.int64), np.zeros(block.rows, np.int64), np.ones(block.rows, np.bool_)
 
     def _parse_times(self, block: Block) -> Seconds:
+        if "time" not in self._table.columns:
+            self._rows_so_far += block.rows
+            return (
+                np.arange(self._rows_so_far - block.rows, self._rows_so_far, dtype=np.float64)
+                * UNTIMED_STEP_S
+            )
         at_s = seconds(block, block.column(self._table.columns["time"]), self._time_parser)
         if self._table.clock is not None:  # a separate column has the time of day
             at_s = at_s + times_of_day(block, block.column(self._table.clock))
@@ -240,7 +265,7 @@ class ForeignFormatParser:
         self.reversed += int(np.count_nonzero(is_deposit))
 
     def _count_skipped(self, block: Block, reasons: IntArray) -> None:
-        maybe_blank = (reasons == NO_AMOUNT) | (reasons == NO_TIME)
+        maybe_blank = np.isin(reasons, (NO_AMOUNT, NO_TIME, NO_PAYER, NO_PAYEE))
         for row in np.flatnonzero(maybe_blank).tolist():
             if self._is_blank_or_comment(block.row(row)):
                 reasons[row] = BLANK_OR_COMMENT
@@ -322,7 +347,7 @@ def is_own_format(table: Table, row: Sequence[str]) -> bool:
         or is_unix_ms
         or is_date(time_text)
         or table.clock is not None
-        or "amount" not in table.columns
+        or len(table.columns) < len(COLUMNS)
     )
 
 

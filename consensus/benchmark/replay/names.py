@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections import Counter
+from collections.abc import Iterator
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -22,6 +25,7 @@ from consensus.benchmark.replay.cells import (
     packed,
 )
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
+from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
@@ -34,6 +38,7 @@ TRUNCATED_FROM_POWER: Final = 11
 NO_ACCOUNT: Final = np.uint64(0)
 HEX_CHARS_MIN: Final = 32
 """Without ``0x``, a name of hexadecimal digits must be this long to count as a number, as a UUID is."""
+_HEXADECIMAL: Final = re.compile(rf"0x[0-9a-f-]*|[0-9a-f-]{{{HEX_CHARS_MIN},}}", re.IGNORECASE)
 _MISSING_PACKED: Final = (
     np.array([packed(word) for word in MISSING if word.isascii()], np.uint64) | LOWER_CASE_BITS
 )
@@ -133,6 +138,27 @@ def canonical_name(cell: str) -> str:
         if len(other_digits.rstrip("0")) <= power:  # the value is an integer: 1.2E+03 becomes 1200
             return (first_digit + other_digits).ljust(power + 1, "0")[: power + 1]
     return name
+
+
+class Spellings:
+    """The name of each account of a trace, by index. They stay bytes until someone asks for them."""
+
+    def __init__(self) -> None:
+        self._chunks: list[tuple[bytes, IntArray]] = []
+
+    def add(self, block: Block, cells: Cells) -> None:
+        self._chunks.append((block.joined(cells), cells.lengths))
+
+    def __iter__(self) -> Iterator[str]:
+        seen: Counter[str] = Counter()  # two encodings of one name are two accounts
+        for data, lengths in self._chunks:
+            for start, end in pairwise([0, *np.cumsum(lengths).tolist()]):
+                name = canonical_name(data[start:end].decode("utf-8", "surrogateescape"))
+                if not name.isascii():
+                    name = repair_legacy_encoding(name)
+                    seen[name] += 1
+                    name += f" ({seen[name]})" if seen[name] > 1 else ""
+                yield name.lower() if _HEXADECIMAL.fullmatch(name) else name
 
 
 class Accounts:

@@ -60,7 +60,8 @@ class Table(NamedTuple):
 
     Attributes:
         lines: the number of lines before the first row of data.
-        columns: the column index of each field. If ``amount`` is missing, every amount is 1.
+        columns: the column index of each field. If ``amount`` is missing, every amount is 1. If ``time`` is,
+            the rows are in order.
         kind: the index of the column with the type of transaction, if there is one.
         clock: the index of a column with the time of day, if the ``time`` column has only the date.
         row_width: the number of cells that complete rows have at least, with empty ones at their end.
@@ -91,32 +92,41 @@ def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str])
     best_score = (0, 0)
     best_names: list[str] = []
     best_indexes: dict[str, int] = {}
+    partial_tables: list[Table] = []  # with a payer and a payee, but not with all four columns
     for separator in SEPARATORS:
         previous_line_number = 0
         for row, line_number in read_rows(lines[:HEADER_LINES], separator):
             names = unique_names(row[:COLUMNS_MAX])
             index_by_field = find_columns(names, user_mapping)
             all_have_names = all(names[index] for index in index_by_field.values())
-            if _has_required_columns(index_by_field, names) and all_have_names:
+            if {"from", "to"} <= index_by_field.keys() and all_have_names:
                 if len(row) > COLUMNS_MAX:
                     raise LoadError(
                         f"replay: {path} has more than {COLUMNS_MAX:,} columns, which is the limit"
                     )
-                if _is_number(row[index_by_field.get("amount", index_by_field["time"])]):
-                    # This row is data, not a header: the user has given the columns by number.
-                    names, line_number = [str(index + 1) for index in range(len(row))], previous_line_number
-                return Table(separator, line_number, names, index_by_field, kind=find_type_column(names))
+                table = Table(separator, line_number, names, index_by_field, kind=find_type_column(names))
+                if _begins_with_data(table, row, lines):  # the user has given the columns by number
+                    numbers = [str(index + 1) for index in range(len(row))]
+                    table = Table(separator, previous_line_number, numbers, index_by_field)
+                if len(index_by_field) == len(COLUMNS):
+                    return table
+                if _rows_fit(table, lines):
+                    partial_tables.append(table)
             score = (len(index_by_field), len(row))
             if score > best_score:
                 best_score, best_names, best_indexes = score, names, index_by_field
             previous_line_number = line_number
-    if not user_mapping and (table := _table_without_header(lines)):
-        return table
+    if partial_tables:
+        return max(partial_tables, key=lambda table: len(table.columns))
+    if not user_mapping and (headless := _table_without_header(lines)):
+        return headless
     raise _columns_error(path, best_names, best_indexes, user_mapping)
 
 
 def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     """Set the table's ``clock`` column if ``rows`` have the date and the time of day in separate columns."""
+    if "time" not in table.columns:
+        return table
     cells = rows[0] if rows else ()
     time_index = table.columns["time"]
     time_cell = cells[time_index] if time_index < len(cells) else ""
@@ -134,13 +144,26 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     return table._replace(clock=clock_index)
 
 
-def _has_required_columns(index_by_field: Mapping[str, int], names: Sequence[str]) -> bool:
-    """Whether a header has all four columns of a transfer, or exactly three: time, payer and payee."""
-    if len(index_by_field) == len(COLUMNS):
+def _data_rows(table: Table, lines: Sequence[str]) -> list[list[str]]:
+    rows = read_rows(lines[table.lines : table.lines + HEADER_LINES], table.separator)
+    return [row for row, _ in rows if not looks_like_comment(row)]
+
+
+def _begins_with_data(table: Table, header: Sequence[str], lines: Sequence[str]) -> bool:
+    """Whether ``header`` is a transfer: it has a number, or an account that a later row has too."""
+    if any(_is_number(header[index]) for index in table.columns.values()):
         return True
-    lacks_only_amount = len(index_by_field) == 3 and "amount" not in index_by_field
-    # A header of exactly "time,from,to" is rejected: it is the project's own format with the amount missing.
-    return lacks_only_amount and len(names) == 3 and index_by_field.keys() != set(names)
+    accounts = {header[table.columns[field]].strip() for field in ("from", "to")}
+    is_only_accounts = len(table.columns) == 2
+    return is_only_accounts and any(accounts & {*map(str.strip, row)} for row in _data_rows(table, lines))
+
+
+def _rows_fit(table: Table, lines: Sequence[str]) -> bool:
+    """Whether most rows have the table's columns. A title such as "Sent from here to there" fails this."""
+    rows = _data_rows(table, lines)
+    return 2 * sum(max(table.columns.values()) < len(row) <= len(table.names) + 1 for row in rows) >= len(
+        rows
+    )
 
 
 def _table_without_header(lines: Sequence[str]) -> Table | None:
@@ -150,7 +173,7 @@ def _table_without_header(lines: Sequence[str]) -> Table | None:
             (row, line) for row, line in read_rows(lines, separator) if not looks_like_comment(row)
         ]
         widths = {len(row) for row, _ in numbered_rows}
-        if len(widths) != 1 or not 3 <= (width := widths.pop()) <= len(PAYSIM):
+        if len(widths) != 1 or not 2 <= (width := widths.pop()) <= len(PAYSIM):
             continue
         rows = [row for row, _ in numbered_rows]
         _, first_line_number = numbered_rows[0]
@@ -159,6 +182,11 @@ def _table_without_header(lines: Sequence[str]) -> Table | None:
         type_index = PAYSIM.index("type")
         if width == len(PAYSIM) and all(row[type_index].strip() in PAYSIM_TYPES for row in rows):
             return Table(separator, lines_before, list(PAYSIM), find_columns(PAYSIM, {}), kind=type_index)
+        if width == 2:  # a list of edges
+            table = Table(separator, lines_before, names, {"from": 0, "to": 1})
+            if _begins_with_data(table._replace(lines=first_line_number), rows[0], lines):
+                return table
+            continue
         if width > 4 or not all(map(_is_number, rows[0])):
             continue
         # Files from Stanford's SNAP collection of networks have the columns source, target, rating (optional)
@@ -212,7 +240,7 @@ def _columns_error(
     missing_fields = ", ".join(field for field in COLUMNS if field not in index_by_field)
     advice = "Say which is which with --columns from=NAME,to=NAME,amount=NAME,time=NAME"
     if len(names) < 3:
-        advice = "A transfer needs a payer, a payee and a time; without an amount it moves 1"
+        advice = "A transfer needs a payer and a payee; name them with --columns from=NAME,to=NAME"
     return make_error(f"replay: {path} has no column {missing_fields}; it has {column_list}. {advice}")
 
 

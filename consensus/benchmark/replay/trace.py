@@ -11,10 +11,10 @@ import itertools
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -23,7 +23,14 @@ from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import times
 from consensus.benchmark.replay.cells import Block
-from consensus.benchmark.replay.forms import ForeignFormatParser, OwnFormatParser, SkippedRows, is_own_format
+from consensus.benchmark.replay.forms import (
+    REASONS,
+    ZERO,
+    ForeignFormatParser,
+    OwnFormatParser,
+    SkippedRows,
+    is_own_format,
+)
 from consensus.benchmark.replay.names import Accounts
 from consensus.benchmark.replay.table import (
     Table,
@@ -41,6 +48,7 @@ from consensus.benchmark.replay.text import (
     too_many_rows_error,
 )
 from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Writer
+from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, whole_line, whole_lines
@@ -56,15 +64,29 @@ QUOTED_LINES_MAX: Final = 1_000
 """Maximum number of extra lines read to complete a quoted cell at the end of a block."""
 
 Progress = Callable[[int], None]
+Numbering = Callable[[list[str]], Sequence[int]]
+"""Gives an account to each of a file's names, which are in order of first appearance."""
 
 
 class ParseOptions(msgspec.Struct, frozen=True):
-    """``--columns``, ``--time-format``, ``--decimal`` and ``--transactions``. What is empty is detected."""
+    """``--columns``, ``--time-format``, ``--decimal``, ``--transactions`` and ``--zero-values``.
+
+    What is empty is detected.
+    """
 
     columns: str = ""
     times: str = ""
     decimal: str = ""
     rows: int = 0
+    counts_zeros: bool = False
+
+    @classmethod
+    def of(cls, given: Mapping[str, Any]) -> ParseOptions:
+        """From a benchmark's parameters."""
+        columns, times, decimal = (given.get(name) or "" for name in ("columns", "time_format", "decimal"))
+        return cls(
+            columns, times, decimal, given.get("transactions") or 0, given.get("zero_values") == "count"
+        )
 
 
 class Trace(msgspec.Struct, frozen=True):
@@ -82,6 +104,8 @@ class Trace(msgspec.Struct, frozen=True):
         first: payer, payee and amount of the first transfers.
         clock: the column with the time of day, if the time column has only the date.
         reversed: the number of transfers whose payer and payee were swapped, such as cash deposits.
+        lowest: the lowest account in the transfers, as ``highest`` is the highest.
+        busiest_payer: the name of the account that pays most often, and ``busiest_payments`` how often.
     """
 
     path: str
@@ -103,6 +127,9 @@ class Trace(msgspec.Struct, frozen=True):
     left_out_for: dict[str, int] = {}
     clock: str = ""
     reversed: int = 0
+    lowest: int = 1
+    busiest_payer: str = ""
+    busiest_payments: int = 0
 
 
 def prepare(
@@ -111,6 +138,8 @@ def prepare(
     reading: ParseOptions | None = None,
     accounts: int = 9_000,
     on_progress: Progress | None = None,
+    numbering: Numbering | None = None,
+    spare: int = 0,
 ) -> Trace:
     """Parse the trace in ``path`` and write its transfers to ``folder``.
 
@@ -119,6 +148,8 @@ def prepare(
         accounts: the number of accounts of the bank. If every account name in the file is a number from 1 to
             ``accounts``, the accounts keep their numbers.
         on_progress: called about once a second with the number of transfers read so far.
+        numbering: numbers the accounts if they do not keep their numbers. Without it, they count from 1.
+        spare: the bank may have this many more accounts for each of the file's, with the same balance.
 
     Raises:
         LoadError: the file cannot be read or replayed; the message gives the line, the value and a remedy.
@@ -143,8 +174,10 @@ def prepare(
                     left_out = plan.left_out
                     allowed_range = f"1 to {due.REPLAY_ROWS_MAX} can be replayed"
                     cause = f": {left_out.first}" if left_out.rows else f"; {allowed_range}"
+                    if REASONS[ZERO] in left_out.by_reason:
+                        cause += "; --zero-values count replays such rows"
                     raise LoadError(f"replay: {path} has 0 transfers{cause}")
-                return _finish_trace(path, Path(folder), plan, writer, accounts)
+                return _finish_trace(path, Path(folder), plan, writer, accounts, numbering, spare)
         except QuoteError as error:
             raise LoadError(f"replay: {path}: {error}") from error
         except NoTextError as error:
@@ -169,10 +202,14 @@ class _Plan(NamedTuple):
 
         Empty for the project's own format, whose times are exact.
         """
-        if isinstance(self.parser, OwnFormatParser):
+        if isinstance(self.parser, OwnFormatParser) or not self.time_format:
             return ()
         unit_s = times.SECONDS_PER_UNIT.get(self.time_format, 0.0)
         return (unit_s,) if unit_s > 1 else STEPS_S
+
+    @property
+    def names(self) -> Iterable[str]:
+        return self.parser.names if isinstance(self.parser, ForeignFormatParser) else ()
 
     @property
     def left_out(self) -> SkippedRows:
@@ -196,11 +233,14 @@ def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Pl
     if is_all_auto_detected and is_own_format(table, rows[0] if rows else ()):
         return _Plan(table, OwnFormatParser(table, number_parser), "seconds")
     normalised_names = [normalise(name) for name in table.names]
-    time_format = reading.times or times.detect_format(
-        normalised_names[table.columns["time"]], normalised_names, cells_of_field("time"), number_parser
-    )
-    time_parser = times.Times(time_format, number_parser)
-    return _Plan(table, ForeignFormatParser(table, number_parser, time_parser), time_format)
+    time_format = ""
+    if "time" in table.columns:
+        time_format = reading.times or times.detect_format(
+            normalised_names[table.columns["time"]], normalised_names, cells_of_field("time"), number_parser
+        )
+    time_parser = times.Times(time_format or "seconds", number_parser)
+    parser = ForeignFormatParser(table, number_parser, time_parser, counts_zeros=reading.counts_zeros)
+    return _Plan(table, parser, time_format)
 
 
 def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objects: bool) -> Iterator[Block]:
@@ -252,17 +292,29 @@ def _write_transfers(
     writer.flush()
 
 
-def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_account_count: int) -> Trace:
+def _finish_trace(
+    path: str,
+    folder: Path,
+    plan: _Plan,
+    writer: Writer,
+    bank_account_count: int,
+    numbering: Numbering | None,
+    spare: int,
+) -> Trace:
     trace_accounts, table, left_out = plan.accounts, plan.table, plan.left_out
     # trace_accounts is None for the project's own format, whose rows already hold account numbers. In other
     # formats, accounts keep their names if all are valid account numbers, and are renumbered otherwise.
     account_numbers = None if trace_accounts is None else trace_accounts.numbers(bank_account_count)
     is_renumbered = trace_accounts is not None and account_numbers is None
     if trace_accounts is not None and account_numbers is None:
-        account_numbers = np.arange(1, trace_accounts.count + 1)
+        account_numbers = (
+            np.array(numbering(list(plan.names))) if numbering else np.arange(1, trace_accounts.count + 1)
+        )
     highest_account = writer.highest if account_numbers is None else int(account_numbers.max())
     # In the project's own format, integer amounts are already in the bank's units and are never scaled.
-    power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(highest_account)
+    accounts_max = min((1 + spare) * highest_account, ACCOUNTS_MAX)
+    power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(accounts_max)
+    busiest_payer, busiest_payments = writer.busiest_payer()
     sorted_path = folder / f"trace{SUFFIX}"
     summary = writer.sort(sorted_path, power, account_numbers)
     preview = itertools.islice(Transfers(str(sorted_path)).dues(), PREVIEW_TRANSFERS)
@@ -282,12 +334,15 @@ def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_acc
         numbered=is_renumbered,
         power=power,
         rounded=summary.rounded,
-        balance=min(summary.balance, BALANCE_MAX // highest_account),
+        balance=min(summary.balance, BALANCE_MAX // accounts_max),
         length_s=summary.length_s,
         first=[(payer, payee, amount) for payer, _, payee, amount in preview_legs],
         left_out_for=left_out.by_reason,
         clock="" if table.clock is None else repair_legacy_encoding(table.names[table.clock]),
         reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
+        lowest=writer.lowest if account_numbers is None else int(account_numbers.min()),
+        busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),
+        busiest_payments=busiest_payments,
     )
 
 

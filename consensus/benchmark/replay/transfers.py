@@ -109,18 +109,20 @@ class Writer:
 
     Attributes:
         count: the number of transfers so far.
-        highest: the highest account index of any payer or payee.
+        lowest, highest: the lowest and the highest account index of any payer or payee.
         decimals: the number of decimal places that the amounts need; 0 or less if all are integers.
     """
 
     def __init__(self, path: Path, steps_s: Sequence[float] = ()) -> None:
         self.count = 0
+        self.lowest = np.iinfo(np.int32).max
         self.highest = 0
         self.decimals = -99  # lower than any real value, so the first block replaces it
         self._sorted_runs = SortedRuns(path)
         self._buffered_blocks: list[NDArray[Any]] = []
         self._written_count = 0
         self._paid_by_account: NDArray[np.float64] = np.zeros(0)
+        self._payments_by_account: NDArray[np.int64] = np.zeros(0, np.int64)
         self._largest_amount = 0.0
         self._steps_s = tuple(steps_s)
 
@@ -141,6 +143,7 @@ class Writer:
         _strip_trailing_zeros(block)
         # Keep the resolutions that divide every time in the block.
         self._steps_s = tuple(step_s for step_s in self._steps_s if not (block["at_s"] % step_s).any())
+        self.lowest = min(self.lowest, int(block["payer"].min()), int(block["payee"].min()))
         self.highest = max(self.highest, int(block["payer"].max()), int(block["payee"].max()))
         self.decimals = max(self.decimals, -int(block["power"].min()))
         amounts = block["amount"] * 10.0 ** block["power"]
@@ -149,12 +152,19 @@ class Writer:
         paid_by_account = np.bincount(block["payer"], amounts, minlength=previous_size).astype(np.float64)
         paid_by_account[:previous_size] += self._paid_by_account
         self._paid_by_account = paid_by_account
+        payments = np.bincount(block["payer"], minlength=previous_size)
+        payments[:previous_size] += self._payments_by_account
+        self._payments_by_account = payments
         self._largest_amount = max(self._largest_amount, float(amounts.max()))
         self._sorted_runs.add(block)
         self._written_count = self.count
 
     def close(self) -> None:
         self._sorted_runs.close()
+
+    def busiest_payer(self) -> tuple[int, int]:
+        """The account that pays most often, and how often."""
+        return int(self._payments_by_account.argmax()), int(self._payments_by_account.max())
 
     def power(self, accounts: int) -> int:
         """The power of ten that scales all amounts to integers.
@@ -163,6 +173,8 @@ class Writer:
         of accounts in the bank.
         """
         exact_power = max(DECIMALS_MIN, self.decimals) if self.decimals > 0 else 0
+        if not self._largest_amount:  # rows of value 0 count, and there are no others
+            return exact_power
         initial_balance_max = BALANCE_MAX / accounts / 2
         largest_total_paid = float(self._paid_by_account.max())
         factor_max = min(AMOUNT_MAX / self._largest_amount, initial_balance_max / largest_total_paid)
@@ -238,7 +250,7 @@ def _scale_amounts(block: NDArray[Any], power: int) -> int:
     amount = block["amount"]
     shift = np.clip(block["power"] + power, -18, 18)  # 10**18 is the largest power of ten in an int64
     multiplier, divisor = _POWERS_OF_TEN[np.maximum(shift, 0)], _POWERS_OF_TEN[np.maximum(-shift, 0)]
-    rounded_count = int(np.count_nonzero(amount % divisor))
+    rounded_count = int(np.count_nonzero((amount % divisor != 0) | (amount == 0)))
     # Round to the nearest unit, but never down to 0.
     amount[:] = np.maximum((amount + divisor // 2) // divisor * multiplier, 1)
     block["power"] = 0

@@ -126,9 +126,16 @@ def plan_epoch(
     return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses))
 
 
-def predict(epochs: Sequence[Sample], owners: Ids, options: Options, place: Place, moves: int) -> Prediction:
+def predict(
+    epochs: Sequence[Sample],
+    owners: Ids,
+    options: Options,
+    place: Place,
+    moves: int,
+    misses: Sequence[float] = (),
+) -> Prediction:
     """The prediction for another planner's plan of so many ``moves``."""
-    return _Trial.of(epochs[-EPOCHS_KEPT:], owners, options, place).prediction(moves, options.price, ())
+    return _Trial.of(epochs[-EPOCHS_KEPT:], owners, options, place).prediction(moves, options.price, misses)
 
 
 def placement(
@@ -245,4 +252,4 @@ def margin(crosses: np.ndarray, misses: Sequence[float]) -> float:
     slices: Floats = np.array([100 * part.mean() for part in np.array_split(crosses, SLICES) if len(part)])
     # The median, since one drift says nothing about the next.
     missed = float(np.median(np.abs(misses[-EPOCHS_KEPT:]))) if len(misses) else 0.0
-    return MARGIN_POINTS + 1.5 * max(chance, float(slices.std()), missed)
+    return MARGIN_POINTS + 2 * max(chance, float(slices.std()), missed)

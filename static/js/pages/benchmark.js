@@ -1,6 +1,7 @@
 /**
  * The page of one benchmark, running or finished: throughput and latency over time, as charts and as a table. In the
  * REST response and the `data-` attributes, `course` is that time series. Its rows are [time, rate, p50, p99].
+ * A replay in epochs has charts by epoch instead.
  */
 
 import { find, findAll } from "../dom.js";
@@ -9,8 +10,16 @@ import { TimeChart, fillTable } from "../parts/timechart.js";
 import { read, repeat } from "../rest.js";
 
 const POLL_MS = 1_000;
+const BY_EPOCH = {
+  x: { label: "epoch", caption: "epoch", format: String, axis: { incrs: [1, 2, 5, 10, 20, 50, 100, 200] } },
+  format: (value) => `${value.toFixed(1)} %`,
+  lines: [["this bank", "--c1", 1]],
+};
+const BASELINE_DASHES = [[8, 6], [2, 5], [12, 4, 2, 4]];
 /** Each entry of `lines` is [label, CSS colour property, column of the time series]. */
 const CHARTS = {
+  across: { label: "Transfers across clusters", title: "Transfers across clusters, %", ...BY_EPOCH },
+  imbalance: { label: "Load imbalance", title: "Load of the busiest cluster above the mean, %", ...BY_EPOCH },
   rate: { label: "Operations per second", title: "Operations per second", format: count, lines: [["per second", "--c1", 1]] },
   latency: {
     label: "Latency in ms", title: "Latency in milliseconds", format: millis,
@@ -18,11 +27,25 @@ const CHARTS = {
   },
 };
 
+function showEpochs({ across, imbalance }, { epochs, baselines }) {
+  if (!epochs) return;
+  const others = baselines.map(({ name }, at) => [name, "--muted", 2 + at, BASELINE_DASHES[at]]);
+  across.spec.lines = [...BY_EPOCH.lines, ...others];
+  across.show(epochs.map((epoch, at) => (
+    [epoch.epoch, epoch.cross_shard_pct, ...baselines.map((baseline) => baseline.cross_shard_pct[at])])));
+  imbalance.show(epochs.map((epoch) => [epoch.epoch, epoch.load_imbalance_pct]));
+}
+
+function showCourse(charts, course) {
+  for (const chart of Object.values(charts)) chart.show(course);
+  fillTable(find("[data-course-rows]"), course, [(time) => `${time}`, count, millis, millis]);
+}
+
 /** @param {{onTheme: (listener: () => void) => void}} shell */
 export function start({ onTheme }) {
   const { benchmark: key, name: benchmarkName } = find("[data-benchmark]").dataset;
   const charts = Object.fromEntries(
-    Object.entries(CHARTS).map(([name, spec]) => [name, new TimeChart(find(`[data-course=${name}]`), spec)]),
+    findAll("[data-course]").map((root) => [root.dataset.course, new TimeChart(root, CHARTS[root.dataset.course])]),
   );
   onTheme(() => Object.values(charts).forEach((chart) => chart.draw()));
   for (const button of findAll("[data-png]")) {
@@ -30,11 +53,11 @@ export function start({ onTheme }) {
     button.addEventListener("click", () => charts[chartName].save(`benchmark-${key}-${chartName}.png`, benchmarkName));
   }
   // Drop the rows that the server rendered for browsers without JavaScript, because they are only a sample.
-  find("[data-course-rows]").replaceChildren();
+  if (charts.rate) find("[data-course-rows]").replaceChildren();
   repeat(async () => {
     const benchmark = await read(`benchmarks/${key}/`);
-    for (const chart of Object.values(charts)) chart.show(benchmark.course);
-    fillTable(find("[data-course-rows]"), benchmark.course, [(time) => `${time}`, count, millis, millis]);
+    if (charts.rate) showCourse(charts, benchmark.course);
+    else showEpochs(charts, benchmark.result ?? benchmark.progress);
     const keepPolling = !["done", "failed", "cancelled"].includes(benchmark.status);
     return keepPolling;
   }, POLL_MS, () => {});

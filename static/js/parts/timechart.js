@@ -7,17 +7,19 @@ import { pictureOf } from "./chartpicture.js";
 const PLOT_HEIGHT = 200;
 const OFF_PLOT_PX = -10;
 const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
+const SECONDS = { label: "time", caption: "seconds since measuring began", format: (value) => `${value} s` };
 
 export class TimeChart {
   /**
    * @param {HTMLElement} root a focusable element with `role=img`
    * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec
    *   `label` is for screen readers. `title` is for the saved image, and includes the unit. Each entry of `lines` is
-   *   [label, CSS colour variable, column in the data rows]. Column 0 is the time in seconds.
+   *   [label, CSS colour variable, column in the data rows, optional dashes]. Column 0 is the time in seconds, unless `spec.x`
+   *   describes it as `SECONDS` does.
    */
   constructor(root, spec) {
     this.root = root;
-    this.spec = spec;
+    this.spec = { x: SECONDS, ...spec };
     this.rows = [];
     this.cursorRow = null;
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
@@ -38,7 +40,7 @@ export class TimeChart {
   /** Rebuild the plot with the current theme's colours. */
   draw() {
     this.plot?.destroy();
-    const { lines, format } = this.spec;
+    const { lines, format, x } = this.spec;
     const axis = {
       stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
@@ -50,13 +52,13 @@ export class TimeChart {
       hooks: { setCursor: [(plot) => this.#showLatestInLegend(plot)] },
       scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, size: 30, values: (_, ticks) => ticks.map((tick) => `${tick} s`) },
+        { ...axis, size: 30, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
         { ...axis, size: 54, values: (_, ticks) => ticks.map((tick) => count(tick)) },
       ],
       series: [
-        { label: "time", value: (_, value) => (value === null ? "–" : `${value} s`) },
-        ...lines.map(([label, colourName]) => ({
-          label, stroke: colour(colourName), width: 1.8, points: { show: false },
+        { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
+        ...lines.map(([label, colourName, , dash]) => ({
+          label, dash, stroke: colour(colourName), width: 1.8, points: { show: false },
           value: (_, value) => (value === null || value === undefined ? "–" : format(value)),
         })),
       ],
@@ -67,7 +69,7 @@ export class TimeChart {
   /** Download the chart as an image; `note` describes what was measured. */
   save(fileName, note) {
     const { title, lines } = this.spec;
-    const captions = { title, note, x: "seconds since measuring began", lines: lines.map(([label, colourName]) => [label, colour(colourName)]) };
+    const captions = { title, note, x: this.spec.x.caption, lines: lines.map(([label, colourName]) => [label, colour(colourName)]) };
     const style = {
       ground: colour("--surface"), text: colour("--text"), muted: colour("--muted"),
       font: getComputedStyle(document.body).fontFamily, ratio: globalThis.devicePixelRatio || 1,
@@ -110,7 +112,7 @@ export class TimeChart {
   #updateLabel() {
     const { label, lines, format } = this.spec;
     const row = this.cursorRow === null ? this.rows.at(-1) : this.rows[this.cursorRow];
-    const when = this.cursorRow === null ? "latest values" : `at ${row[0]} s`;
+    const when = this.cursorRow === null ? "latest values" : `at ${this.spec.x.format(row[0])}`;
     const values = lines.map(([name, , column]) => `${name} ${row && row[column] !== null ? format(row[column]) : "–"}`);
     attribute(this.root, "aria-label", `${label}, ${when}: ${values.join(", ")}. Arrow keys move along it.`);
   }

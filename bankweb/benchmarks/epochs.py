@@ -1,0 +1,50 @@
+"""Replays in epochs on the site: starts one from a file, and keeps where each name lived in each epoch."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
+
+from django.http import HttpRequest, HttpResponse
+from drf_spectacular.types import OpenApiTypes
+
+from bankweb.benchmarks import replays
+from bankweb.benchmarks.api import queue_benchmark
+from bankweb.benchmarks.models import Benchmark, records
+from bankweb.benchmarks.schemas import NAME_MAX
+from bankweb.rest.problems import Problem
+from bankweb.rest.schema import documented
+from bankweb.rest.views import BankView, attachment
+from consensus.benchmark import csvfile
+
+if TYPE_CHECKING:
+    from consensus.benchmark.epochs.record import Record
+
+EPOCHS: Final = 10
+
+
+async def begin_epochs(data: bytes, file_name: str, actor: str, **parameters: Any) -> Benchmark:
+    """Queue a replay of the file as it comes, on a private bank. A short file gets fewer epochs."""
+    stored_name, trace = await asyncio.to_thread(replays.store_data, data, parameters)
+    body = {"name": file_name[:NAME_MAX], "epochs": min(EPOCHS, trace.transfers), **parameters}
+    return await queue_benchmark(body | {"replay": stored_name}, actor)
+
+
+def record_of(benchmark: int) -> Record | None:
+    """None until the run's first epoch is over. This function does blocking I/O."""
+    from consensus.benchmark.epochs.record import Record  # loads NumPy
+
+    path = replays.record_path(benchmark)
+    return Record.read(path) if path.exists() else None
+
+
+class BenchmarkNames(BankView):
+    @documented("The names of a replay in epochs", {(200, "text/csv"): OpenApiTypes.STR}, errors=(404, 409))
+    async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
+        """Each name with its account, and its cluster in the latest epoch."""
+        await records.find(benchmark)
+        record = await asyncio.to_thread(record_of, benchmark)
+        if record is None:
+            raise Problem("conflict", f"benchmark {benchmark} has not finished an epoch")
+        content = await asyncio.to_thread(lambda: csvfile.table_text(list(record.table())))
+        return attachment(content, "text/csv", f"benchmark-{benchmark}-names.csv")

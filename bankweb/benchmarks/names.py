@@ -1,0 +1,51 @@
+"""The names that replays have given to accounts of the live bank. They hold until a reset or a restore."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from functools import lru_cache
+from pathlib import Path
+
+from django.conf import settings
+from django.http import HttpRequest, HttpResponse
+from drf_spectacular.types import OpenApiTypes
+
+from bankweb.observatory.live import live_feed
+from bankweb.rest.problems import Problem
+from bankweb.rest.schema import documented
+from bankweb.rest.views import BankView, attachment
+from consensus.benchmark import csvfile
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.replay.name_book import FILE_NAME, NameBook
+from consensus.protocol.types import AccountId
+
+
+def names() -> Mapping[AccountId, str]:
+    """The name of each account that has one. The file is read again only when it has changed."""
+    folder = Path(settings.BANK_DATA)
+    try:
+        stat = (folder / FILE_NAME).stat()
+    except FileNotFoundError:
+        return {}
+    return _read(folder, live_feed().state["inc"], (stat.st_mtime_ns, stat.st_size))
+
+
+@lru_cache(maxsize=1)
+def _read(folder: Path, incarnation: int, _version: tuple[int, int]) -> Mapping[AccountId, str]:
+    try:
+        return NameBook(folder, incarnation).by_account()
+    except LoadError as error:
+        raise Problem("conflict", str(error)) from error
+
+
+class Names(BankView):
+    @documented("The names of the live bank's accounts", {(200, "text/csv"): OpenApiTypes.STR}, errors=(409,))
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """The names of replayed files, each with its account. A reset or a restore forgets them."""
+
+        def content() -> str:
+            table = [{"name": name, "account": account} for account, name in names().items()]
+            return csvfile.table_text(table, ("name", "account"))
+
+        return attachment(await asyncio.to_thread(content), "text/csv", "names.csv")

@@ -1,0 +1,76 @@
+"""The terms of a replay in epochs. It loads no NumPy, so that commands and forms can check them at once."""
+
+from __future__ import annotations
+
+import importlib.util
+import shutil
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.parameters import BY_NAME, EPOCHS, PARAMETERS
+
+COMMAND: Final = "command:"
+PYTHON: Final = "python:"
+USERS: Final = (COMMAND, PYTHON)
+"""The prefixes of the placements that run the user's code, which only the command line accepts."""
+FIXED: Final = ("hash", "ranges")
+"""The placements that never move an account."""
+NAMES: Final = tuple(parameter.name for parameter in PARAMETERS if parameter.group == EPOCHS)
+UNUSED: Final = ("duration", "speed", "warmup", "connections", "generators")
+"""The parameters without effect: epochs send the whole file at full speed, from one process."""
+
+
+class EpochOptions(msgspec.Struct, frozen=True):
+    """:data:`~consensus.benchmark.parameters.PARAMETERS` explains the fields."""
+
+    epochs: int
+    placement: str
+    newcomers: str
+    move_price: float
+    max_moves: int
+    load_slack: float
+    fade: float
+    seed: int
+
+    @classmethod
+    def of(cls, given: Mapping[str, Any]) -> EpochOptions:
+        """Raises LoadError, which begins with the option that is wrong."""
+        values = {
+            name: BY_NAME[name].default if given.get(name) is None else given[name]
+            for name in (*NAMES, "seed")
+        }
+        values["newcomers"] = values["newcomers"] or (
+            "anywhere" if values["placement"] in FIXED else "beside"
+        )
+        for name, value in values.items():
+            if not BY_NAME[name].allows(value) and not (name == "placement" and value.startswith(USERS)):
+                others = f", {COMMAND}PROGRAM or {PYTHON}FILE:FUNCTION" if name == "placement" else ""
+                raise LoadError(f"{name.replace('_', '-')}: {BY_NAME[name].requirement}{others}, not {value}")
+        if hint := missing_partitioner(values["placement"]):
+            raise LoadError(f"placement: {hint}")
+        return cls(**values)
+
+
+def misplaced_parameter(given: Mapping[str, Any]) -> tuple[str, str] | None:
+    """The first parameter that does not go with the others, and why."""
+    if not given.get("epochs"):
+        name = next((name for name in NAMES[1:] if given.get(name) is not None), "")
+        name = name or ("dry_run" if given.get("dry_run") else "")
+        return (name, "goes with epochs only") if name else None
+    if not given.get("replay"):
+        return "epochs", "goes with a file to replay only"
+    if given.get("engine") not in (None, BY_NAME["engine"].default):
+        return "engine", "only the bank itself can move accounts between epochs"
+    return ("sweep", "does not go with epochs") if given.get("sweep") else None
+
+
+def missing_partitioner(placement: str) -> str:
+    """How to install the partitioner of ``placement``; empty if nothing is missing."""
+    if placement == "metis" and not (importlib.util.find_spec("pymetis") or shutil.which("gpmetis")):
+        return "METIS is not installed: pip install pymetis, or put gpmetis on the PATH"
+    if placement == "mtkahypar" and not importlib.util.find_spec("mtkahypar"):
+        return "Mt-KaHyPar is not installed: pip install mtkahypar"
+    return ""

@@ -1,0 +1,189 @@
+"""Calls other partitioners on the past traffic: METIS, Mt-KaHyPar, and a user's command or function."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib.util
+import runpy
+import shlex
+import subprocess
+import sys
+import tempfile
+import traceback
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from consensus.benchmark.epochs.options import COMMAND, PYTHON
+from consensus.benchmark.generator import LoadError
+from consensus.redistribution.next_epoch.search import renumbered
+from consensus.redistribution.partitioner.groups import Ties
+from consensus.redistribution.partitioner.traffic import Ints
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
+
+TIMEOUT_S: Final = 3_600
+STDERR_CHARS_MAX: Final = 500
+
+
+class Traffic(NamedTuple):
+    """What a partitioner gets. Accounts and clusters count from 0. It returns a cluster for each account.
+
+    Attributes:
+        nets: the accounts that traded with each other, and ``weights`` how much. A transfer of the newest
+            epoch weighs 10, and older ones fade.
+        loads: the accesses to each account, weighed likewise.
+        owners: the present cluster of each account.
+        slack: the fraction by which a cluster's load may exceed the mean.
+    """
+
+    nets: list[tuple[int, int]]
+    weights: list[int]
+    loads: list[int]
+    owners: list[int]
+    names: list[str]
+    clusters: int
+    slack: float
+    seed: int
+
+
+Partitioner = Callable[[Traffic], Iterable[Any]]
+
+
+def load(placement: str) -> Partitioner:
+    """Raises LoadError if the user's function cannot be loaded, or the command cannot be split."""
+    if placement.startswith(PYTHON):
+        return _function(placement.removeprefix(PYTHON))
+    if placement.startswith(COMMAND):
+        return _command(placement.removeprefix(COMMAND))
+    partition = {"metis": _metis, "mtkahypar": _mtkahypar}[placement]
+
+    def with_fewest_moves(traffic: Traffic) -> Iterable[Any]:
+        if not 1 < traffic.clusters <= len(traffic.owners):
+            return traffic.owners
+        return renumbered(np.array(partition(traffic)), np.eye(traffic.clusters)[traffic.owners])
+
+    return with_fewest_moves
+
+
+def checked_call(partitioner: Partitioner, traffic: Traffic) -> Ints:
+    """Raises LoadError unless the partitioner gives one cluster for each account."""
+    accounts, clusters = len(traffic.owners), {str(cluster) for cluster in range(traffic.clusters)}
+    answer = [str(cluster) for cluster in partitioner(traffic)]
+    if len(answer) != accounts:
+        raise LoadError(f"placement: it gave {len(answer):,} clusters for {accounts:,} accounts")
+    for wrong in sorted(set(answer) - clusters)[:1]:
+        raise LoadError(f"placement: it gave {wrong!r:.40}; the clusters are 0 to {traffic.clusters - 1}")
+    return np.array(answer, dtype=np.int64)
+
+
+def _function(reference: str) -> Partitioner:
+    path, _, name = reference.rpartition(":")
+    if not Path(path).is_file():
+        raise LoadError(f"placement: expected {PYTHON}FILE:FUNCTION, and there is no file {path or name}")
+
+    def guarded(work: Callable[[], Any]) -> Any:
+        try:
+            with contextlib.redirect_stdout(sys.stderr):  # stdout is for the result
+                return work()
+        except Exception as error:
+            lines = [
+                frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == path
+            ]
+            where = f"{path}, line {lines[-1]}" if lines else path
+            raise LoadError(f"placement: {where}: {type(error).__name__}: {error}") from error
+
+    function = guarded(lambda: runpy.run_path(path)).get(name)
+    if not callable(function):
+        raise LoadError(f"placement: {path} has no function {name}")
+    return lambda traffic: guarded(lambda: list(function(traffic)))
+
+
+def _command(line: str) -> Partitioner:
+    try:
+        words = shlex.split(line)
+    except ValueError as error:
+        raise LoadError(f"placement: {line}: {error}") from error
+    if not words:
+        raise LoadError(f"placement: expected {COMMAND}PROGRAM")
+
+    def call(traffic: Traffic) -> list[str]:
+        with tempfile.TemporaryDirectory(prefix="paxos-bank-placement-") as folder:
+            graph, owners = Path(folder, "traffic.hgr"), Path(folder, "owners.part")
+            nets = (f"{w} {a + 1} {b + 1}" for w, (a, b) in zip(traffic.weights, traffic.nets, strict=True))
+            _write_lines(graph, [f"{len(traffic.nets)} {len(traffic.loads)} 11", *nets, *traffic.loads])
+            _write_lines(owners, traffic.owners)
+            return _output_of([*words, graph, owners, traffic.clusters, traffic.slack, traffic.seed]).split()
+
+    return call
+
+
+def _metis(traffic: Traffic) -> Sequence[int]:
+    size = len(traffic.loads)
+    tails, heads = np.array(traffic.nets).T
+    graph = Ties(tails, heads, np.array(traffic.weights), np.zeros(size, np.int64)).contracted(
+        np.arange(size)
+    )
+    starts = np.searchsorted(graph.tails, np.arange(size + 1)).tolist()
+    slack_thousandths = max(1, round(1_000 * traffic.slack))
+    if importlib.util.find_spec("pymetis"):
+        import pymetis
+
+        _cut, part = pymetis.part_graph(
+            traffic.clusters,
+            pymetis.CSRAdjacency(starts, graph.heads.tolist()),
+            vweights=traffic.loads,
+            eweights=graph.weights.tolist(),
+            recursive=False,
+            options=pymetis.Options(seed=traffic.seed, ufactor=slack_thousandths),
+        )
+        return list(part)
+    edges = [f"{head + 1} {weight}" for head, weight in zip(graph.heads, graph.weights, strict=True)]
+    lines = (f"{load} {' '.join(edges[starts[v] : starts[v + 1]])}" for v, load in enumerate(traffic.loads))
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-placement-") as folder:
+        path = Path(folder, "traffic.graph")
+        _write_lines(path, [f"{size} {len(traffic.nets)} 011", *lines])
+        _output_of(
+            ["gpmetis", f"-seed={traffic.seed}", f"-ufactor={slack_thousandths}", path, traffic.clusters]
+        )
+        return [int(word) for word in Path(f"{path}.part.{traffic.clusters}").read_text().split()]
+
+
+def _mtkahypar(traffic: Traffic) -> Sequence[int]:
+    # Imported here, because they load Numba.
+    from consensus.redistribution.partitioner import hypergraph, mtkahypar_engine
+
+    graph = hypergraph.build(
+        2 * np.arange(len(traffic.nets) + 1),
+        np.array(traffic.nets, dtype=np.int32).ravel(),
+        np.array(traffic.weights),
+        np.column_stack((np.ones_like(traffic.loads), traffic.loads)),
+    )
+    return list(mtkahypar_engine.partition(graph, traffic.clusters, traffic.slack, traffic.seed))
+
+
+def _write_lines(path: Path, lines: Iterable[object]) -> None:
+    path.write_text("".join(f"{line}\n" for line in lines), encoding="ascii")
+
+
+def _output_of(command: Sequence[object]) -> str:
+    try:
+        done = subprocess.run(
+            list(map(str, command)),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=TIMEOUT_S,
+            preexec_fn=make_die_with_parent_hook(),
+            check=False,
+        )
+    except OSError as error:
+        raise LoadError(f"placement: {command[0]} cannot be started: {error.strerror}") from error
+    except subprocess.TimeoutExpired as error:
+        raise LoadError(f"placement: {command[0]} gave no answer within {TIMEOUT_S:,} s") from error
+    if done.returncode:
+        reason = (done.stderr or done.stdout).strip()[-STDERR_CHARS_MAX:]
+        raise LoadError(f"placement: {command[0]} ended with status {done.returncode}: {reason}")
+    return done.stdout

@@ -1,0 +1,67 @@
+"""A trace in memory, cut into epochs. Its names are numbered from 0, in the order of their first transfer."""
+
+from __future__ import annotations
+
+import tempfile
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.replay.trace import ParseOptions, Progress, Trace, prepare
+from consensus.benchmark.replay.transfers import RECORD
+from consensus.protocol.topology_keys import ACCOUNTS_MAX
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+SPARE: Final = 3
+"""A private bank has up to this many accounts without a name for each that will get one."""
+
+
+class Rows(NamedTuple):
+    """``pairs`` has a row (payer, payee) for each transfer. Epoch i begins at the row ``starts[i]``."""
+
+    names: list[str]
+    pairs: Ids
+    amounts: Ints
+    starts: list[int]
+
+    def samples(self) -> list[Sample]:
+        no_reads = np.zeros(len(self.names), dtype=np.int64)
+        return [
+            Sample(len(self.names), 2 * np.arange(end - start + 1), self.pairs[start:end].ravel(), no_reads)
+            for start, end in pairwise(self.starts)
+        ]
+
+    def bank_accounts(self, clusters: int) -> int:
+        """The size of a bank for these rows. Up to four clusters can each hold all names."""
+        per_cluster = min(len(self.names), -(-(1 + SPARE) * len(self.names) // clusters))
+        return min(clusters * max(per_cluster, 2), ACCOUNTS_MAX)
+
+
+def read(
+    path: str, reading: ParseOptions, epochs: int, on_progress: Progress | None = None
+) -> tuple[Trace, Rows]:
+    """Raises LoadError if the file cannot be replayed, or has fewer transfers than ``epochs``."""
+    names: list[str] = []
+
+    def numbering(found: list[str]) -> range:
+        names.extend(found)
+        return range(1, len(found) + 1)
+
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
+        trace = prepare(path, folder, reading, 0, on_progress, numbering, SPARE)
+        records = np.fromfile(trace.path, RECORD)
+    if trace.transfers < epochs:
+        raise LoadError(f"epochs: the file has only {trace.transfers:,} transfers, too few for {epochs:,}")
+    numbers = np.column_stack((records["payer"], records["payee"]))
+    distinct, first_places = np.unique(numbers, return_index=True)
+    in_order = distinct[np.argsort(first_places)]
+    index = np.zeros(trace.highest + 1, dtype=np.int32)
+    index[in_order] = np.arange(len(in_order))
+    return trace, Rows(
+        [names[number - 1] if names else str(number) for number in in_order.tolist()],
+        index[numbers],
+        records["amount"].copy(),
+        [epoch * trace.transfers // epochs for epoch in range(epochs + 1)],
+    )

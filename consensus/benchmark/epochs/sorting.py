@@ -1,0 +1,155 @@
+"""Decides where each name lives, epoch by epoch. It knows no bank and no clock, so a seed fixes its outcome.
+
+An epoch is *opened*, which places its newcomers, and judged as it is. Only then does a plan get to see it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any, Final
+
+import numpy as np
+
+from consensus.benchmark.epochs import partitioners
+from consensus.benchmark.epochs.options import FIXED, USERS, EpochOptions
+from consensus.benchmark.epochs.rows import Rows
+from consensus.redistribution.next_epoch import planner
+from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
+from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Prediction
+from consensus.redistribution.partitioner.groups import pairs_of
+from consensus.redistribution.partitioner.traffic import Ids, Sample
+
+TRANSFER_WEIGHT: Final = 10
+
+
+class Sorting:
+    """The owner of each name of ``rows``, as a block from 0, or ``UNPLACED``.
+
+    Args:
+        spare: the number of accounts without a name in each block.
+        owners: the blocks of the names that have an account already.
+    """
+
+    def __init__(
+        self, rows: Rows, options: EpochOptions, spare: Sequence[int], owners: Ids | None = None
+    ) -> None:
+        self.owners = np.full(len(rows.names), UNPLACED, dtype=np.int32) if owners is None else owners
+        self.diverted = 0
+        """How many newcomers found their block full."""
+        self.overloads = 0
+        """How many plans of another partitioner broke the limit on load, on the traffic that it was given."""
+        self._names, self._samples, self._options = rows.names, rows.samples(), options
+        self._spare = np.array(spare)
+        self._opened = 0
+        self._prediction: Prediction | None = None
+        self._misses: list[float] = []
+        self._terms = planner.Options(
+            len(spare),
+            price=options.move_price,
+            fade=options.fade,
+            load_slack=options.load_slack / 100,
+            max_moves=options.max_moves or None,
+            newcomers=options.newcomers == "beside",
+            seed=options.seed % 2**31,
+        )
+        is_other = options.placement not in ("ours", *FIXED)
+        self._partitioner = partitioners.load(options.placement) if is_other else None
+
+    def open(self) -> dict[str, Any]:
+        """Place the newcomers of the next epoch, and count what its transfers will meet."""
+        sample, k = self._samples[self._opened], self._terms.k
+        is_new = self.owners == UNPLACED
+        load = [0.0] * k
+        if self._opened:
+            load = (
+                self._options.fade * self._samples[self._opened - 1].load(self.owners.clip(0), k)
+            ).tolist()
+        homes = None if self._terms.newcomers else self._homes
+        self.owners, diverted = open_newcomers(sample, self.owners, load, self._spare.tolist(), homes)
+        opened = np.bincount(self.owners[is_new & (self.owners != UNPLACED)], minlength=k)
+        self._spare -= opened
+        self.diverted += diverted
+        self._opened += 1
+        cross_pct, predicted = sample.cross_shard_pct(self.owners), self._prediction
+        if predicted is not None:
+            self._misses.append(cross_pct - predicted.cross_shard_pct)
+        return {
+            "epoch": self._opened,
+            "transfers": sample.count,
+            "newcomers": int(opened.sum()),
+            "unseen_pct": round(100 * float(is_new[sample.accounts].reshape(-1, 2).any(axis=1).mean()), 2),
+            **shares(cross_pct / 100, np.bincount(self.owners[sample.accounts], minlength=k).tolist()),
+            "predicted_pct": predicted and predicted.cross_shard_pct,
+            "predicted_low_pct": predicted and predicted.low_pct,
+            "predicted_high_pct": predicted and predicted.high_pct,
+            "paid_after": predicted and predicted.paid_after,
+        }
+
+    def plan(self, *, predicts: bool = True) -> Ids:
+        """The owners to move to after the epochs so far. The caller sets :attr:`owners` once they have."""
+        past = self._samples[: self._opened][-EPOCHS_KEPT:]
+        if self._options.placement == "ours":
+            plan = planner.plan_epoch(past, self.owners, self._terms, misses=self._misses)
+            self._prediction = plan.prediction
+            return plan.owners
+        target = self._partitioned(past, self.owners, is_trial=False)
+        # A user's program may keep a state, so it is called once for each epoch and not for a trial.
+        if predicts and not self._options.placement.startswith(USERS):
+            moves = int(np.count_nonzero(target != self.owners))
+            self._prediction = planner.predict(
+                past, self.owners, self._terms, self._partitioned, moves, self._misses
+            )
+        return target
+
+    @cached_property
+    def _homes(self) -> Ids:
+        """The block of each name without the rule for newcomers."""
+        k, names = self._terms.k, self._names
+        if self._options.placement == "ranges":
+            are_numbers = all(map(str.isdecimal, names))
+            order = sorted(range(len(names)), key=lambda at: (are_numbers and len(names[at]), names[at]))
+            return (np.argsort(order) * k // len(names)).astype(np.int32)
+        salt = self._terms.seed.to_bytes(4)
+        digests = b"".join(
+            hashlib.blake2b(name.encode(), digest_size=4, salt=salt).digest() for name in names
+        )
+        return (np.frombuffer(digests, "<u4") % k).astype(np.int32)
+
+    def _partitioned(self, past: Sequence[Sample], owners: Ids, *, is_trial: bool = True) -> Ids:
+        """What another partitioner makes of ``past``, within the budget of moves."""
+        if self._partitioner is None or not any(epoch.count for epoch in past):
+            return owners
+        weights = TRANSFER_WEIGHT * self._options.fade ** np.arange(len(past) - 1, -1, -1.0)
+        pairs = np.concatenate([np.column_stack(pairs_of(epoch)) for epoch in past])
+        weight = np.repeat(weights, [epoch.count for epoch in past])
+        active, ends = np.unique(np.sort(pairs[weight > 0]), return_inverse=True)
+        ends, weight = ends.reshape(-1, 2), weight[weight > 0]
+        loads = np.bincount(ends.ravel(), np.repeat(weight, 2))
+        keys, net = np.unique(ends[:, 0] * len(active) + ends[:, 1], return_inverse=True)
+        tails, heads = np.divmod(keys, len(active))
+        traffic = partitioners.Traffic(
+            nets=list(zip(tails.tolist(), heads.tolist(), strict=True)),
+            weights=np.ceil(np.bincount(net, weight)).astype(int).tolist(),
+            loads=np.ceil(loads).astype(int).tolist(),
+            owners=owners[active].tolist(),
+            names=[self._names[vertex] for vertex in active.tolist()],
+            clusters=self._terms.k,
+            slack=self._terms.load_slack,
+            seed=self._terms.seed,
+        )
+        part = partitioners.checked_call(self._partitioner, traffic)
+        limit = (1 + traffic.slack) * sum(traffic.loads) / traffic.clusters + max(traffic.loads)
+        self.overloads += not is_trial and bool(np.bincount(part, traffic.loads).max() > limit)
+        moving = np.flatnonzero(part != owners[active])
+        moving = moving[np.argsort(-loads[moving], kind="stable")][: self._terms.max_moves]
+        target = owners.copy()
+        target[active[moving]] = part[moving]
+        return target
+
+
+def shares(cross_share: float, accesses: Sequence[int]) -> dict[str, float]:
+    """An epoch's two figures of placement, from the ``accesses`` to each cluster."""
+    imbalance = max(accesses) * len(accesses) / max(sum(accesses), 1) - 1
+    return {"cross_shard_pct": round(100 * cross_share, 2), "load_imbalance_pct": round(100 * imbalance, 2)}

@@ -1,0 +1,89 @@
+"""Remembers which account each name of a replayed file has on a running bank, until a reset or a restore.
+
+The book is the file ``names.json`` of the bank's data folder. Only the holder of the bank's experiment lock
+writes it.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from consensus.benchmark.generator import LoadError
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
+from consensus.protocol.types import AccountId
+from consensus.storage.files import Files
+
+FILE_NAME: Final = "names.json"
+STATUS_TIMEOUT_S: Final = 5.0
+
+
+class _Stored(msgspec.Struct):
+    format: Literal[1]
+    incarnation: int
+    accounts: dict[str, AccountId]
+
+
+async def incarnation_of(admin: AdminClient) -> int:
+    """Raises OperatorError if no node answers."""
+    statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
+    incarnation = max((int(status.get("incarnation") or 0) for status in statuses.values()), default=0)
+    if not incarnation:
+        raise OperatorError("no node of the bank is up")
+    return incarnation
+
+
+class NameBook:
+    """The names of the bank in ``folder``, which is in ``incarnation``. Without a folder, nothing is stored.
+
+    Raises:
+        LoadError: the file is damaged.
+    """
+
+    def __init__(self, folder: Path | None = None, incarnation: int = 0) -> None:
+        self._path = None if folder is None else folder / FILE_NAME
+        self._incarnation = incarnation
+        self.accounts: dict[str, AccountId] = {}
+        if self._path is not None and self._path.exists():
+            try:
+                stored = msgspec.json.decode(self._path.read_bytes(), type=_Stored)
+            except msgspec.DecodeError as error:
+                raise LoadError(
+                    f"{self._path} cannot be read ({error}); delete it to forget the names"
+                ) from error
+            if stored.incarnation == incarnation:
+                self.accounts = stored.accounts
+
+    def by_account(self) -> dict[AccountId, str]:
+        return {account: name for name, account in self.accounts.items()}
+
+    def require_room(self, names: Sequence[str], bank_accounts: int) -> None:
+        new_count, spare = (
+            sum(name not in self.accounts for name in names),
+            bank_accounts - len(self.accounts),
+        )
+        if new_count > spare:
+            raise LoadError(
+                f"replay: the trace has {new_count:,} new names, the bank {spare:,} accounts without one; "
+                "replay it on a private bank, without --bank and --accounts"
+            )
+
+    def number(self, names: Sequence[str], bank_accounts: int) -> list[AccountId]:
+        """The account of each name. New names get the lowest accounts that have none."""
+        self.require_room(names, bank_accounts)
+        named = set(self.accounts.values())
+        unnamed = (account for account in itertools.count(1) if account not in named)
+        self.add(zip([name for name in names if name not in self.accounts], unnamed, strict=False))
+        return [self.accounts[name] for name in names]
+
+    def add(self, accounts: Iterable[tuple[str, AccountId]]) -> None:
+        self.accounts.update(accounts)
+        if self._path is not None:
+            Files().replace_file(
+                self._path, msgspec.json.encode(_Stored(1, self._incarnation, self.accounts))
+            )

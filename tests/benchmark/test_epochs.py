@@ -1,0 +1,232 @@
+"""``bench --replay FILE --epochs N``, on generated traces with hubs, newcomers and drift."""
+
+import argparse
+import csv
+import json
+import shlex
+import sys
+
+import numpy as np
+import pytest
+
+from consensus.benchmark.epochs import generated
+from consensus.benchmark.epochs.options import missing_partitioner
+from consensus.benchmark.epochs.record import Record
+from consensus.cli import bench_command, traces_bench
+from consensus.client.admin_client import AdminClient
+from consensus.client.bank import BankClient
+from consensus.supervisor.launcher import LocalBank
+from consensus.supervisor.temporary_bank import topology_of
+
+PLACEMENT_KEYS = ("cross_shard_pct", "load_imbalance_pct", "moves", "newcomers", "predicted_pct")
+
+
+def options_of(*arguments):
+    parser = argparse.ArgumentParser()
+    bench_command.add_arguments(parser)
+    return vars(parser.parse_args(list(map(str, arguments))))
+
+
+@pytest.fixture(scope="module")
+def trace(tmp_path_factory):
+    path = tmp_path_factory.mktemp("traces") / "generated.csv"
+    generated.write(path, generated.generate(6_000, 750))
+    return path
+
+
+@pytest.fixture
+def bench(trace, capsys):
+    def run(*arguments):
+        status = bench_command.main(options_of("--replay", trace, "--epochs", 3, "--json", *arguments))
+        output = capsys.readouterr()
+        assert status == 0, output.err
+        return json.loads(output.out)
+
+    return run
+
+
+def placements(result):
+    return [[epoch[key] for key in PLACEMENT_KEYS] for epoch in result["epochs"]]
+
+
+@pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
+@pytest.mark.parametrize("sending", [(), ("--bulk", 0, "--transactions", 600)], ids=["bulks", "singles"])
+def test_a_bank_measures_what_a_dry_run_counts(bench, tmp_path, sending):
+    real = bench("--nodes", 1, "--names", tmp_path / "real.csv", *sending)
+    dry = bench("--dry-run", "--names", tmp_path / "dry.csv", *sending)
+    assert placements(real) == placements(dry) and real["summary"]["moves"] > 0
+    assert (tmp_path / "real.csv").read_text() == (tmp_path / "dry.csv").read_text()
+    assert real["conserved"] and real["replicas_agree"]
+    assert real["committed"] == real["replay"]["transfers"]
+    assert all(epoch["throughput_tps"] > 0 and epoch["p99_ms"] > 0 for epoch in real["epochs"])
+    assert real["summary"]["throughput_with_moves_tps"] < real["summary"]["throughput_tps"]
+    assert {epoch["throughput_tps"] for epoch in dry["epochs"]} == {None}
+
+
+def test_the_rule_for_newcomers_and_the_moves_each_have_their_gain(bench):
+    ours, hashed = bench("--dry-run"), bench("--dry-run", "--placement", "hash")
+    beside = bench("--dry-run", "--placement", "hash", "--newcomers", "beside")
+    moved = bench("--dry-run", "--newcomers", "anywhere")
+    across = [run["summary"]["cross_shard_pct"] for run in (ours, moved, beside, hashed)]
+    assert across == sorted(across) and across[0] < 20 and 62 < across[-1] < 71
+    assert hashed["summary"]["moves"] == beside["summary"]["moves"] == 0
+    baselines = {each["name"]: each["cross_shard_pct"] for each in ours["baselines"]}
+    assert baselines["placed by hash"] == [epoch["cross_shard_pct"] for epoch in hashed["epochs"]]
+
+
+def test_no_plan_sees_the_epoch_on_which_it_is_judged(bench, tmp_path):
+    pairs = generated.generate(6_000, 750)
+    pairs[4_000:] = generated.generate(2_000, 750, seed=1)
+    generated.write(tmp_path / "other-end.csv", pairs)
+    usual, other = bench("--dry-run"), bench("--dry-run", "--replay", tmp_path / "other-end.csv")
+    assert placements(usual)[:2] == placements(other)[:2]
+    for key in ("moves", "predicted_pct"):
+        assert usual["epochs"][2][key] == other["epochs"][2][key]
+    assert other["epochs"][2]["cross_shard_pct"] > 50
+
+
+def test_the_files_agree_with_the_result(bench, tmp_path):
+    files = ("--owners", tmp_path / "run.npz", "--csv", tmp_path / "run.csv", "--html", tmp_path / "run.html")
+    result = bench("--dry-run", "--clusters", 64, *files)
+    record = Record.read(tmp_path / "run.npz")
+    rows = list(csv.DictReader((tmp_path / "run.csv").open()))
+    for at, (epoch, row) in enumerate(zip(result["epochs"], rows, strict=True)):
+        span, owners = slice(*record.starts[at : at + 2]), record.owners[at]
+        crosses = owners[record.payers[span]] != owners[record.payees[span]]
+        assert 100 * crosses.mean() == pytest.approx(epoch["cross_shard_pct"], abs=0.01)
+        assert (float(row["cross_shard_pct"]), int(row["moves"])) == (
+            epoch["cross_shard_pct"],
+            epoch["moves"],
+        )
+    before, after = record.owners[:2]
+    assert np.count_nonzero((before != after) & (before > 0)) == result["epochs"][1]["moves"]
+    assert len(set(record.accounts)) == len(record.names)
+    assert 'data-chart="epochs"' in (tmp_path / "run.html").read_text()
+
+
+def test_a_full_cluster_passes_newcomers_on_and_the_result_says_so(bench, tmp_path):
+    generated.write(tmp_path / "hub.csv", np.array([(0, payee) for payee in range(1, 30)]))
+    result = bench("--dry-run", "--replay", tmp_path / "hub.csv", "--accounts", 30, "--move-price", 99)
+    assert "20 newcomers found their cluster full" in result["explanation"][-1]
+
+
+def test_ranges_follow_the_order_of_numbers(bench, tmp_path):
+    (tmp_path / "edges.txt").write_text("100 9\n10 20\n3 1000\n")
+    arguments = ("--replay", tmp_path / "edges.txt", "--names", tmp_path / "names.csv")
+    bench("--dry-run", "--placement", "ranges", *arguments)
+    clusters = {row["name"]: row["cluster"] for row in csv.DictReader((tmp_path / "names.csv").open())}
+    assert clusters == {"3": "1", "9": "1", "10": "2", "20": "2", "100": "3", "1000": "3"}
+
+
+def test_a_function_and_a_command_get_the_same_traffic_and_limits(bench, tmp_path):
+    (tmp_path / "mine.py").write_text(
+        "def place(traffic):\n    print('noise')\n"
+        "    return [load % traffic.clusters for load in traffic.loads]\n"
+    )
+    (tmp_path / "program.py").write_text(
+        "import sys\n"
+        "lines, owners = (open(path).read().splitlines() for path in sys.argv[1:3])\n"
+        "nets, vertices, kind = map(int, lines[0].split())\n"
+        "assert (kind, len(owners), len(lines)) == (11, vertices, 1 + nets + vertices)\n"
+        "print(*(int(load) % int(sys.argv[3]) for load in lines[1 + nets :]))\n"
+    )
+    command = shlex.join([sys.executable, str(tmp_path / "program.py")])
+    by_function, by_command = (
+        bench("--dry-run", "--max-moves", 200, "--placement", placement)
+        for placement in (f"python:{tmp_path}/mine.py:place", f"command:{command}")
+    )
+    assert placements(by_function) == placements(by_command)
+    assert [epoch["moves"] for epoch in by_function["epochs"]] == [0, 200, 200]
+
+
+def test_a_placement_that_wins_by_using_one_cluster_is_called_out(bench, tmp_path):
+    (tmp_path / "mine.py").write_text("def place(traffic):\n    return [0] * len(traffic.owners)\n")
+    result = bench("--dry-run", "--placement", f"python:{tmp_path}/mine.py:place")
+    assert result["summary"]["load_imbalance_pct"] > 190
+    assert any("2 of 2 plans broke the limit" in sentence for sentence in result["explanation"])
+
+
+@pytest.mark.parametrize("partitioner", ["metis", "mtkahypar"])
+def test_installed_partitioners_take_part_and_others_say_how_to_install(bench, trace, capsys, partitioner):
+    if missing_partitioner(partitioner):
+        assert (
+            bench_command.main(options_of("--replay", trace, "--epochs", 3, "--placement", partitioner)) == 2
+        )
+        assert "pip install" in capsys.readouterr().err
+    else:
+        assert bench("--dry-run", "--placement", partitioner)["summary"]["cross_shard_pct"] < 20
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (("--epochs", 0), "--dry-run: goes with --epochs only"),
+        (("--epochs", -1), "epochs: must be 0 to 1,000"),
+        (("--transactions", 2), "only 2 transfers"),
+        (("--sweep",), "--sweep: does not go"),
+        (("--clusters", 65), "must be 1 to 64"),
+        (("--accounts", 100), "the bank 100 accounts"),
+        (("--fade", "nan"), "fade: must be 0 to 1"),
+        (("--placement", "best"), "must be one of ours"),
+        (("--placement", "command:false"), "ended with status 1"),
+        (("--placement", "command:echo"), "it gave 5 clusters for"),
+        (("--placement", "python:{}/none.py:place"), "there is no file"),
+        (("--placement", "python:{}/mine.py:other"), "has no function other"),
+        (("--placement", "python:{}/mine.py:fails"), "line 1: ZeroDivisionError"),
+        (("--placement", "python:{}/mine.py:too_high"), "it gave '3'; the clusters are 0 to 2"),
+    ],
+)
+def test_bad_input_is_refused_in_one_line(trace, tmp_path, capsys, arguments, message):
+    (tmp_path / "mine.py").write_text("fails = lambda t: 1 / 0\ntoo_high = lambda t: [3] * len(t.owners)\n")
+    arguments = [str(argument).format(tmp_path) for argument in arguments]
+    assert bench_command.main(options_of("--replay", trace, "--epochs", 3, "--dry-run", *arguments)) == 2
+    assert message in capsys.readouterr().err.splitlines()[-1]
+
+
+def test_vary_takes_placements_and_clusters(bench):
+    runs = bench("--dry-run", "--vary", "placement=hash,ranges", "--vary", "clusters=2,4", "--rounds", 1)[
+        "runs"
+    ]
+    across = {(run["placement"], run["clusters"]): run["cross_shard_pct"] for run in runs}
+    assert len(across) == 4 and across["hash", 2] < 55 < 70 < across["hash", 4]
+
+
+def test_the_table_of_a_folder_names_what_it_skipped(trace, tmp_path, capsys):
+    (tmp_path / "trace.csv").write_bytes(trace.read_bytes())
+    (tmp_path / "notes.txt").write_text("nothing to replay\n")
+    assert traces_bench.main([str(tmp_path), "--dry-run", "--rounds", "1", "--epochs", "2"]) == 1
+    output = capsys.readouterr()
+    lines = [[cell.strip() for cell in line.split("|")[1:4]] for line in output.out.splitlines()]
+    assert ["trace.csv", "ours", "beside"] in lines and ["trace.csv", "hash", "anywhere"] in lines
+    assert "notes.txt" in output.err.splitlines()[-1]
+
+
+@pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
+async def test_names_hold_for_later_files_until_a_reset(tmp_path, monkeypatch):
+    topology, folder = topology_of(clusters=2, nodes=3, accounts=20, balance=100), tmp_path / "bank"
+
+    async def replay(rows, *arguments):
+        (tmp_path / "day.csv").write_text(f"payer,payee,amount\n{rows}")
+        files = ("--replay", tmp_path / "day.csv", "--names", tmp_path / "names.csv")
+        result = await bench_command.measure(options_of(*files, "--bank", folder, "--warmup", 0, *arguments))
+        return result, {row["name"]: int(row["account"]) for row in csv.DictReader(files[3].open())}
+
+    async with LocalBank(topology, folder) as bank:
+        monkeypatch.setattr(bench_command, "running_bank", lambda _: (topology, bank.secret))
+        result, first = await replay("0xAA,bob,5\n")
+        assert first == {"0xaa": 1, "bob": 2} and "lie in one cluster" in result["explanation"][-1]
+        _, second = await replay("eve,fay,7\n0xaa,bob,9\n")
+        assert second == {"eve": 3, "fay": 4, **first}
+        result, third = await replay("bob,gil,1\nhal,ian,2\n", "--epochs", 1)
+        assert third == {"bob": 2, "gil": 5, "hal": 11, "ian": 12}
+        assert "Without effect: warmup" in result["explanation"][-1]
+        async with BankClient(topology, bank.secret) as client:
+            assert await client.balances([1, 2, 3, 5]) == {1: 86, 2: 113, 3: 93, 5: 101}
+        async with AdminClient(topology, bank.secret) as admin:
+            await admin.reset()
+            await admin.call(3, "fail")
+        result, afresh = await replay("eve,0xaa,1\n")
+        assert afresh == {"eve": 1, "0xaa": 2}
+        assert result["replicas_agree"] and result["conserved"] and result["audit"]["down"] == [3]
