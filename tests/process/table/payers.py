@@ -202,9 +202,8 @@ class BulkOnThePage(InBulk):
             upload = self.world.form("/transactions/bulk/", {"file": ("pay.csv", text)}, key=self.key)
             self.page = upload.headers["Location"]
         self.world.form(self.page)  # Pay, or Send the rest
-        url = self.world.base + self.page
-        page, table = self.world.browser.get(url), self.world.browser.get(f"{url}?format=csv")
-        if not (page.ok and table.ok) or 'data-state="running"' in page.text:
+        page, table = self.world.page(self.page), self.world.page(f"{self.page}?format=csv")
+        if {page.status_code, table.status_code} != {200} or 'data-state="running"' in page.text:
             return [UNKNOWN] * len(self.transfers)
         return [row["status"] for row in csv.DictReader(io.StringIO(table.text))]
 

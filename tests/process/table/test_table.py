@@ -51,7 +51,7 @@ class Table:
         if self.redistributes:
             await self._redistribute()
         payers = self._start("during")
-        await self.world.until_locked(payer.transfers[0][0] for payer in payers)
+        await self.world.until_locked({payer.transfers[0][0] for payer in payers})
 
         async def check_local_rows() -> None:
             amounts = {payer.transfers[1][1]: payer.transfers[1][2] for payer in payers if payer.routes[1:]}

@@ -73,26 +73,26 @@ class World:
         self._backup = bank.data_dir.with_name("backup.zip")
         self.by_folder: Any = None
         self.by_url: Any = None
-        self.browser = self._session()
-        self.browser.get(f"{self.base}/?token={self.token}", allow_redirects=False)
+        self._cookies: dict[str, str] = {}
+        """Sent by hand: with PostgreSQL, the site expects a proxy that adds TLS, and marks them secure."""
+        for path in (f"/?token={self.token}", "/transactions/"):  # the session's cookie, and that for CSRF
+            self._cookies |= self.page(path).cookies.get_dict()
 
     def new_account(self, cluster: int) -> int:
         return next(self._free[cluster])
 
-    def _session(self) -> requests.Session:
-        session = requests.Session()
-        session.trust_env = False
-        session.mount("http://", requests.adapters.HTTPAdapter(pool_maxsize=40))
-        session.headers["Connection"] = "close"
-        return session
+    def _request(self, method: str, path: str, **options: Any) -> requests.Response:
+        with requests.Session() as session:
+            session.trust_env = False
+            return session.request(method, self.base + path, allow_redirects=False, timeout=WAIT_S, **options)
+
+    def page(self, path: str) -> requests.Response:
+        return self._request("GET", path, cookies=self._cookies)
 
     def rest(self, method: str, path: str, key: str = "", **options: Any) -> requests.Response:
         headers = {"Authorization": f"Token {self.token}", **({"Idempotency-Key": key} if key else {})}
         headers |= options.pop("headers", {})
-        with self._session() as session:
-            return session.request(
-                method, f"{self.base}/api/{path}", headers=headers, timeout=WAIT_S, **options
-            )
+        return self._request(method, f"/api/{path}", headers=headers, **options)
 
     async def get(self, path: str) -> Any:
         answer = await asyncio.to_thread(self.rest, "GET", path)
@@ -108,8 +108,8 @@ class World:
         return rows
 
     def form(self, path: str, files: Any = None, **fields: Any) -> requests.Response:
-        fields["csrfmiddlewaretoken"] = next(c.value for c in self.browser.cookies if "csrf" in c.name)
-        return self.browser.post(self.base + path, fields, files=files, allow_redirects=False, timeout=WAIT_S)
+        fields["csrfmiddlewaretoken"] = next(value for name, value in self._cookies.items() if "csrf" in name)
+        return self._request("POST", path, data=fields, files=files, cookies=self._cookies)
 
     def admin(self) -> AdminClient:
         return AdminClient(self.bank.topology, self.bank.secret)
@@ -130,11 +130,11 @@ class World:
     async def release(self) -> None:
         await self.hold(cut=False)
 
-    async def until_locked(self, accounts: Iterable[int]) -> None:
+    async def until_locked(self, accounts: set[int]) -> None:
         async def check() -> None:
             async with self.admin() as admin:
                 reply = await admin.call(await leader_of(self.bank, 1), "locks")
-            assert set(accounts) <= {lock["account"] for lock in reply["locks"]}
+            assert accounts <= {lock["account"] for lock in reply["locks"]}
 
         await eventually(check)
 
@@ -216,9 +216,7 @@ async def running_world(folder: Path, *, nodes: int = 1, has_postgres: bool = Fa
         stack.push_async_callback(site.stop)
         await site.start()
         world = World(bank, site, postgres)
-        stack.enter_context(world.browser)
         await world.ready()
-        world.browser.get(f"{world.base}/transactions/")  # for the CSRF cookie
         world.by_folder = stack.enter_context(connect(os.fspath(bank.data_dir)))
         world.by_url = stack.enter_context(connect(world.base, token=world.token))
 
