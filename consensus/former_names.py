@@ -353,7 +353,6 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         },
     },
     "bankweb.redistribution.traffic": {"HOT": "HOT_ACCOUNTS_MAX"},
-    "bankweb.redistribution.trigger": {"WINDOWS": "HIGH_WINDOWS_MIN"},
     "bankweb.redistribution.urls": {"ONE": "DETAIL_PATH"},
     "bankweb.rest.cursors": {"listed": "page_body"},
     "bankweb.rest.fields": {"no_body": "require_empty_body"},

@@ -30,7 +30,6 @@ from bankweb.runs.jobs import Jobs
 
 _log = logging.getLogger(__name__)
 
-HIGH_WINDOWS_MIN: Final = 1
 REST_MAX: Final = 8
 """The rest after a refused plan doubles, up to so many windows."""
 JUMP_POINTS: Final = 10.0
