@@ -17,6 +17,7 @@ from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
 from asgiref.sync import markcoroutinefunction
+from django.conf import settings
 from django.contrib.auth.models import AnonymousUser
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse
@@ -35,6 +36,8 @@ class Gate:
     """Authenticates each request, and refuses it if the user's role is too low for the view.
 
     Sets ``request.role`` to the user's role and ``request.actor`` to the user's name ("" if anonymous).
+    For the menu of a session, ``request.is_person`` says that the user has a name of their own, and
+    ``request.manages_people`` that this is an admin of a site that has such users.
     """
 
     async_capable = True
@@ -67,6 +70,9 @@ class Gate:
             person = await sign_in.signed_in_person(request)
             if person is not None:
                 _set_user(request, person)
+                request.is_person = request.actor != settings.BANK_ACTOR
+                if request.role == Role.ADMIN and not is_api(request) and "HX-Request" not in request.headers:
+                    request.manages_people = request.is_person or await sign_in.people().aexists()
         response = await self.get_response(request)
         if Role.NOBODY < request.role < Role.ADMIN:  # a viewer or an operator
             disable_forms(request, response, Person(request.user, request.role))

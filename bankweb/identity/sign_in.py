@@ -74,12 +74,12 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
 
 
 async def sign_in_by_password(request: HttpRequest, name: str, password: str) -> str:
-    """Open a session for a user created in ``/admin/``; returns the reason for a refusal, or ""."""
+    """Open a session for one of :func:`people`; returns the reason for a refusal, or ""."""
     user = await passwords.user_with(request, name, password)
     if user is None:
         return "There is no such name with this password."
     if await person_of(user) is None:
-        return f"{name} has no role yet. An admin can choose one in /admin/."
+        return f"{name} has no role yet. An admin can choose one under People."
     await _open_session(request, user, PASSWORD)
     return ""
 
@@ -105,6 +105,11 @@ async def bank_token_user_row() -> Any:
         user.set_unusable_password()
         await user.asave()
     return user
+
+
+def people() -> Any:
+    """A query for the users who have a name of their own."""
+    return get_user_model().objects.exclude(username=settings.BANK_ACTOR)
 
 
 async def sign_out(request: HttpRequest) -> None:

@@ -29,6 +29,7 @@ PATH_BY_PAGE = {
     "verify": "/lab/verify/",
     "compare": "/benchmarks/compare/",
     "tokens": "/tokens/",
+    "people": "/people/",
     "scenario": "/lab/scenarios/first-transfer/",
     "account": "/accounts/1/",
     "partitions": "/partitions/",

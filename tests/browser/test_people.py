@@ -19,18 +19,32 @@ PASSWORD = "abc-9-abc"
 
 
 def add_viewer(visitor: Visitor, name: str) -> None:
-    """Create a user in the Django admin, whose form preselects the viewer role."""
+    page = visitor.open_live_page("/tokens/")
+    page.get_by_role("link", name="Add people").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("People")
+    if page.get_by_label(f"Role of {name}").count():
+        return  # an earlier test on this bank created the user
+    page.get_by_label("Name", exact=True).fill(name)
+    page.get_by_label("Role", exact=True).select_option("viewer")
+    page.get_by_label("Password", exact=True).fill(PASSWORD)
+    page.get_by_label("Once more").fill(PASSWORD)
+    page.get_by_role("button", name="Add this person").click()
+    expect(page.get_by_text(f"{name} can now sign in.")).to_be_visible()
+
+
+def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Visit, axe: str) -> None:
+    visitor = visit()
+    add_viewer(visitor, "cleo")
     page = visitor.open_live_page("/help/")
     choose(page, "People")
-    page.goto("/admin/auth/user/")
-    if page.get_by_role("link", name=name, exact=True).count():
-        return  # an earlier test on this bank created the user
-    page.goto("/admin/auth/user/add/")
-    page.get_by_label("Username").fill(name)
-    page.get_by_label("Password:", exact=True).fill(PASSWORD)
-    page.get_by_label("Password confirmation").fill(PASSWORD)
-    page.get_by_role("button", name="Save", exact=True).click()
-    expect(page.get_by_text("was added successfully")).to_be_visible()
+    page.get_by_label("Role of cleo").select_option("operator")
+    page.get_by_label("New password of cleo").fill("another-9")
+    page.get_by_role("button", name="Save cleo").click()
+    expect(page.get_by_text("cleo is an operator, with a new password.")).to_be_visible()
+    expect(page.get_by_role("row").nth(1)).to_contain_text("role operator")
+    assert problems_by_layout(page, axe) == {}
+    page.get_by_role("link", name="Search all actions").click()
+    expect(page.locator("#result_list")).to_contain_text("person-change")
 
 
 def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, axe: str) -> None:

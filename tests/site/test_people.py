@@ -270,3 +270,37 @@ async def test_action_log_names_the_user(site: Site, workers: dict[int, FakeWork
         row async for row in Action.objects.filter(actor="ann").values_list("command", flat=True)
     ]
     assert {"sign-in", "fail", "reset"} <= set(logged_commands)
+
+
+async def test_menu_offers_people_and_tokens_only_where_there_are_people(site: Site) -> None:
+    async def offers(browser: Site) -> list[bool]:
+        page = (await browser.get("/help/", token=None)).text
+        return ['href="/people/"' in page, 'href="/tokens/"' in page]
+
+    await site.sign_in()
+    assert await offers(site) == [False, False]
+    await create_user(site, "ann", "viewer")
+    assert await offers(site) == [True, False]
+    assert await offers((await sign_in_with_password(site, "ann"))[0]) == [False, True]
+
+
+async def test_people_page_adds_a_person_and_changes_role_and_password(site: Site) -> None:
+    from django.contrib.auth.models import User
+
+    await site.sign_in()
+    fields = {"username": "ann", "role": "operator", "password1": PASSWORD, "password2": PASSWORD}
+    for wrong in ({"password2": "x"}, {"username": "Local"}, {"role": "owner"}):
+        assert (await site.form("/people/", **fields | wrong)).status == 422
+    assert [(await site.form("/people/", **fields)).status for _ in range(2)] == [302, 422]
+    ann = await User.objects.aget(username="ann")
+    browser, _ = await sign_in_with_password(site, "ann")
+    for role, statuses in (("admin", (200, 200)), ("viewer", (200, 403)), ("nobody", (302, 302))):
+        await site.form(f"/people/{ann.pk}/", role=role)
+        answers = [await browser.get(path, token=None) for path in ("/help/", "/people/")]
+        assert tuple(answer.status for answer in answers) == statuses
+    await site.form(f"/people/{ann.pk}/", role="viewer", password="a new one")
+    await ann.arefresh_from_db()
+    assert ann.check_password("a new one")
+    assert "a new one" not in (await site.get("/people/", token=None)).text
+    bank_token_user = await User.objects.aget(username="local")
+    assert (await site.form(f"/people/{bank_token_user.pk}/", role="viewer")).status == 404

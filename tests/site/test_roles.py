@@ -25,8 +25,8 @@ PUBLIC_URLS: Final = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
 """Open to everybody, without signing in."""
 SELF_SERVICE_URLS: Final = {"/sign-out/", "/tokens/", "/tokens/1/revoke/"}
 """Viewers may use all methods here, because they change only their own session and tokens."""
-ADMIN_PREFIX: Final = "/admin/"
-"""URLs with this prefix are for admins only."""
+ADMIN_PREFIXES: Final = ("/admin/", "/people/")
+"""URLs with these prefixes are for admins only."""
 OPEN_SOCKETS: Final = {"ws/worker/", ""}
 """These need no role. The nodes' socket checks their secret itself, and "" is the route for unknown paths."""
 
@@ -104,7 +104,7 @@ def lowest_role(url: str, method: str) -> str:
     """The lowest role that may use ``method`` on ``url``, by the general rule and its exceptions."""
     if url in PUBLIC_URLS:
         return "nobody"
-    if url.startswith(ADMIN_PREFIX):
+    if url.startswith(ADMIN_PREFIXES):
         return "admin"
     return "viewer" if method in ("GET", "HEAD") or url in SELF_SERVICE_URLS else "operator"
 

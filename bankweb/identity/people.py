@@ -1,0 +1,113 @@
+"""The page on which admins add people, and change their roles and passwords."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from asgiref.sync import sync_to_async
+from django import forms
+from django.conf import settings
+from django.contrib import messages
+from django.contrib.auth import aupdate_session_auth_hash
+from django.contrib.auth.forms import UserCreationForm
+from django.contrib.auth.models import Group
+from django.db import transaction
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.views.decorators.http import require_http_methods, require_POST
+
+from bankweb.identity import action_log
+from bankweb.identity.action_log import actor_of
+from bankweb.identity.models import Action
+from bankweb.identity.roles import Role, role_of
+from bankweb.identity.sign_in import people
+
+ACTIONS_SHOWN: Final = 20
+ROLE_LABELS: Final = {
+    Role.VIEWER: "viewer: sees everything",
+    Role.OPERATOR: "operator: also uses the bank",
+    Role.ADMIN: "admin: also manages people",
+    Role.NOBODY: "no access",
+}
+_ROLE_CHOICES: Final = [(role.name.lower(), label) for role, label in ROLE_LABELS.items()]
+
+
+class NewPersonForm(UserCreationForm):
+    role = forms.ChoiceField(choices=_ROLE_CHOICES[:-1])
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        for name, label in (("username", "Name"), ("password1", "Password"), ("password2", "Once more")):
+            self.fields[name].label, self.fields[name].help_text = label, ""
+        self.fields["username"].widget.attrs |= {"autofocus": False, "autocomplete": "off"}
+
+    def clean_username(self) -> str:
+        if self.cleaned_data["username"].lower() == settings.BANK_ACTOR:
+            raise forms.ValidationError("This name stands for the bank's token.")
+        return str(super().clean_username())
+
+
+class ChangeForm(forms.Form):
+    role = forms.ChoiceField(choices=_ROLE_CHOICES)
+    password = forms.CharField(required=False, strip=False)
+
+
+@require_http_methods(["GET", "HEAD", "POST"])
+async def people_page(request: HttpRequest) -> HttpResponse:
+    """``/people/``: everybody who may sign in, and the latest actions. A POST adds a person."""
+    form = NewPersonForm(request.POST if request.method == "POST" else None)
+    if await sync_to_async(_add)(form):
+        name, role = form.cleaned_data["username"], form.cleaned_data["role"]
+        await action_log.record(actor_of(request), "person", {"name": name, "role": role}, "ok")
+        messages.success(request, f"{name} can now sign in.")
+        return redirect("people")
+    context = {
+        "form": form,
+        "roles": _ROLE_CHOICES,
+        "people": await sync_to_async(_rows)(),
+        "actions": [action async for action in Action.objects.all()[:ACTIONS_SHOWN]],
+    }
+    return render(request, "people.html", context, status=422 if form.is_bound else 200)
+
+
+@require_POST
+async def change_person(request: HttpRequest, person: int) -> HttpResponse:
+    user = await people().filter(pk=person).afirst()
+    if user is None:
+        raise Http404("there is no such person")
+    form = ChangeForm(request.POST)
+    if not form.is_valid():
+        messages.error(request, "Nothing was changed: the role or the password is not valid.")
+        return redirect("people")
+    role, password = form.cleaned_data["role"], form.cleaned_data["password"]
+    await sync_to_async(_store)(user, Role[role.upper()], password)
+    if password and user.pk == request.user.pk:
+        await aupdate_session_auth_hash(request, user)
+    arguments = {"name": user.username, "role": role, "new_password": bool(password)}
+    await action_log.record(actor_of(request), "person-change", arguments, "ok")
+    now = "has no access" if role == "nobody" else f"is {Role[role.upper()].phrase}"
+    messages.success(request, f"{user.username} {now}{', with a new password' if password else ''}.")
+    return redirect("people")
+
+
+def _rows() -> list[tuple[Any, str]]:
+    return [(user, role_of(user).name.lower()) for user in people().order_by("username")]
+
+
+def _add(form: NewPersonForm) -> bool:
+    if not form.is_valid():
+        return False
+    _store(form.save(commit=False), Role[form.cleaned_data["role"].upper()])
+    return True
+
+
+def _store(user: Any, role: Role, password: str = "") -> None:
+    if password:
+        user.set_password(password)
+    user.is_active = role != Role.NOBODY
+    user.is_superuser = user.is_staff = role == Role.ADMIN
+    with transaction.atomic():
+        user.save()
+        for group_role in (Role.VIEWER, Role.OPERATOR):
+            group, _ = Group.objects.get_or_create(name=group_role.name.lower())
+            (user.groups.add if role == group_role else user.groups.remove)(group)
