@@ -1,4 +1,4 @@
-"""REST views for running a file of test sets, one set at a time."""
+"""REST views for running a file of test sets, whole or set by set."""
 
 from __future__ import annotations
 
@@ -83,6 +83,16 @@ class TestsetNext(BankView):
         test_run = runs().get(run)
         runs().next(test_run)
         await action_log.record(actor_of(request), "testset-next", {"run": run}, "begun")
+        return answer(test_run.summary())
+
+
+class TestsetAll(BankView):
+    @documented("Run all remaining sets", schemas.TestsetRun, errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+        """Returns immediately. Poll the run until it has a `verdict`, or its state is `failed`."""
+        test_run = runs().get(run)
+        runs().next(test_run, whole=True)
+        await action_log.record(actor_of(request), "testset-all", {"run": run}, "begun")
         return answer(test_run.summary())
 
 

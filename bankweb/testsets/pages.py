@@ -1,4 +1,4 @@
-"""The pages that run a file of test sets, one set at a time.
+"""The pages that run a file of test sets, whole or set by set.
 
 The pages work without JavaScript. A view that changes a run redirects to the run's page. For an htmx request,
 it returns the updated HTML of the run instead.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable
+from functools import partial
 from inspect import isawaitable
 from itertools import islice
 from typing import Any, Final
@@ -120,6 +121,13 @@ async def next_set(request: HttpRequest, run: int) -> HttpResponse:
 
 
 @require_POST
+async def all_sets(request: HttpRequest, run: int) -> HttpResponse:
+    return await _change_and_answer(
+        request, _run_or_404(run), "testset-all", partial(runs().next, whole=True)
+    )
+
+
+@require_POST
 async def skip_set(request: HttpRequest, run: int) -> HttpResponse:
     return await _change_and_answer(request, _run_or_404(run), "testset-skip", runs().skip)
 
@@ -228,6 +236,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
         "number": finished_set.test_set.number,
         "report": report,
         "on_show": on_live_bank,
+        "deviations": finished_set.deviations,
     }
     if report is not None:
         reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations

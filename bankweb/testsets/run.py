@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from django.urls import reverse
@@ -14,9 +14,12 @@ from bankweb.testsets.banks import BankHandle
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
 from bankweb.testsets.stored_runs import StoredResult, StoredRun
+from consensus.course.testset.agreement import Verdict
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
+
+MARKS_MAX: Final = 35
 
 
 class FinishedSet(NamedTuple):
@@ -27,9 +30,11 @@ class FinishedSet(NamedTuple):
     topology: Topology
     guess: Guess | None = None
     """The visitor's prediction."""
+    deviations: list[str] | None = None
+    """Where the set broke the course's rules; None if it was not judged."""
 
     def to_stored(self) -> StoredResult:
-        return StoredResult(Sizes.of(self.topology), self.report, self.guess)
+        return StoredResult(Sizes.of(self.topology), self.report, self.guess, self.deviations)
 
 
 class Run:
@@ -51,6 +56,7 @@ class Run:
         command_count: the number of commands in the file.
         next_index: index of the next set.
         commands_finished: the number of finished commands in the running set.
+        is_whole: whether the sets were last started all together, and not one by one.
         on_show: whether the run uses the live bank instead of a temporary one.
         finished_sets: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
@@ -80,6 +86,7 @@ class Run:
         self.error = ""
         self.next_index = 0
         self.commands_finished = 0
+        self.is_whole = False
         self.resharded = ""
         self.finished_sets: list[FinishedSet] = []
         self.guess: Guess | None = None
@@ -100,6 +107,26 @@ class Run:
         return self.sets[self.next_index] if self.next_index < len(self.sets) else None
 
     @property
+    def verdict(self) -> Verdict | None:
+        """None until the last set is over."""
+        if self.upcoming is not None:
+            return None
+        return Verdict.of((each.test_set.number, each.deviations) for each in self.finished_sets)
+
+    @property
+    def marks(self) -> list[tuple[int, str]]:
+        """The number and the state of each set, or of none if they are too many to show."""
+        if len(self.sets) > MARKS_MAX:
+            return []
+        states = [
+            "not judged" if each.deviations is None else "wrong" if each.deviations else "right"
+            for each in self.finished_sets
+        ]
+        states += ["running"] if self.state in ("starting", "running") else []
+        states += ["to come"] * (len(self.sets) - len(states))
+        return [(test_set.number, state) for test_set, state in zip(self.sets, states, strict=False)]
+
+    @property
     def last_report(self) -> SetReport | None:
         return next(
             (result.report for result in reversed(self.finished_sets) if result.report is not None), None
@@ -114,7 +141,7 @@ class Run:
         return (self.topology, "") if self.on_show else self.sizes.topology_for(test_set)
 
     def summary(self) -> dict[str, Any]:
-        upcoming = self.upcoming
+        upcoming, verdict = self.upcoming, self.verdict
         return {
             "id": self.id,
             "name": self.name,
@@ -130,13 +157,18 @@ class Run:
             "bank": self.bank is not None,
             "on_show": self.on_show,
             "resharded": self.resharded or None,
+            "verdict": None if verdict is None else verdict.outcome,
         }
 
     def document(self) -> dict[str, Any]:
         results = list(
             self.finished_sets
         )  # copied, since this function runs in a thread and the list may grow
-        reports = [result.report.to_json() for result in results if result.report is not None]
+        reports = [
+            {**result.report.to_json(), "deviations": result.deviations}
+            for result in results
+            if result.report is not None
+        ]
         skipped_numbers = [result.test_set.number for result in results if result.report is None]
         return {**self.summary(), "sets": reports, "skipped": skipped_numbers}
 
@@ -150,7 +182,7 @@ class Run:
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
         run.finished_sets = [
-            FinishedSet(test_set, result.report, result.sizes.topology(), result.guess)
+            FinishedSet(test_set, result.report, result.sizes.topology(), result.guess, result.deviations)
             for test_set, result in zip(sets, ended, strict=False)
         ]
         run.next_index = len(run.finished_sets)

@@ -1,4 +1,4 @@
-"""Manages the runs of test sets. A run is one file of sets, which a user runs one set at a time.
+"""Manages the runs of test sets. A run is one file of sets, which a user runs whole or set by set.
 
 A set runs on a private bank or, with ``run.on_show``, on the live bank. Only one run at a time has a bank.
 
@@ -26,6 +26,7 @@ from bankweb.testsets.banks import BankHandle, open_bank, open_live_bank
 from bankweb.testsets.files import Sizes, live_bank_sizes, read_sets
 from bankweb.testsets.run import FinishedSet, Run
 from consensus.client.errors import ClientError, OperatorError
+from consensus.course.testset.agreement import deviations
 from consensus.course.testset.banks import BankSize, remarks_on
 from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
@@ -39,6 +40,7 @@ STORED_RUNS_MAX: Final = 20
 """Maximum number of stored runs. The oldest one that is not in use is deleted first."""
 STORED_COMMANDS_MAX: Final = 300_000
 """Maximum number of commands across all runs; with their reports that is about 200 MB."""
+DEVIATIONS_MAX: Final = 20
 PARALLEL_PARSES_MAX: Final = 2
 """How many files may be parsed at the same time. Others wait."""
 IDLE_S: Final = 900.0
@@ -134,8 +136,8 @@ class Runs:
             del self._runs[oldest_unused.id]
             self._write_in_background(partial(stored_runs.forget, oldest_unused.id))
 
-    def next(self, run: Run) -> None:
-        """Run the next set in the background, after starting a bank if the run has none."""
+    def next(self, run: Run, *, whole: bool = False) -> None:
+        """Run the next set in the background, or with ``whole`` all the rest. A bank is started if needed."""
         self._require_next_set(run)
         busy_run = next((other_run for other_run in self._runs.values() if other_run.busy), None)
         if busy_run is not None:
@@ -144,8 +146,8 @@ class Runs:
             experiments().reserve_or_refuse(run.experiment)
         run.state = "running" if run.bank else "starting"
         run.error = run.resharded = ""
-        run.commands_finished = 0
-        self._sets.start(self._run_next_set(run), key=run.id, on_failure=partial(self._fail_set, run))
+        run.commands_finished, run.is_whole = 0, whole
+        self._sets.start(self._run_sets(run), key=run.id, on_failure=partial(self._fail_set, run))
 
     def skip(self, run: Run) -> int:
         test_set = self._require_next_set(run)
@@ -240,27 +242,32 @@ class Runs:
             raise Problem("conflict", "that was the last set of the file; start the file again to repeat it")
         return run.upcoming
 
-    async def _run_next_set(self, run: Run) -> None:
-        test_set = run.upcoming
-        assert test_set is not None
+    async def _run_sets(self, run: Run) -> None:
         try:
-            bank, note = await self._bank_for_set(run, test_set)
-
-            def on_progress(finished_commands: int) -> None:
-                run.commands_finished = finished_commands
-
-            report = await bank.run(test_set, on_progress)
-            sizes = Sizes.of(run.topology)
-            remarks = remarks_on(test_set, BankSize(sizes.clusters, sizes.nodes), sizes.accounts)
-            report.notes[:0] = [remark.replace("--accounts", "accounts =") for remark in remarks]
-            if note:
-                report.notes.insert(0, note)
+            while (test_set := run.upcoming) is not None:
+                self._finish_set(run, await self._run_set(run, test_set))
+                if not run.is_whole:
+                    break
         except (*_EXPECTED_ERRORS, Problem) as error:
             await self._fail_set(run, str(error) or type(error).__name__)
         else:
-            self._finish_set(run, FinishedSet(test_set, report, run.topology, run.guess))
             run.state = "ready"
             self._restart_idle_timer(run)
+
+    async def _run_set(self, run: Run, test_set: TestSet) -> FinishedSet:
+        bank, note = await self._bank_for_set(run, test_set)
+
+        def on_progress(finished_commands: int) -> None:
+            run.commands_finished = finished_commands
+
+        report = await bank.run(test_set, on_progress)
+        sizes = Sizes.of(run.topology)
+        remarks = remarks_on(test_set, BankSize(sizes.clusters, sizes.nodes), sizes.accounts)
+        report.notes[:0] = [remark.replace("--accounts", "accounts =") for remark in remarks]
+        if note:
+            report.notes.insert(0, note)
+        found = await asyncio.to_thread(deviations, report, test_set, run.topology)
+        return FinishedSet(test_set, report, run.topology, run.guess, found and found[:DEVIATIONS_MAX])
 
     async def _bank_for_set(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
         """Return the bank for a set, starting a new one if the run's current bank does not fit.
@@ -272,7 +279,7 @@ class Runs:
         if run.bank is not None and topology == run.topology:
             return run.bank, note
         run.state, run.topology = "starting", topology
-        for other_run in self._runs.values():
+        for other_run in list(self._runs.values()):
             if other_run.bank is not None:
                 await self._stop_bank(other_run)
         factory = live_bank_factory if run.on_show else bank_factory

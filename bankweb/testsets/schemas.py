@@ -28,12 +28,18 @@ class TestsetRun(Body):
     bank: Annotated[bool, about("Whether the run has a bank at the moment.")]
     on_show: Annotated[bool, about("Whether the run uses the live bank instead of a private one.")]
     resharded: Annotated[str | None, about("Output of PrintReshard after the last set.")]
+    verdict: Annotated[
+        Literal["passed", "failed", "incomplete"] | None,
+        about("At the end, whether all sets kept the course's rules; `incomplete` if not all were judged."),
+    ]
 
 
 class TestsetRunDetail(TestsetRun):
     sets: Annotated[
         list[Document],
-        about("The report of each set that has run: commands, balances, views, performance, notes."),
+        about(
+            "The report of each set that has run: commands, balances, views, performance, notes, deviations."
+        ),
     ]
     skipped: list[int]
 

@@ -59,11 +59,13 @@ class StoredResult(msgspec.Struct, frozen=True, tag="end"):
     """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on.
 
     A skipped set has no ``report``. ``guess`` is the visitor's prediction of the results.
+    ``deviations`` is None if the set was not judged.
     """
 
     sizes: Sizes
     report: SetReport | None = None
     guess: Guess | None = None
+    deviations: list[str] | None = None
 
 
 Record = StoredRun | StoredSets | StoredRows | StoredResult

@@ -11,6 +11,7 @@ urlpatterns = [
     path("testsets/", open_to_viewers(pages.testsets), name="testsets"),
     path("testsets/<int:run>/", open_to_viewers(pages.testset), name="testset"),
     path("testsets/<int:run>/next/", open_to_operators(pages.next_set), name="testset-next"),
+    path("testsets/<int:run>/all/", open_to_operators(pages.all_sets), name="testset-all"),
     path("testsets/<int:run>/skip/", open_to_operators(pages.skip_set), name="testset-skip"),
     path("testsets/<int:run>/stop/", open_to_operators(pages.stop), name="testset-stop"),
     path("testsets/<int:run>/reshard/", open_to_operators(pages.reshard), name="testset-reshard"),

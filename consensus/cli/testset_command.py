@@ -18,10 +18,12 @@ from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.local import LocalBackend, local_backend
 from consensus.cli.shell.prompt import run_shell
 from consensus.cli.testset_tables import show_set
+from consensus.course.testset.agreement import Verdict, deviations
 from consensus.course.testset.banks import BankSize, bank_for, remarks_on
 from consensus.course.testset.parser import Command, TestSet, read
 from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S, nodes_text
+from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
@@ -87,7 +89,7 @@ async def _main(options: dict[str, Any]) -> int:
 
 async def _run_all(sets: list[TestSet], backend: AutoSizingBackend, console: Console | None) -> int:
     """Run all sets, and print their reports as tables. If ``console`` is None, print JSON to stdout."""
-    reports = []
+    reports: list[dict[str, Any]] = []
     for test_set in sets:
         to_stderr(f"set {test_set.number}: {len(test_set.commands)} commands")
         try:
@@ -95,11 +97,17 @@ async def _run_all(sets: list[TestSet], backend: AutoSizingBackend, console: Con
         except BackendError as error:
             to_stderr(f"testset: {error}")
             return EXIT_FAILED
-        reports.append(report.to_json())
+        found = deviations(report, test_set, backend.set_topology)
+        reports.append({**report.to_json(), "deviations": found})
         if console is not None:
             show_set(console, report)
+            for deviation in found or ():
+                console.print(f"[red]against the rules:[/red] {escape(deviation)}")
+    verdict = Verdict.of((report["set"], report["deviations"]) for report in reports)
     if console is None:
-        print_json({"sets": reports})
+        print_json({"sets": reports, "verdict": verdict.outcome})
+    else:
+        console.print(f"\n[bold]{verdict}[/bold]")
     return 0
 
 
@@ -150,6 +158,7 @@ class AutoSizingBackend:
         self._exit_stack = AsyncExitStack()
         self._running_size: BankSize | None = None
         self._backend: LocalBackend
+        self.set_topology: Topology
 
     async def __aenter__(self) -> Self:
         return self
@@ -173,7 +182,7 @@ class AutoSizingBackend:
             self._backend = await self._exit_stack.enter_async_context(
                 local_backend(topology, bank.secret, self._deadline_s)
             )
-            self._running_size = size
+            self._running_size, self.set_topology = size, topology
         return size_note
 
     async def run_set(self, test_set: TestSet) -> SetReport:

@@ -98,7 +98,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(page.locator("#run")).to_contain_text("Next: set 2")
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
-    expect(page.get_by_role("button", name="Next")).to_be_disabled()
+    expect(page.locator("[data-verdict=incomplete]")).to_be_visible()
     # The shortcut "g s" opens the test sets page.
     page.keyboard.press("g")
     page.keyboard.press("s")
@@ -159,3 +159,19 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.go_back()
     page.get_by_role("button", name="Release the bank").click()
     expect(experiment_banner).to_be_hidden()
+
+
+def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None:
+    page = visit().open_live_page("/testsets/")
+    page.get_by_role("button", name="Open one-node.csv").click()
+    page.get_by_role("button", name="Run all").click()
+    verdict = page.locator("[data-verdict=passed]")
+    expect(verdict).to_be_visible(timeout=60_000)
+    expect(page.locator("[data-caption]")).to_contain_text(verdict.inner_text())
+    page.get_by_role("link", name="Set 1: right").click()
+    expect(page.locator("#set-1-title")).to_be_in_viewport()
+    assert serious_violations(page, axe) == []
+    page.locator("#set-1 [data-command]").first.click()
+    assert "reply" in list(beats(page))
+    page.goto("/testsets/")
+    expect(page.get_by_role("row", name="one-node.csv").first).to_contain_text("passed")

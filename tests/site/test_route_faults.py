@@ -198,6 +198,7 @@ SCENARIOS = {
     "reset": Scenario((RequestSpec("api-reset"), RequestSpec("reset")), "reset"),
     "file": Scenario((UPLOAD_SETS, RequestSpec("testsets", {"shipped": "one-node.csv"})), "testset"),
     "next set": rest_and_form("testset-next", after_requests(UPLOAD_SETS)),
+    "all sets": rest_and_form("testset-all", after_requests(UPLOAD_SETS)),
     "skip set": rest_and_form("testset-skip", after_requests(UPLOAD_SETS)),
     "stop set": rest_and_form("testset-stop", start_blocked_set),
     "reshard": rest_and_form("testset-reshard", after_requests(UPLOAD_SETS, NEXT_SET)),
@@ -271,6 +272,7 @@ EXEMPT_ROUTES = {
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
+    "people", "person",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 

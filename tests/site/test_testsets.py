@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -387,3 +388,39 @@ async def test_failed_start_releases_the_live_bank(site: Site, bench: type[FakeB
 async def test_unknown_bank_and_live_bank_with_sizes_are_refused(site: Site, fields: dict[str, Any]) -> None:
     answer = await site.post("/api/testsets/", {"content": CSV, **fields})
     assert (answer.status, answer.json["field"]) == (400, "bank")
+
+
+async def test_whole_run_ends_in_one_verdict_that_survives_a_restart(
+    site: Site, bench: type[FakeBench], settings: Any, tmp_path: Path
+) -> None:
+    """``FakeBench`` always reports a balance of 7 for account 1, and no others."""
+    from bankweb.testsets import runs as module
+
+    settings.BANK_DATA = tmp_path
+    right_run = await create_run(site, 'Set,Transactions,Live Nodes\n1,"(1, eventual)",[n1]\n', balance=7)
+    wrong_run, skipped_run = await create_run(site), await create_run(site, CSV[: CSV.index("\n2,")])
+    for run_id, verdict in ((right_run, "passed"), (wrong_run, "failed")):
+        assert (await site.post(f"/api/testsets/{run_id}/all/")).status == 200
+        body = await wait_until_idle(site, run_id)
+        assert (body["state"], body["next"], body["verdict"]) == ("ready", None, verdict)
+    assert bench.opened[-1].ran == [1, 2, 7]
+    assert "(1): read None, not 10" in body["sets"][1]["deviations"]
+    assert (await site.post(f"/api/testsets/{wrong_run}/all/")).status == 409
+    assert (await site.post(f"/api/testsets/{skipped_run}/skip/")).json["verdict"] == "incomplete"
+    await module.close()
+    runs().restore()
+    listed = (await site.get("/api/testsets/")).json["results"]
+    assert [run["verdict"] for run in listed] == ["incomplete", "failed", "passed"]
+    page = (await site.get(f"/testsets/{wrong_run}/")).text
+    assert 'data-verdict="failed"' in page and "(1): read None, not 10" in page
+
+
+async def test_whole_run_can_be_stopped_and_continued(site: Site, bench: type[FakeBench]) -> None:
+    run_id = await create_run(site)
+    await run_next(site, run_id)
+    bench.gate = asyncio.Event()
+    await site.post(f"/api/testsets/{run_id}/all/")
+    stopped = (await site.post(f"/api/testsets/{run_id}/stop/")).json
+    assert (stopped["state"], stopped["next"], stopped["verdict"]) == ("ready", 2, None)
+    bench.gate.set()
+    assert (await run_next(site, run_id))["next"] == 7, "Next runs one set again"

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+import msgspec
+
 from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport
+from consensus.protocol.messages.client import Level
+from consensus.protocol.topology import Topology
 
+LISTED_MAX: Final = 8
 ALLOWED_OUTCOMES = {
     "committed": ("committed",),
     "aborted": ("aborted",),
@@ -21,7 +29,9 @@ def for_oracle(command: Command) -> tuple[str, tuple[int, ...]]:
     return (command.kind, command.accounts or (command.node,))
 
 
-def differences(report: SetReport, test_set: TestSet, oracle: Oracle | None = None) -> list[str]:
+def differences(
+    report: SetReport, test_set: TestSet, oracle: Oracle | None = None, *, allows_stale_reads: bool = False
+) -> list[str]:
     """Return a message for each outcome, read or balance that differs from what the oracle expects.
 
     The report's notes are appended to the messages.
@@ -33,9 +43,12 @@ def differences(report: SetReport, test_set: TestSet, oracle: Oracle | None = No
     ]
     expected = (oracle or Oracle()).run(test_set.live, commands)
     messages = []
-    for result, expected_outcome, expected_balance in zip(
-        report.commands, expected.outcomes, expected.reads, strict=True
+    for command, result, expected_outcome, expected_balance in zip(
+        test_set.commands, report.commands, expected.outcomes, expected.reads, strict=True
     ):
+        may_be_stale = command.kind == "read" and command.level not in (Level.LINEARIZABLE, Level.LEASE)
+        if may_be_stale and allows_stale_reads:
+            continue
         if not _is_as_expected(result, expected_outcome):
             actual_outcome = f"{result.outcome} ({result.resolved}, {result.reason})"
             messages.append(f"{result.command}: {actual_outcome}, not {expected_outcome}")
@@ -61,3 +74,51 @@ def _is_as_expected(result: CommandResult, expected_outcome: str) -> bool:
     if expected_outcome == "aborted":  # the oracle expects an abort only for lack of money
         return result.reason == "insufficient_funds"
     return True
+
+
+def deviations(report: SetReport, test_set: TestSet, topology: Topology) -> list[str] | None:
+    """Where a set broke the course's rules. None if they do not cover its bank, whose clusters are uneven.
+
+    Reads that may be stale are not judged, and the report's notes do not count.
+    """
+    clusters = topology.clusters
+    oracle = Oracle(len(clusters), len(clusters[0].members), topology.accounts, topology.initial_balance)
+    for index, cluster in enumerate(clusters):
+        owners = {oracle.cluster(cluster.first_account), oracle.cluster(cluster.last_account)}
+        if owners != {index} or list(cluster.members) != list(oracle.members[index]):
+            return None
+    return differences(msgspec.structs.replace(report, notes=[]), test_set, oracle, allows_stale_reads=True)
+
+
+class Verdict(NamedTuple):
+    """The sets of a file by number: those that kept the rules, broke them, and were not judged."""
+
+    right: list[int]
+    wrong: list[int]
+    unjudged: list[int]
+
+    @classmethod
+    def of(cls, results: Iterable[tuple[int, list[str] | None]]) -> Verdict:
+        """``results`` has each set's number and its :func:`deviations`."""
+        verdict = cls([], [], [])
+        for number, found in results:
+            (verdict.unjudged if found is None else verdict.wrong if found else verdict.right).append(number)
+        return verdict
+
+    @property
+    def outcome(self) -> str:
+        return "failed" if self.wrong else "incomplete" if self.unjudged else "passed"
+
+    def __str__(self) -> str:
+        total = sum(map(len, self))
+        if self.wrong:
+            listed = ", ".join(map(str, self.wrong[:LISTED_MAX])) + (", …" if self.wrong[LISTED_MAX:] else "")
+            which = f"Sets {listed} break" if len(self.wrong) > 1 else f"Set {listed} breaks"
+            return f"{which} the course's rules; {len(self.right)} of {total} keep them."
+        if self.unjudged:
+            return (
+                f"{len(self.right)} of {total} sets keep the course's rules; {len(self.unjudged)} not judged."
+            )
+        return (
+            f"All {total} sets keep the course's rules." if total > 1 else "The set keeps the course's rules."
+        )

@@ -15,7 +15,8 @@ const REPORTS_MS = 600;
 const CAPTIONS = {
   starting: "The bank starts.", running: "The set runs at full speed first. Then you see it in slow motion.", stopping: "Stopping.",
 };
-const FIRST_CAPTION = "Next runs the first set. Then each of its commands plays here in slow motion.";
+const FIRST_CAPTION = "Run all sets for a verdict, or the next one to watch it in slow motion.";
+const WHOLE_CAPTION = "The sets run at full speed, each on a fresh bank.";
 
 const nameOf = (section) => find("h2", section).textContent;
 
@@ -60,7 +61,7 @@ class TestSetPage {
     root.addEventListener("htmx:afterSwap", ({ target }) => target === root && this.#onRun());
     this.newest = find("[data-set]")?.id;
     this.stage.rest(FIRST_CAPTION);
-    if (this.newest) this.#play(this.newest, findAll(`#${this.newest} [data-command]`).length, false);
+    if (this.newest && !find("[data-whole]")) this.#play(this.newest, findAll(`#${this.newest} [data-command]`).length, false);
     this.#onRun();
   }
 
@@ -69,13 +70,16 @@ class TestSetPage {
   }
 
   #onRun() {
-    const { state } = find("#run > [data-state]").dataset;
+    const { state, whole } = find("#run > [data-state]").dataset;
+    const isWhole = whole !== undefined;
     const newest = find("[data-set]")?.id;
+    const verdict = find("#run [data-verdict]")?.textContent ?? "";
+    const idleCaption = newest ? `${verdict} A click on a command plays it.`.trim() : FIRST_CAPTION;
     if (state in CAPTIONS) {
       this.shown = { id: "", index: -1 };
-      this.stage.rest(CAPTIONS[state], this.stage.nodesOnly());
-    } else if (newest !== this.newest) this.#play(newest, -1, true, REPORTS_MS);
-    else if (!this.shown.id) this.stage.rest(newest ? "A click on a command plays it." : FIRST_CAPTION);
+      this.stage.rest(isWhole && state === "running" ? WHOLE_CAPTION : CAPTIONS[state], this.stage.nodesOnly());
+    } else if (newest !== this.newest && !isWhole) this.#play(newest, -1, true, REPORTS_MS);
+    else if (!this.shown.id) this.stage.rest(idleCaption);
     this.newest = newest;
     this.#markCommand();
   }
