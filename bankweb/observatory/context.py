@@ -50,8 +50,8 @@ NAVIGATION: Final = (
     Entry(
         "Shards",
         (
-            Link("Map", "shards", "m"),
-            Link("Redistribution", "redistributions", "r", ("redistribution", "partitions", "partition")),
+            Link("Map", "shards", "m", ("shards-epochs", "redistribution")),
+            Link("My graph", "partitions", below=("partition",)),
             Link("Partitioner by hand", "by-hand"),
         ),
     ),

@@ -28,6 +28,7 @@ CELLS = Param(
 )
 AFTER = Param("after", "int", "The number of the first batch.", default=0, least=0, most=2**31 - 1)
 NAME = Param("name", "str", "Name of the file.", "partition")
+PARTNERS = Param("limit", "int", "How many.", default=pictures.PARTNERS_MAX, least=1, most=100_000)
 VERTEX_WEIGHTS = Param("vertex_weights", "bool", "Weigh each account by its accesses.", default=True)
 _TRIGGER_SETTINGS: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
 
@@ -179,10 +180,10 @@ class MapNow(BankView):
 
 
 class MapAccount(BankView):
-    @documented("An account's partners", schemas.AccountPartners, errors=(404,))
+    @documented("An account's partners", schemas.AccountPartners, params=(PARTNERS,), errors=(404,))
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
         """Those with the most transactions in the last ten minutes."""
-        return answer(await pictures.account(account))
+        return answer(await pictures.account(account, **read_query(request, PARTNERS)))
 
 
 class TrafficFile(BankView):
@@ -193,7 +194,10 @@ class TrafficFile(BankView):
         errors=(409,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Vertex n is account n. A fifth of the transactions is held back, to judge partitions."""
+        """Vertex n is account n. A fifth of the transactions is held back, to judge partitions.
+
+        Comments before the header have the names that replays gave: `% ACCOUNT "NAME"`.
+        """
         headers = {"Content-Disposition": 'attachment; filename="traffic.hgr"'}
         text = await exchange.traffic_file(**read_query(request, VERTEX_WEIGHTS))
         return HttpResponse(text, "text/plain; charset=ascii", headers=headers)

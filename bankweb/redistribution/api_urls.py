@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.redistribution import api, partition_api
+from bankweb.redistribution import api, epochs, partition_api
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
 COMMANDS = ("apply", "pause", "resume", "abort", "rollback")
@@ -67,6 +67,12 @@ urlpatterns = [
     path("map/", open_to_viewers(api.Map.as_view()), name="api-map"),
     path("map/now/", open_to_viewers(api.MapNow.as_view()), name="api-map-now"),
     path("map/accounts/<int:account>/", open_to_viewers(api.MapAccount.as_view()), name="api-map-account"),
+    path("map/epochs/<int:benchmark>/", open_to_viewers(epochs.Epochs.as_view()), name="api-map-epochs"),
+    path(
+        "map/epochs/<int:benchmark>/accounts/<int:account>/",
+        open_to_viewers(epochs.EpochsAccount.as_view()),
+        name="api-map-epochs-account",
+    ),
     path("map/traffic/", open_to_viewers(api.TrafficFile.as_view()), name="api-map-traffic"),
     path("shard-map/", open_to_viewers(api.ShardMap.as_view()), name="api-shard-map"),
     path("access-stats/", open_to_viewers(api.AccessStats.as_view()), name="api-access-stats"),

@@ -73,11 +73,12 @@ def _state_and_step(
 
 
 def detail(row: Redistribution) -> dict[str, Any]:
-    """A single redistribution, with the keys of :func:`summary` and three more."""
+    """A single redistribution, with the keys of :func:`summary` and four more."""
     plan = records.unpacked(row.plan)
     return {
         **summary(row),
         "moves": [move[:3] for move in plan["moves"]] if plan else [],
+        "names": plan.get("names", {}) if plan else {},
         "table": plan["table"] if plan else [],
         "series": recent_measurements() if row.status in (PLANNING, PLANNED) else row.series,
     }
@@ -87,7 +88,10 @@ def moves(row: Redistribution) -> list[dict[str, Any]]:
     """The moves in order, with the figures that explain each (see :class:`.schemas.Move`)."""
     plan = records.unpacked(row.plan)
     field_names = ("account", "from", "to", "saved", "partners_here", "partners_there", "load")
-    return [dict(zip(field_names, move, strict=True)) for move in plan["moves"]] if plan else []
+    if not plan:
+        return []
+    names = plan.get("names", {})
+    return [dict(zip(field_names, move, strict=True), name=names.get(str(move[0]))) for move in plan["moves"]]
 
 
 async def shard_map(cells: int) -> dict[str, Any]:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import TYPE_CHECKING, Final
 
+from bankweb.redistribution.names import names
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem
 
@@ -27,7 +29,11 @@ async def traffic_file(*, vertex_weights: bool) -> str:
     """Raises a Problem (409) without traffic."""
     from consensus.redistribution.partitioner.hgr import text_of  # it needs NumPy
 
-    return await asyncio.to_thread(text_of, await _shown_traffic(), vertex_weights=vertex_weights)
+    def text(sample: Sample) -> str:
+        comments = (f"% {account} {json.dumps(name)}\n" for account, name in sorted(names().items()))
+        return "".join(comments) + text_of(sample, vertex_weights=vertex_weights)
+
+    return await asyncio.to_thread(text, await _shown_traffic())
 
 
 async def read_partition(data: bytes) -> Ids:

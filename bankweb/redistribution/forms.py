@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from django import forms
+from django.conf import settings
 
 from bankweb.redistribution.models import Trigger
-from bankweb.rest.file_input import LimitedFileInput
+from bankweb.rest.file_input import FORM_OVERHEAD_BYTES, LimitedFileInput
 from consensus.redistribution.partitioner import K_MAX
 
 PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
@@ -13,14 +16,23 @@ PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "see
 
 
 class PlanForm(forms.Form):
-    """The limits on a plan that moves accounts. For an empty field, the planner uses its default.
+    """The limits on a plan that moves accounts. For an empty field, the planner uses its default."""
 
-    ``price`` is the number of cross-cluster transactions that a move must save.
-    """
-
-    max_moves = forms.IntegerField(min_value=0, max_value=10_000_000, required=False)
-    price = forms.FloatField(min_value=0, max_value=1_000, required=False)
-    traffic = forms.ChoiceField(choices=[("auto", "Bring traffic if there is too little")], required=False)
+    traffic = forms.ChoiceField(
+        label="Plan for",
+        choices=[
+            ("auto", "my traffic, or else the bank's own"),
+            ("recorded", "my traffic only"),
+            ("own", "the bank's own, which changes balances"),
+        ],
+        required=False,
+    )
+    max_moves = forms.IntegerField(
+        label="Accounts moved, at most", min_value=0, max_value=10_000_000, required=False
+    )
+    price = forms.FloatField(
+        label="Price of a move, in transfers across clusters", min_value=0, max_value=1_000, required=False
+    )
 
     def options(self) -> dict[str, float | str]:
         return {name: value for name, value in self.cleaned_data.items() if value not in (None, "")}
@@ -28,6 +40,16 @@ class PlanForm(forms.Form):
 
 class UploadForm(forms.Form):
     file = forms.FileField(label="Your partition", widget=LimitedFileInput)
+
+
+class TraceForm(forms.Form):
+    """A file of transfers that was dropped on the map."""
+
+    trace = forms.FileField()
+
+    def __init__(self, *data: Any) -> None:
+        super().__init__(*data)
+        self.fields["trace"].widget.attrs["data-most"] = settings.BODY_BYTES_MAX - FORM_OVERHEAD_BYTES
 
 
 class TriggerForm(forms.ModelForm):

@@ -14,10 +14,11 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
-from bankweb.redistribution import documents, records
+from bankweb.observatory.context import place_of
+from bankweb.redistribution import documents, epochs, records
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import why_not_as_predicted
-from bankweb.redistribution.forms import PlanForm, TriggerForm, UploadForm
+from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.reasons import explain_move, explain_staying
@@ -48,9 +49,10 @@ BUTTON_LABELS: Final = {
 START_LABELS: Final = {
     "plan": "Plan only",
     "few": "Bring my accounts together",
+    "own": "Try the bank's own traffic",
     "redistribute": "Redistribute",
 }
-MAIN_BUTTONS: Final = ("resume", "apply", "redistribute")
+MAIN_BUTTONS: Final = ("resume", "apply", "own", "redistribute")
 COMMANDS_BY_STATUS: Final = {
     PLANNING: ("abort",),
     PLANNED: ("apply",),
@@ -97,38 +99,63 @@ async def shards(request: HttpRequest) -> HttpResponse:
 
     The page does not wait for slow nodes; ``is_new`` tells whether ``stats`` has their latest answers.
     """
+    if request.headers.get("HX-Request"):
+        return render(request, "partials/shard_tables.html", await _tables(timeout_s=None))
+    return await _map_page(request)
+
+
+async def _tables(timeout_s: float | None) -> dict[str, Any]:
     traffic = gatherer()
-    is_fragment = bool(request.headers.get("HX-Request"))
     gather_task = start(traffic.gather())
-    await asyncio.wait((gather_task,), timeout=None if is_fragment else TRAFFIC_TIMEOUT_S)
-    context = {
+    await asyncio.wait((gather_task,), timeout=timeout_s)
+    return {
         "stats": await traffic.stats(),
         "is_new": gather_task.done(),
         "moved": len(traffic.placement.epochs),
     }
-    if is_fragment:
-        return render(request, "partials/shard_tables.html", context)
-    return render(request, "shards.html", {**context, "buttons": _buttons(None)})
+
+
+async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> HttpResponse:
+    settings = await records.trigger()
+    context = {
+        **await _tables(TRAFFIC_TIMEOUT_S),
+        **place_of("shards"),
+        "page": "shards",
+        "buttons": _buttons(None),
+        "trace_form": TraceForm(),
+        "plan_form": PlanForm(label_suffix=""),
+        "upload_form": UploadForm(),
+        "trigger_form": TriggerForm(instance=settings),
+        "load": current_load(),
+        "trigger": settings,
+        "trigger_said": trigger().decision,
+        "rows": list(map(documents.summary, await records.newest(LISTED_MAX))),
+        "busy": service().active,
+        "last_moved": await recently_moved_accounts(),
+    }
+    return render(request, "shards.html", context | shown, status=status)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def redistributions(request: HttpRequest) -> HttpResponse:
-    """``/redistributions/``: the forms for a new redistribution, and the history.
+    """``/redistributions/``: takes the forms of the map's page.
 
     ``?account=`` redirects to the plan that last moved that account, or explains why no plan did. In a POST,
     the field ``do`` selects the action; see :func:`_act`.
     """
     settings = await records.trigger()
     action = request.POST.get("do", "")
+    if action == "replay":
+        return await epochs.begin(request)
     forms: dict[str, Any] = {
-        "plan_form": PlanForm(request.POST if action in START_LABELS else None),
+        "plan_form": PlanForm(request.POST if action in START_LABELS else None, label_suffix=""),
         "upload_form": UploadForm(request.POST, request.FILES) if action == "upload" else UploadForm(),
         "trigger_form": TriggerForm(request.POST if action == "automatic" else None, instance=settings),
     }
     if action and all(form.is_valid() for form in forms.values() if form.is_bound):
         try:
             row = await _act(request, action, forms)
-            return redirect("redistribution", row.key) if row else redirect("redistributions")
+            return redirect("redistribution", row.key) if row else redirect("shards")
         except Problem as problem:
             active_row = service().active
             if action in START_LABELS and active_row is not None:  # a second click
@@ -138,30 +165,23 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
                 forms["upload_form"].add_error("file", problem.detail)
             else:
                 messages.error(request, problem.detail)
-    account_text = request.GET.get("account", "")
-    explanation = await _explain_last_move(account_text) if account_text else None
-    if explanation is not None and explanation["url"]:
-        return redirect(explanation["url"])
-    context = {
-        **forms,
-        "load": current_load(),
-        "trigger": settings,
-        "trigger_said": trigger().decision,
-        "rows": list(map(documents.summary, await records.newest(LISTED_MAX))),
-        "moved": len(gatherer().placement.epochs),
-        "busy": service().active,
-        "why": explanation,
-        "last_moved": await recently_moved_accounts(),
-    }
-    return render(request, "redistributions.html", context, status=422 if request.method == "POST" else 200)
+    if request.method == "POST":
+        for field in forms["plan_form"]:  # they are out of sight
+            if field.errors:
+                messages.error(request, f"{field.label}: {' '.join(field.errors)}")
+        return await _map_page(request, 422, **forms)
+    if account_text := request.GET.get("account", ""):
+        why = await _explain_last_move(account_text)
+        return redirect(why["url"]) if why["url"] else await _map_page(request, why=why)
+    return redirect(f"{reverse('shards')}#plans")
 
 
 async def _act(request: HttpRequest, action: str, forms: dict[str, Any]) -> Redistribution | None:
     """Carry out a valid form, and return the redistribution that it has begun, if any."""
     actor, load = actor_of(request), current_load()
     if action in START_LABELS:
-        options = forms["plan_form"].options() | ({"traffic": "few"} if action == "few" else {})
-        if "traffic" not in options:
+        options = forms["plan_form"].options() | ({"traffic": action} if action in ("few", "own") else {})
+        if options.get("traffic", "recorded") == "recorded":
             options["wait_s"] = OBSERVE_S
         return await service().begin(options, actor, apply=action != "plan")
     if action == "upload":

@@ -10,6 +10,7 @@ from typing import Any, Final
 from bankweb.redistribution import documents, records
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.names import names
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.service import redistributions
@@ -52,7 +53,7 @@ class _LivePicture:
                 )
                 self._document = await asyncio.to_thread(
                     lambda: Picture(
-                        few if is_few else window, blocks, placement.clusters, is_few=is_few
+                        few if is_few else window, blocks, placement.clusters, is_few=is_few, names=names()
                     ).document()
                 )
                 took_s = time.monotonic() - began
@@ -149,6 +150,7 @@ async def now() -> dict[str, Any]:
         "span_s": span_s,
         "throughput_tps": watch().tps(span_s),
         "source": source,
+        "own_window": loads().is_own,
         "sizes": np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist(),
         "epoch": _epoch(),
         "few": {"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
@@ -156,7 +158,7 @@ async def now() -> dict[str, Any]:
     }
 
 
-async def account(number: AccountId) -> dict[str, Any]:
+async def account(number: AccountId, limit: int = PARTNERS_MAX) -> dict[str, Any]:
     """Raises a Problem (404) if the bank has no such account."""
     traffic = gatherer()
     placement = traffic.placement
@@ -164,12 +166,20 @@ async def account(number: AccountId) -> dict[str, Any]:
         raise Problem("not_found", f"the bank has accounts 1 to {placement.accounts}")
     await traffic.gather()
     sample = await traffic.recent_transactions()
-    partners = await asyncio.to_thread(sample.partners, number - 1, PARTNERS_MAX)
+    partners = await asyncio.to_thread(sample.partners, number - 1, placement.accounts)
+    name_of = await asyncio.to_thread(names)
     return {
         "account": number,
+        "name": name_of.get(number),
         "cluster": placement.owner(number),
+        "partner_count": len(partners),
         "partners": [
-            {"account": vertex + 1, "cluster": placement.owner(vertex + 1), "transactions": count}
-            for vertex, count in partners
+            {
+                "account": vertex + 1,
+                "name": name_of.get(vertex + 1),
+                "cluster": placement.owner(vertex + 1),
+                "transactions": count,
+            }
+            for vertex, count in partners[:limit]
         ],
     }

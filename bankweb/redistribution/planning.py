@@ -11,6 +11,7 @@ from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions, set_throughput
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.names import names
 from bankweb.redistribution.observing import Observing, current_load
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
@@ -134,8 +135,9 @@ class Planning:
         is_flowing = without_ambient(gatherer().traffic.since(now_ms(), span_s)).count > 0
         current_tps = watch().tps(span_s) if is_flowing and self._traffic != FEW else 0.0
         current_conditions = conditions(self.load)
+        name_of = await asyncio.to_thread(names)
         picture = await asyncio.to_thread(
-            Picture, sample, placement.blocks, placement.clusters, is_few=self._traffic == FEW
+            Picture, sample, placement.blocks, placement.clusters, is_few=self._traffic == FEW, names=name_of
         )
         self.picture = await asyncio.to_thread(picture.document)
         cause = ""
@@ -154,6 +156,8 @@ class Planning:
             if plan["status"] == "refused":
                 cause = picture.verdict if picture.verdict in CAUSES else ""
                 plan["reason"] = _why_it_would_not_pay(plan, cause)
+        # A reset ends the names, but not this plan.
+        plan["names"] = {str(move[0]): name_of[move[0]] for move in plan["moves"] if move[0] in name_of}
         is_refused = plan["status"] == "refused"
         set_throughput(plan["before"], plan["predicted"], current_tps)
         plan["before"] |= current_conditions

@@ -39,8 +39,8 @@ def _payback(predicted: dict[str, Any], moves: int) -> str:
     if predicted["paid_after"] is None:
         return "The moves only even out the load: no fewer transfers will cross."
     return (
-        f"If a move costs as much as {predicted['price']:g} transfers across clusters, these {moves:,} have"
-        f" paid after {predicted['paid_after']:,} transfers."
+        f"At a price of {predicted['price']:g} a move, counted in transfers across clusters, the {moves:,}"
+        f" moves have paid after {predicted['paid_after']:,} transfers."
     )
 
 

@@ -157,6 +157,7 @@ class Redistribution(Body):
 
 class RedistributionDetail(Redistribution):
     moves: Annotated[list[list[int]], about("[account, from, to].")]
+    names: Annotated[dict[str, str], about("Of the accounts that move, if a replay has named them.")]
     table: Annotated[list[Document], about("Figures after the first n moves of the plan, for several n.")]
     series: Annotated[
         list[list[float | None]],
@@ -171,6 +172,7 @@ class Move(Body):
     """One move of a plan, with the counts from the window that explain it."""
 
     account: int
+    name: Annotated[str | None, about("What a replayed file calls it.")]
     source: int = field(name="from")
     target: int = field(name="to")
     saved: Annotated[int, about("Transactions that no longer cross clusters.")]
@@ -195,7 +197,7 @@ class PartitionerLevels(Body):
     ]
 
 
-class Picture(Body):
+class Picture(Body, kw_only=True):
     """Accounts as dots. `dots`, `owners`, `targets`, `groups` and `loads` have an item for each dot."""
 
     accounts: int
@@ -207,6 +209,9 @@ class Picture(Body):
     owners: list[int]
     targets: Annotated[list[int] | None, about("The owners after the plan.")]
     order: Annotated[list[int], about("The indexes of the dots that move, in the plan's order.")]
+    names: (
+        Annotated[dict[str, str], about("Of the hubs, by account, if a replay has named them.")] | UnsetType
+    ) = UNSET
     groups: Annotated[list[int], about("Found in the traffic; 0 is the largest, and -1 is none.")]
     loads: Annotated[list[int], about("Transactions in the window.")]
     ties: Annotated[list[list[int]], about("Random transactions of the window, as two indexes into `dots`.")]
@@ -254,6 +259,7 @@ class TrafficNow(Body):
     span_s: Annotated[float, about("The period of these figures.")]
     throughput_tps: float
     source: Annotated[Literal["own", "load", "ambient", "other", "none"], about("Who sends the traffic.")]
+    own_window: Annotated[bool, about("The last load was the site's own, so `auto` would send it again.")]
     sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
     epoch: Annotated[int, about("The number of moves since the last reset.")]
     few: Annotated[Document | None, about("The `transfers` since the last load, if few and some `crossing`.")]
@@ -262,8 +268,41 @@ class TrafficNow(Body):
 
 class AccountPartners(Body):
     account: int
+    name: Annotated[str | None, about("What a replayed file calls it.")]
     cluster: int
-    partners: Annotated[list[Document], about("Each has account, cluster, transactions.")]
+    partner_count: int
+    partners: Annotated[list[Document], about("Each has account, name, cluster, transactions.")]
+
+
+class EpochCast(Body):
+    """The dots of a replay. `opened`, `first_partners` and `follows` have an item for each; -1 is no dot."""
+
+    accounts: int
+    transfers: int
+    dots: Annotated[list[int], about("The number of each dot's name; at most 20,000.")]
+    opened: Annotated[list[float], about("How far into its epoch the first transfer is, from 0 to 1.")]
+    first_partners: list[int]
+    hubs: Annotated[list[int], about("Indexes into `dots`, the busiest first.")]
+    hub_names: list[str]
+    follows: Annotated[list[int], about("The hub that it trades with most.")]
+
+
+class EpochFrame(Body):
+    epoch: int
+    owners: Annotated[list[int], about("The cluster of each dot during the epoch; 0 if it is not open yet.")]
+    sizes: Annotated[list[int], about("The number of names in each cluster.")]
+    hub_loads: Annotated[list[int], about("The transfers of each hub so far.")]
+    ties: Annotated[list[list[int]], about("Random transfers of the epoch, in order, as two dots.")]
+
+
+class EpochPictures(Body):
+    status: Literal["queued", "running", "done", "failed", "cancelled"]
+    error: str | None
+    epoch_count: int
+    epochs: Annotated[list[Document], about("The finished ones, as in the benchmark's result.")]
+    baselines: list[Document]
+    cast: Annotated[EpochCast | None, about("Only with the first frame.")]
+    frames: list[EpochFrame]
 
 
 class ShardMap(Body):
@@ -303,6 +342,7 @@ class MoveReason(Body):
     """Why a plan moves an account, and what happened to that move."""
 
     account: int
+    name: str | None
     place: Annotated[int, about("Position of the move in the plan, starting at 1.")]
     of: int  # the number of moves in the plan
     saved: Annotated[int, about("Transactions of the window that no longer cross clusters.")]

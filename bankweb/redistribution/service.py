@@ -201,7 +201,12 @@ class Redistributions:
         if not moves:
             raise Problem("conflict", "already taken back: none of its accounts is still where it put them")
         _require_clusters(moves)
-        plan = {"moves": moves, "table": [], "method": "rollback"}
+        plan = {
+            "moves": moves,
+            "table": [],
+            "method": "rollback",
+            "names": records.unpacked(row.plan).get("names", {}),
+        }
         if transfers := records.unpacked(row.plan).get("transfers"):
             plan["transfers"] = transfers
         back = _new_row({}, actor, "rollback")
@@ -210,9 +215,9 @@ class Redistributions:
         back.own_traffic = row.own_traffic
         if len(moves) == row.moved:
             back.before, back.predicted = row.observed, row.before
-        if row.picture is not None:
-            picture = taken_back(records.unpacked(row.picture), placement.blocks, moves, back.before)
-            back.picture = records.packed(picture)
+        earlier = None if row.picture is None else records.unpacked(row.picture)
+        if earlier and len(earlier["clusters"]) == len(placement.clusters):  # it lacks an added cluster
+            back.picture = records.packed(taken_back(earlier, placement.blocks, moves, back.before))
         self._require_idle()
         entry = action_log.entry(
             actor, "redistribution-rollback", {"id": row.key, "moves": len(moves)}, "begun"

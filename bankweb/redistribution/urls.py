@@ -5,13 +5,14 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.redistribution import by_hand, map_picture, pages, partition_pages
+from bankweb.redistribution import by_hand, epochs, map_picture, pages, partition_pages
 from bankweb.redistribution.api_urls import COMMANDS
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
 
 urlpatterns = [
     path("shards/", open_to_viewers(pages.shards), name="shards"),
+    path("shards/epochs/<int:benchmark>/", open_to_viewers(epochs.page), name="shards-epochs"),
     path("shards/by-hand/", open_to_viewers(by_hand.page), name="by-hand"),
     path("shards/recorded/<str:recording>/tales", open_to_viewers(map_picture.recorded), name="map-recorded"),
     path("shards/traded/", open_to_viewers(map_picture.traded), name="map-traded"),

@@ -20,6 +20,7 @@ _JSON_FIELDS = (
     "observed",
     "ours",
     "moves",
+    "names",
     "status",
     "reason",
     "method",
@@ -137,7 +138,8 @@ def _print(redistribution: dict[str, Any]) -> None:
     for remark in redistribution.get("remarks", ()):
         console.print(remark)
     for account, source_cluster, target_cluster in redistribution["moves"][:MOVES_PRINTED_MAX]:
-        console.print(f"({account}, c{source_cluster}, c{target_cluster})")
+        name = redistribution.get("names", {}).get(str(account), "")
+        console.print(f"({account}, c{source_cluster}, c{target_cluster}) {name}".strip(), markup=False)
     omitted_moves = len(redistribution["moves"]) - MOVES_PRINTED_MAX
     if omitted_moves > 0:
         console.print(f"… {omitted_moves:,} more")

@@ -6,7 +6,7 @@ A large bank has more accounts than dots. Each dot is then one real account, whi
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import numpy as np
@@ -37,7 +37,16 @@ SCATTERED: Final = "scattered"
 class Picture:
     """The picture of ``sample`` under the placement ``blocks``. ``is_few``: there is no other traffic."""
 
-    def __init__(self, sample: Sample, blocks: Ids, clusters: Sequence[int], *, is_few: bool = False) -> None:
+    def __init__(
+        self,
+        sample: Sample,
+        blocks: Ids,
+        clusters: Sequence[int],
+        *,
+        is_few: bool = False,
+        names: Mapping[int, str] = {},
+    ) -> None:
+        self._names = names
         self._sample, self._blocks, self._clusters = sample, blocks.copy(), np.array(clusters)
         self._uses = uses = sample.uses()
         is_enough = coverage(sample.count, uses).is_enough
@@ -70,6 +79,7 @@ class Picture:
         targets = owners.copy()
         if moves:
             targets[[move[0] - 1 for move in moves]] = [move[2] for move in moves]
+        busiest = np.argsort(-self._uses, kind="stable")[:RUN] + 1
         return {
             "accounts": sample.vertices,
             "clusters": self._clusters.tolist(),
@@ -80,6 +90,7 @@ class Picture:
             "owners": owners[dots].tolist(),
             "targets": None if moves is None else targets[dots].tolist(),
             "order": _order(dots + 1, moves or ()),
+            "names": {str(hub): self._names[hub] for hub in busiest.tolist() if hub in self._names},
             "groups": self.groups[dots].tolist(),
             "loads": self._uses[dots].tolist(),
             "ties": self._ties(owners * (targets.max() + 1) + targets),

@@ -37,6 +37,7 @@ const PAGES = {
   transactions: "bank/pages/transactions.js",
   transaction: "bank/pages/transaction.js",
   shards: "bank/pages/shards.js",
+  "shards-epochs": "bank/pages/epochs.js",
   redistribution: "bank/pages/redistribution.js",
   benchmark: "bank/pages/benchmark.js",
   compare: "bank/pages/compare.js",

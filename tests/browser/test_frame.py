@@ -17,7 +17,7 @@ Visit = Callable[..., Visitor]
 CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 PAGES_BY_SECTION = {
     "Bank": ("Stage", "Consensus", "Transactions", "Recordings"),
-    "Shards": ("Map", "Redistribution", "Partitioner by hand"),
+    "Shards": ("Map", "My graph", "Partitioner by hand"),
     "Learn": ("Lab", "Break Paxos", "Help"),
     "Measure": ("Benchmarks", "Compare", "Verify"),
     "Course": ("Test sets", "Report"),
@@ -27,7 +27,6 @@ PAGE_BY_KEY = {
     "t": "Transactions",
     "v": "Recordings",
     "m": "Map",
-    "r": "Redistribution",
     "h": "Help",
     "b": "Benchmarks",
     "s": "Test sets",

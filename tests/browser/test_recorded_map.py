@@ -161,9 +161,6 @@ def check_paused_live_map(page: Page) -> None:
     expect(page.locator("#stage[data-resting]")).to_be_visible()
     page.keyboard.press("Space")
     expect(page.locator("#held")).to_be_visible()
-    page.get_by_role("button", name="By number").click()
-    expect(page.locator("[data-map=canvas]")).to_have_attribute(
-        "aria-label", re.compile("C1 3,000, C2 3,000")
-    )
+    expect(page.locator(".map-surface")).to_have_attribute("aria-label", re.compile("cluster 1 owns 3,000"))
     page.keyboard.press("l")  # back to live
     expect(page.locator("#held")).to_be_hidden()

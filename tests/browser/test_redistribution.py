@@ -277,9 +277,13 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
     assert all(owners[sender - 1] == owners[receiver - 1] for sender, receiver in pairs)
 
     page.goto("/shards/")
-    click(page, "Redistribute")
+    expect(page.locator(".map-facts")).to_contain_text("change balances")
+    page.goto(f"/redistributions/{api_post(visitor, '/api/redistributions/')['id']}/")  # too few, so it asks
+    click(page, "Try the bank's own traffic")
+    page.wait_for_selector(".map-picture[data-state=move]", timeout=WAIT_MS)
     expect_state(page, "result")
-    page.goto("/shards/?account=121")
+    assert [api_get(visitor, f"/api/accounts/{account}/")["balance"] for account in (1, 241)] == [999, 1_001]
+    page.goto("/shards/?account=122")  # 121 was spared
     card.get_by_role("link", name="Divide by hand").click()
     page.goto("/redistributions/")
     page.locator("#why a[href$='#why']").first.click()
@@ -302,9 +306,10 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     click(page, "Start a load")
     page.get_by_role("link", name="A load is running").click()
     page.goto("/redistributions/")
+    click(page, "Options")
     page.get_by_label("Accounts moved, at most").fill("120")
     page.get_by_label("Price of a move").fill("0.5")
-    page.get_by_label("Bring traffic").uncheck()
+    page.get_by_label("Plan for").select_option("recorded")
     click(page, "Plan only")
     expect_state(page, "plan")
     assert 0 < shown_run(visitor)["progress"]["total"] <= 120
@@ -361,18 +366,18 @@ def test_learn_and_move_plays_on_the_map(visitor: Visitor) -> None:
 
 def _turn_automatic_trigger_on_and_off(page: Page) -> None:
     page.goto("/redistributions/")
-    rearm_label = "Start again only after it fell below, %"
+    rearm_label = "After refusals, rest until it falls below, %"
     thresholds = {
         "Start above, % across clusters": "97",
         rearm_label: "96",
         "Or start above, % uneven load": "500",
     }
-    for label, value in {**thresholds, "Measured over, seconds": "45"}.items():
+    for label, value in {**thresholds, "A period, in seconds": "45"}.items():
         page.get_by_label(label).fill(value)
     page.get_by_role("button", name="Turn on").click()
     page.get_by_label(rearm_label).fill("95")
     page.get_by_role("button", name="Save").click()
-    for label, value in {**thresholds, rearm_label: "95", "Measured over, seconds": "45"}.items():
+    for label, value in {**thresholds, rearm_label: "95", "A period, in seconds": "45"}.items():
         expect(page.get_by_label(label)).to_have_value(re.compile(rf"{value}(\.0)?"))
     page.get_by_role("button", name="Turn off").click()
     expect(page.get_by_role("button", name="Turn on")).to_be_visible()

@@ -65,12 +65,12 @@ def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visi
     delayed_requests: list[Route] = []
     page.route(re.compile(f"/js/{script}"), lambda route: delayed_requests.append(route))
     page.goto("/shards/", wait_until="commit")
-    button = page.get_by_role("button", name="By number")
+    button = page.get_by_role("button", name="Pause")
     button.click()
     while not delayed_requests:
         page.wait_for_timeout(50)
     delayed_requests[0].continue_()
-    expect(page.locator("[data-map=canvas]")).to_be_visible()
+    expect(page.locator("#held")).to_be_visible()
 
 
 def test_transfer_sent_before_the_scripts_arrive_is_played(visit: Visit) -> None:

@@ -378,7 +378,28 @@ async def test_few_transfers_are_brought_together_exactly(site: Site, nodes: Nod
     assert (done["before"]["cross_shard_pct"], done["observed"]["cross_shard_pct"]) == (66.667, 0.0)
     assert (await site.get("/api/map/now/")).json["few"] is None
     partners = (await site.get("/api/map/accounts/1/")).json
-    assert partners["partners"] == [{"account": 31, "cluster": partners["cluster"], "transactions": 1}]
+    assert partners["partners"] == [
+        {"account": 31, "name": None, "cluster": partners["cluster"], "transactions": 1}
+    ]
+
+
+async def test_names_are_on_the_map_in_moves_and_in_the_export(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from consensus.redistribution.partitioner.hgr import parse
+
+    for module in ("pictures", "planning", "exchange"):
+        monkeypatch.setattr(f"bankweb.redistribution.{module}.names", lambda: {1: "Zoë\n2", 31: "Bob"})
+    nodes.record([[1, 31]] * 9)
+    plan = (await site.post(URL, {"traffic": "few"})).json
+    [move] = (await site.get(f"{URL}{plan['id']}/moves/")).json["results"]
+    assert plan["names"] == {str(move["account"]): move["name"]} and move["name"] in ("Zoë\n2", "Bob")
+    nodes.record([[1, other] for other in range(2, 61)])
+    card = (await site.get("/api/map/accounts/1/?limit=1")).json
+    assert (card["partner_count"], [one["name"] for one in card["partners"]]) == (59, ["Bob"])
+    assert (await site.get("/api/map/")).json["names"]["1"] == card["name"] == "Zoë\n2"
+    export = (await site.get("/api/map/traffic/")).text
+    assert '% 31 "Bob"\n' in export and parse(export.encode(), "traffic.hgr").vertices == 60
 
 
 async def test_uploaded_partition_is_judged_on_held_back_traffic_and_applied(

@@ -473,7 +473,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert "-5" not in (await moves_of(13))[0]["text"], "a move that costs saves nothing"
     assert await moves_of(14) == []
     await site.sign_in()
-    overview_page = (await site.get("/redistributions/", token=None)).text
+    overview_page = (await site.get("/shards/", token=None)).text
     assert f'<a href="{move["url"]}">11</a>' in overview_page, "the overview links to the explanation"
     redirect = await site.get("/redistributions/?account=11", token=None)
     assert redirect.headers["location"] == move["url"]

@@ -89,6 +89,8 @@ async def test_responses_match_their_schemas(
             continue
         if path.endswith((".csv", ".html", "/report.json", "/download/", "/map/traffic/")):
             continue
+        if "/map/epochs/" in path:  # the populated benchmark has no epochs
+            continue
         answer = await site.get(path.format(**path_arguments))
         assert answer.status == 200, (path, answer.text)
         schema = _response_schema(document, path, "get", 200, "application/json")

@@ -2,21 +2,33 @@
 
 import { make, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { dotNear } from "./dots.js";
+import { dotNear, shortName } from "./dots.js";
 import { hueOf } from "./paint.js";
 
 const PARTNERS_LISTED = 8;
+
+function whereabouts(picture, dot, owner) {
+  if (!owner) return "Not opened yet.";
+  const [home, target] = [picture.owners[dot], picture.targets?.[dot]];
+  let where = `In cluster ${owner}`;
+  if (target && target !== home) {
+    where += target === owner ? `, moved from cluster ${home}` : `, to move to cluster ${target}`;
+  }
+  const own = picture.groups?.[dot];
+  const mates = own >= 0 ? picture.groups.filter((group) => group === own).length : 0;
+  return `${where}.${mates ? ` Its group has ${count(mates)} ${picture.per_dot > 1 ? "dots" : "accounts"}.` : ""}`;
+}
 
 export class AccountCard {
   /**
    * @param {import("./picture.js").MapPicture} picture
    * @param {object} [sources]
-   * @param {(account: number) => Promise<{account: number, cluster: number}[]>} [sources.partners] more than the picture's ties show
+   * @param {(account: number) => Promise<object>} [sources.partners] all of them, as from /api/map/accounts/N/
    * @param {(account: number) => Element[]} [sources.links]
    * @param {(account: number | "") => void} [sources.onChoice]
    */
   constructor(root, picture, sources = {}) {
-    Object.assign(this, { picture, sources, account: 0, zooms: false, more: [] });
+    Object.assign(this, { picture, sources, account: 0, zooms: false, told: null });
     this.parts = { title: make("strong"), where: make("p"), partners: make("p", { class: "map-partners" }), links: make("p", { class: "map-links" }) };
     const close = make("button", { type: "button", class: "button button-s", "data-card": "close" }, "Show all");
     this.element = make("div", { class: "map-card", role: "status", hidden: "" }, make("p", { class: "map-card-head" }, this.parts.title, close), this.parts.where, this.parts.partners, this.parts.links);
@@ -25,15 +37,17 @@ export class AccountCard {
       this.choose(0);
       picture.surface.focus({ preventScroll: true });
     });
-    picture.surface.addEventListener("click", ({ offsetX, offsetY }) => this.choose(picture.scene.picture.dots[picture.dotAt(offsetX, offsetY)] ?? 0, true));
-    picture.surface.addEventListener("keydown", (event) => this.#onKey(event));
+    picture.surface.addEventListener("click", ({ offsetX, offsetY }) => {
+      this.choose(picture.scene?.picture.dots[picture.dotAt(offsetX, offsetY)] ?? 0, true);
+    });
+    picture.surface.addEventListener("keydown", (event) => picture.scene && this.#onKey(event));
   }
 
   /** 0 chooses none. An account without a dot of its own gives the next dot. */
   async choose(wanted, zooms = false) {
-    const { picture } = this.picture.scene;
+    const picture = this.picture.scene?.picture;
     const account = wanted && picture.dots[dotNear(picture, wanted)];
-    Object.assign(this, { account, zooms, more: [], failure: "", shown: null });
+    Object.assign(this, { account, zooms, told: null, failure: "", shown: null });
     this.sources.onChoice?.(account || "");
     show(this.element, account > 0);
     if (!account) {
@@ -42,9 +56,17 @@ export class AccountCard {
     }
     this.parts.links.replaceChildren(...this.sources.links?.(account) ?? []);
     this.update();
-    if (!this.sources.partners) return;
-    const answer = await this.sources.partners(account).then((more) => ({ more }), ({ message }) => ({ failure: message }));
-    if (account !== this.account) return;
+    await this.reload();
+  }
+
+  /** Ask for the partners again. */
+  async reload() {
+    if (!this.account || !this.sources.partners) return;
+    const asked = this.sources.partners(this.account)
+      .then((told) => ({ told }), ({ message }) => ({ failure: message }));
+    this.asked = asked;
+    const answer = await asked;
+    if (asked !== this.asked || !this.account) return;
     Object.assign(this, answer, { shown: null });
     this.update();
   }
@@ -53,21 +75,38 @@ export class AccountCard {
     const { picture, owners } = this.picture.scene;
     if (!this.account || (this.shown?.picture === picture && this.shown.owners === owners)) return;
     const dot = dotNear(picture, this.account);
-    const tied = picture.ties.filter((ends) => ends.includes(dot)).map(([payer, payee]) => (payer === dot ? payee : payer));
-    const drawn = this.more.map(({ account }) => dotNear(picture, account)).filter((other, index) => picture.dots[other] === this.more[index].account);
-    this.partners = [...new Set([...drawn, ...tied])];
+    const partners = this.#partnersOf(dot);
+    this.partners = partners.filter((partner) => owners[partner.dot]).map((partner) => partner.dot);
     if (this.shown?.picture !== picture) this.picture.setFocus({ dot, partners: this.partners }, this.zooms);
     this.shown = { picture, owners };
-    const target = picture.targets?.[dot];
-    let where = `In cluster ${owners[dot]}`;
-    if (target && target !== picture.owners[dot]) where += target === owners[dot] ? `, moved from cluster ${picture.owners[dot]}` : `, to move to cluster ${target}`;
-    const mates = picture.groups[dot] < 0 ? 0 : picture.groups.filter((group) => group === picture.groups[dot]).length;
-    text(this.parts.title, `Account ${picture.dots[dot]}`);
-    text(this.parts.where, `${where}.${mates ? ` Its group has ${count(mates)} ${picture.per_dot > 1 ? "dots" : "accounts"}.` : ""}`);
-    const away = this.partners.filter((other) => owners[other] !== owners[dot]).length;
-    const summary = this.partners.length ? `${count(away)} of ${count(this.partners.length)} partners elsewhere` : this.failure || "No partner is known.";
-    const chips = this.partners.slice(0, PARTNERS_LISTED).map((other) => make("span", { class: "tag cluster-tag", "data-hue": hueOf(owners[other]) }, String(picture.dots[other])));
-    this.parts.partners.replaceChildren(make("span", {}, summary), ...chips);
+    text(this.parts.title, this.told?.name ?? picture.names?.[this.account] ?? `Account ${this.account}`);
+    this.parts.title.classList.toggle("is-long", this.parts.title.textContent.length > 20);
+    text(this.parts.where, whereabouts(picture, dot, owners[dot]));
+    const chips = partners.slice(0, PARTNERS_LISTED).map(({ account, name, cluster }) => (
+      make("span", { class: "tag cluster-tag", "data-hue": hueOf(cluster) }, shortName(name ?? String(account)))));
+    this.parts.partners.replaceChildren(make("span", {}, this.#summaryOf(partners, owners[dot])), ...chips);
+  }
+
+  /** The picture's ties are only a sample, so they count only where the site knows no partner. */
+  #partnersOf(dot) {
+    const { picture, owners } = this.picture.scene;
+    const tied = new Set(picture.ties.filter((ends) => ends.includes(dot)).map(([a, b]) => (a === dot ? b : a)));
+    const drawn = [...tied].map((other) => ({ account: picture.dots[other] }));
+    const known = this.told?.partners.length ? this.told.partners : drawn;
+    return known.map((partner) => {
+      const near = dotNear(picture, partner.account);
+      return picture.dots[near] === partner.account ? { ...partner, dot: near, cluster: owners[near] } : partner;
+    });
+  }
+
+  #summaryOf(partners, owner) {
+    if (this.sources.partners && !this.told) return this.failure || "Counting its partners…";
+    if (partners.length === 0) return "No partner is known.";
+    const elsewhere = partners.filter(({ cluster }) => cluster !== owner);
+    const away = `${count(elsewhere.length)} of ${count(partners.length)} partners elsewhere`;
+    if (!this.told?.partners.length) return `In the transfers drawn, ${away}`;
+    if (this.told.partner_count > partners.length) return `${count(this.told.partner_count)} partners`;
+    return `${count(partners.reduce((sum, { transactions }) => sum + transactions, 0))} transfers; ${away}`;
   }
 
   /** Left and right go by number, up and down to a partner. */

@@ -10,6 +10,7 @@ const SAMPLED_DOTS = 12_000;
 /** A hub is used this many times as often as the median account. */
 const HUB_FACTOR = 12;
 const HUBS_MAX = 12;
+const NAME_MAX = 14;
 
 /** The owner of an account in a state of reducer.js; undefined if the state has lost count of the moves. */
 export function ownerReader(state) {
@@ -88,11 +89,14 @@ export function sizesAfter({ clusters, sizes }, flipped) {
 
 export const crossing = (ties, owners) => ties.filter(([payer, payee]) => owners[payer] !== owners[payee]).length;
 
-/** In traffic without groups, the dots that are used far more than the others, busiest first. */
-export function hubsOf({ loads, group_count: groups }) {
-  if (groups > 0) return [];
+/** The dots that are used far more than the others, busiest first. */
+export function hubsOf({ loads }) {
   const used = [...loads.keys()].filter((dot) => loads[dot] > 0).sort((a, b) => loads[b] - loads[a]);
   return used.slice(0, HUBS_MAX).filter((dot) => loads[dot] >= HUB_FACTOR * loads[used[used.length >> 1]]);
+}
+
+export function shortName(name) {
+  return name.length > NAME_MAX ? `${name.slice(0, name.startsWith("0x") ? 8 : NAME_MAX - 1)}…` : name;
 }
 
 /** The dots of the batches that are under way in a state of reducer.js. */

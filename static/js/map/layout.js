@@ -9,12 +9,13 @@
  * @property {(dot: number, owner: number) => Seat} seat
  * @property {(from: number, to: number, a: Circle, b: Circle) => {x: number, y: number}} bend the control point of a way
  *   from `a` in one cluster to `b` in another
+ * @property {(dot: number, mark: object, seat: Seat) => object} [tripOf] how a dot gets to its seat, if not as usual
  */
 
 import { packSiblings } from "../../vendor/d3-hierarchy/d3-hierarchy.min.js";
 import { hubsOf } from "./dots.js";
 
-const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
+export const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
 /** In a sunflower each dot has the area of a circle of radius 1, its "pitch". A dot fills this much of that radius. */
 const FILL = 0.66;
 /** Dots below this radius would look grey, so they fill more. */
@@ -49,9 +50,9 @@ function groupBy(items, keyOf) {
   return groups;
 }
 
-const polar = ({ x, y }, distance, angle) => ({ x: x + distance * Math.cos(angle), y: y + distance * Math.sin(angle) });
+export const polar = ({ x, y }, distance, angle) => ({ x: x + distance * Math.cos(angle), y: y + distance * Math.sin(angle) });
 const middle = (a, b) => ({ x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 });
-const radiusAt = (pitch) => Math.max(FILL * pitch, Math.min(0.84 * pitch, SMALL_PX));
+export const radiusAt = (pitch) => Math.max(FILL * pitch, Math.min(0.84 * pitch, SMALL_PX));
 
 /** `count` seats that fill a circle evenly, or the ring outside `inner`, from the centre outwards. */
 function sunflower(centre, count, outer, inner = 0, pitchMax = Infinity) {
@@ -63,8 +64,7 @@ function sunflower(centre, count, outer, inner = 0, pitchMax = Infinity) {
 }
 
 /** `count` equal circles, as large as the box allows: in a row or column, in a zigzag, or in a grid. */
-export function territories(count, { width, height, unit }) {
-  const top = (width > height ? 5 : 4.6) * unit;
+export function territories(count, { width, height, unit, top = (width > height ? 5 : 4.6) * unit }) {
   const label = 2 * unit;
   const room = [width - 8, height - top - label];
   const candidates = [];
@@ -99,11 +99,11 @@ function passOf(from, to, lands) {
     return land !== from && land !== to && Math.abs(x * along.x + y * along.y) < length / 2 && Math.abs(x * along.y - y * along.x) < 0.8 * land.r;
   };
   if (!lands.some(isBetween)) return { ...half, spread: 0.5 };
-  const side = Math.sign(along.x || along.y) * 1.24 * from.r;
+  const side = Math.sign(along.x || along.y) * Math.min(1.24 * from.r, along.x ? half.y - 0.2 * from.r : Infinity);
   return { x: half.x + side * along.y, y: half.y - side * along.x, spread: 0.24 };
 }
 
-function landsOf({ clusters }, box) {
+export function landsOf({ clusters }, box) {
   const circles = territories(clusters.length, box);
   const lands = new Map(clusters.map((cluster, index) => [cluster, circles[index]]));
   const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), circles)]))]));
@@ -125,7 +125,7 @@ const guestSeat = (account, land, seat, inner = 0) => ({
 const shuffled = (picture, dots) => dots.map((dot) => [scatter(picture.dots[dot]), dot]).sort(([a], [b]) => a - b).map(([, dot]) => dot);
 
 /** At this pitch a dot has room for its number, and grows no more. Groups spread further, so that their ties show. */
-const pitchMaxOf = ({ unit, width }) => (width < 600 ? 1.7 : 2) * unit;
+export const pitchMaxOf = ({ unit, width }) => (width < 600 ? 1.7 : 2) * unit;
 const SPREAD_MAX = 1.7;
 
 /** Hubs are drawn large, so those among `dots` swap seats until they stand apart, the busiest in the middle. */

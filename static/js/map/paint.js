@@ -79,6 +79,24 @@ export class Paint {
     this.air.fillText(label, x, y + 0.05 * size);
   }
 
+  /** The box that `label` takes, centred below the circle. */
+  labelBox(label, { x, y, r }, size) {
+    this.air.font = `620 ${size}px ${this.font}`;
+    const width = this.air.measureText(label).width + 0.9 * size;
+    const left = Math.max(0, Math.min(this.image.width / this.ratio - width, x - width / 2));
+    return { left, top: y + r + 0.2 * size, width, height: 1.55 * size };
+  }
+
+  label(label, { left, top, width, height }) {
+    const { air } = this;
+    Object.assign(air, { globalAlpha: 0.94, fillStyle: this.colours.surface });
+    air.beginPath();
+    air.roundRect(left, top, width, height, height / 2);
+    air.fill();
+    Object.assign(air, { globalAlpha: 1, fillStyle: this.colours.text, textAlign: "center", textBaseline: "middle" });
+    air.fillText(label, left + width / 2, top + 0.54 * height);
+  }
+
   /** Circles of one colour. */
   flock(circles, cluster) {
     const { air } = this;

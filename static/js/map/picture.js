@@ -3,7 +3,8 @@
  *
  * @typedef {object} Scene
  * @property {object} picture see dots.js
- * @property {"traffic" | "groups" | "plan" | "result"} layout
+ * @property {"traffic" | "groups" | "plan" | "result" | "epoch"} layout
+ * @property {(box: object) => object} [arrange] makes a layout that layout.js does not have
  * @property {number[]} owners
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
@@ -12,7 +13,7 @@
 
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../dom.js";
-import { dotNear, hubsOf } from "./dots.js";
+import { dotNear, hubsOf, shortName } from "./dots.js";
 import { layoutOf } from "./layout.js";
 import { along, Paint } from "./paint.js";
 
@@ -32,6 +33,10 @@ const NUMBERED_PX = 9;
 /** So many accounts of a few transfers keep their numbers even where there is little room. */
 const NUMBERED_MAX = 24;
 const DIMMED = 0.45;
+/** So many of an account's partners are drawn large, and tied to it. */
+const PARTNERS_MAX = 60;
+/** Each named hub needs so many squares of the labels' size. */
+const ROOM_PER_NAME = 270;
 /** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
 const TIES_FRAME_MS = 30;
 /** While batches fly, the dots that stand are painted only this often. */
@@ -40,6 +45,8 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 const clamp = (share) => Math.max(0, Math.min(1, share));
 const mix = (a, b, t) => ({ x: a.x + (b.x - a.x) * t, y: a.y + (b.y - a.y) * t, r: a.r + (b.r - a.r) * t });
+const reaches = (a, b) => a.left < b.left + b.width && a.top < b.top + b.height;
+const overlap = (a, b) => reaches(a, b) && reaches(b, a);
 const duration = (ms) => (reducedMotion.matches ? 1e-6 : ms);
 
 export class MapPicture extends EventTarget {
@@ -91,7 +98,8 @@ export class MapPicture extends EventTarget {
 
   /** Let a dot and its partners stand out; with `zooms`, fill the picture with its group. Null shows everything again. */
   setFocus(focus, zooms = false) {
-    this.focus = focus && { ...focus, zooms };
+    const tied = focus?.partners.filter((_, index) => index % Math.ceil(focus.partners.length / PARTNERS_MAX) === 0);
+    this.focus = focus && { ...focus, tied, zooms };
     this.#aim();
     this.#wake(true);
   }
@@ -121,7 +129,7 @@ export class MapPicture extends EventTarget {
     this.paint.prepare(this.box);
     if (isFirst) this.#takePicture();
     this.camera = { x: width / 2, y: height / 2, r: width };
-    this.#lay(false);
+    this.#lay(isFirst && Boolean(this.scene.arrange));
     this.#draw(performance.now());
   }
 
@@ -133,8 +141,10 @@ export class MapPicture extends EventTarget {
       const dot = before && dotNear(before, account);
       return before?.dots[dot] === account && marks[dot] ? marks[dot] : { x: 0.5, y: 0.5, r: 0.5, alpha: 0.5, owner: 0, seat: null, trip: null };
     });
-    const hubs = hubsOf(picture);
-    this.hubSizes = new Map(hubs.map((dot) => [dot, Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]])]));
+    // A picture that lists its hubs has a layout that sizes them.
+    const hubs = picture.hubs ?? hubsOf(picture);
+    const sizeOf = (dot) => (picture.hubs ? 0 : Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]]));
+    this.hubSizes = new Map(hubs.map((dot) => [dot, sizeOf(dot)]));
     const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : []);
     this.numbered = trading.size <= NUMBERED_MAX ? trading : new Set();
     if (picture.ties.length || picture.dots.length !== before?.dots.length || picture.per_dot > 1) this.resetTies();
@@ -142,25 +152,31 @@ export class MapPicture extends EventTarget {
   }
 
   #lay(isAnimated, keepsTies = false) {
-    const { picture, layout, owners, seating = picture } = this.scene;
+    const { picture, layout, owners, arrange, seating = picture } = this.scene;
     const now = performance.now();
     clearTimeout(this.settling);
     const before = this.layout;
-    this.layout = layoutOf(layout, seating, this.box, owners);
+    this.layout = arrange?.(this.box) ?? layoutOf(layout, seating, this.box, owners);
     // From "plan" to "result" the same discs grow, and their dots must keep pace.
     const isRescaled = before?.discs.length > 0 && before.discs.length === this.layout.discs.length && before.lands.size === this.layout.lands.size;
     this.change = isAnimated ? { before, isRescaled, keepsTies: keepsTies || isRescaled, began: now } : null;
     this.marks.forEach((mark, dot) => {
       const seat = this.layout.seat(dot, owners[dot]);
-      if (!isAnimated || !mark.seat) Object.assign(mark, seat, { alpha: seat.alpha ?? 1, trip: null });
-      else {
-        const delay = isRescaled ? 0 : (STAGGER_MS * ((dot * 37) % 101)) / 101;
-        mark.trip = { from: { ...mark, trip: null }, via: mix(mark, seat, 0.5), began: now + duration(delay), ms: duration(REGROUP_MS) };
-      }
+      if (isAnimated && (mark.seat || arrange)) this.#send(mark, dot, seat, { now, isRescaled });
+      else Object.assign(mark, seat, { alpha: seat.alpha ?? 1, trip: null });
       Object.assign(mark, { seat, owner: owners[dot] });
     });
     this.#aim();
     this.#wake(true);
+  }
+
+  #send(mark, dot, seat, { now, isRescaled }) {
+    const usual = { from: mark, delay: isRescaled ? 0 : (STAGGER_MS * ((dot * 37) % 101)) / 101, ms: REGROUP_MS };
+    const way = { ...usual, ...this.layout.tripOf?.(dot, mark, seat) };
+    const { from, via = mix(from, seat, 0.5), delay, ms, flies } = way;
+    const { x, y, r, alpha = 1 } = from;
+    const trip = { from: { x, y, r, alpha }, via, began: now + duration(delay), ms: duration(ms), flies };
+    Object.assign(mark, trip.from, { trip });
   }
 
   /** Send off the dots that have another owner. */
@@ -187,11 +203,12 @@ export class MapPicture extends EventTarget {
     const { box, focus } = this;
     if (!box) return;
     let to = { x: box.width / 2, y: box.height / 2, r: box.width };
-    if (focus?.zooms) {
+    if (focus?.zooms && this.marks[focus.dot].owner) {
       const { seat } = this.marks[focus.dot];
       const disc = this.layout.discs.find(({ dots, cluster }) => dots.includes(focus.dot) && (cluster ?? this.marks[focus.dot].owner) === this.marks[focus.dot].owner);
       const { x, y, r } = disc ?? { ...seat, r: 0 };
-      const width = Math.max((2.7 * r * box.width) / Math.min(box.width, box.height), (box.width * seat.r) / (1.15 * box.unit), box.width / ZOOM_MAX);
+      const largest = (this.hubSizes.get(focus.dot) === 0 ? 3 : 1.15) * box.unit;
+      const width = box.width * Math.max((2.7 * r) / Math.min(box.width, box.height), seat.r / largest, 1 / ZOOM_MAX);
       // The account's card takes the right side, or on a phone the bottom.
       if (width < box.width) to = box.width > box.height ? { x: x + 0.08 * width, y, r: width } : { x, y: y + 0.25 * width, r: width };
     }
@@ -293,7 +310,14 @@ export class MapPicture extends EventTarget {
 
   #radius(dot, radius) {
     if (this.numbered.has(dot)) return Math.max(radius, NUMBERED_PX + 1.5);
-    return this.hubSizes.has(dot) ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * this.hubSizes.get(dot))) : radius;
+    const size = this.hubSizes.get(dot);
+    return size ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * size)) : radius;
+  }
+
+  #emphasisOf(payer, payee, crosses) {
+    if (this.scene.arrange) return crosses ? 1.3 : 0.4;
+    const ofHubs = this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6;
+    return (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : ofHubs);
   }
 
   /** Red is for a transfer between clusters, and for nothing else. */
@@ -305,7 +329,7 @@ export class MapPicture extends EventTarget {
     const from = this.onScreen(a);
     const via = this.onScreen(this.layout.bend(a.owner, b.owner, a, b));
     const to = this.onScreen(b);
-    const emphasis = (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6);
+    const emphasis = this.#emphasisOf(payer, payee, crosses);
     paint.way(from, via, to, { stroke, alpha: Math.min(1, emphasis * alpha), width, end });
     if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
   }
@@ -319,7 +343,7 @@ export class MapPicture extends EventTarget {
     const visible = this.change && !this.change.keepsTies ? clamp(4 * changed - 3) : 1;
     const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
-    if (focus) for (const partner of focus.partners) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
+    if (focus) for (const partner of focus.tied) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
     else if (visible > 0) {
       for (const { ends, born } of ties) if (born <= now) this.#drawTie(ends, { ...style, end: easeCubicOut(clamp((now - born) / GROW_MS)) });
     }
@@ -335,6 +359,7 @@ export class MapPicture extends EventTarget {
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
+    this.#drawNames();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
   }
 
@@ -342,7 +367,7 @@ export class MapPicture extends EventTarget {
   #drawLargeDots() {
     const { paint, focus, box } = this;
     const least = (NUMBERED_PX * this.camera.r) / box.width;
-    const isLit = (dot) => dot === focus?.dot || focus?.partners.includes(dot);
+    const isLit = (dot) => dot === focus?.dot || focus?.tied.includes(dot);
     const areAllAlike = !focus && this.hubSizes.size === 0 && this.numbered.size === 0;
     this.marks.forEach((mark, dot) => {
       if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
@@ -351,7 +376,25 @@ export class MapPicture extends EventTarget {
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
       if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(mark.owner), stroke: paint.colours.surface, width: 1.5, alpha: mark.alpha });
       if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });
-      if (at.r >= NUMBERED_PX) paint.number(this.scene.picture.dots[dot], at);
+      if (at.r >= NUMBERED_PX && !this.scene.arrange) paint.number(this.scene.picture.dots[dot], at);
     });
+  }
+
+  /** The busiest hubs first, as far as there is room. */
+  #drawNames() {
+    const { paint, box, marks, scene: { picture } } = this;
+    const most = (box.width * box.height) / (ROOM_PER_NAME * box.unit ** 2);
+    const taken = [];
+    for (const dot of this.hubSizes.keys()) {
+      const name = picture.names?.[picture.dots[dot]];
+      const at = this.onScreen(marks[dot]);
+      if (!name || at.r < 0.25 * box.unit * !this.hubSizes.get(dot) || at.x < 0 || at.x > box.width) continue;
+      const r = this.#radius(dot, at.r);
+      const place = paint.labelBox(shortName(name), { ...at, r }, 0.85 * box.unit);
+      const withDot = { ...place, top: at.y - r, height: place.top + place.height - at.y + r };
+      if (taken.some((other) => overlap(withDot, other))) continue;
+      paint.label(shortName(name), place);
+      if (taken.push(withDot) >= most) return;
+    }
   }
 }

@@ -22,6 +22,11 @@ const LANDING_MS = 1_700;
 const AT_HOME = { whole: 0.99, nearly: 0.9 };
 /** A plan that saves fewer percentage points than these across clusters was accepted for another reason. */
 const SAVED_MIN = 3;
+/** A narrower range of a prediction is not worth telling, nor a smaller share of unseen accounts. */
+const SURE_POINTS = 8;
+const UNSEEN_TOLD_PCT = 10;
+/** So few transfers are no traffic to plan for. */
+const FEW_MAX = 100;
 const REFUSALS = {
   too_little: "Nothing moves: there were too few transfers to learn from.",
   no_groups: "Nothing moves: where everybody pays everybody, no placement is better than another.",
@@ -62,7 +67,9 @@ function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
 
 function trafficCaption({ picture, run, now }) {
   const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
-  if (run?.own_traffic && run.step === "observing") return "There was too little traffic, so the bank brings its own. Red transfers cross clusters.";
+  if (run?.own_traffic && run.step === "observing") {
+    return "The bank brings its own traffic. That changes balances, except those you have just used.";
+  }
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
     return crossed ? "A red transfer crosses clusters, and needs two-phase commit." : "Each of these transfers stays inside one cluster.";
@@ -85,12 +92,14 @@ function groupsCaption({ picture }) {
 function planCaption({ picture, run }) {
   const { total } = run.progress;
   const waiting = `${accounts(total)} wait${total === 1 ? "s" : ""} at the rim to leave.`;
-  if (run.method === "uploaded") return `Under your partition, ${waiting}`;
+  const yours = run.remarks?.length ? "Your partition is not balanced, so it is no win." : "Under your partition,";
+  if (run.method === "uploaded") return `${yours} ${waiting}`;
   if (isForBalance(run)) return `This plan only evens out the load. ${waiting}`;
   return `The plan ${byWholeness(picture, picture.targets, ["gives each group one home", "brings the groups together", "is made"])}. ${waiting}`;
 }
 
 function moveCaption({ run }) {
+  if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch has arrived. The bank measures what it has gained.";
   return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "Accounts move in batches, while the bank keeps serving.";
@@ -148,6 +157,25 @@ export function beatsOf(tale) {
   }));
 }
 
+function predictionLabel({ low_pct: low, high_pct: high }) {
+  const certainty = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : ", as predicted";
+  return `would cross clusters${certainty}`;
+}
+
+/** What the prediction cannot know, and when the moves have paid. */
+function planFacts({ method, predicted: { unseen_pct: unseen, paid_after: paidAfter } }) {
+  if (unseen >= UNSEEN_TOLD_PCT) return `${percent(unseen)} of the newest transfers had an account not seen before`;
+  const how = method && method !== "uploaded" && `method: ${method}`;
+  return [paidAfter && `pays after ${count(paidAfter)} transfers`, how].filter(Boolean).join(" · ");
+}
+
+function restingFacts({ picture, now }) {
+  if (!["ambient", "none", "other"].includes(now?.source)) return "";
+  return now.own_window || picture.transactions <= FEW_MAX
+    ? "Redistribute brings its own transfers, which change balances"
+    : `Redistribute plans for your ${count(picture.transactions)} transfers`;
+}
+
 /** The measurement of a finished redistribution that was taken last before `time` (µs). */
 function measuredAt({ run, series = [] }, time) {
   const second = (time / 1_000 - Date.parse(run.started)) / 1_000;
@@ -179,7 +207,7 @@ export function figuresOf(tale, state, owners, time) {
   const shares = [measured.cross_shard_pct ?? picture.cross_shard_pct, isCompared ? after?.cross_shard_pct : null].filter(Number.isFinite);
   const isGuess = isPredicted && shares.length > 1;
   if (shares.length) {
-    const guess = run?.status === "refused" ? "would cross clusters with the best plan" : "would cross clusters, as predicted";
+    const guess = run?.status === "refused" ? "would cross clusters with the best plan" : predictionLabel(after ?? {});
     figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
     figures.meters = [{ was: shares[0], value: shares.at(-1) }];
   }
@@ -188,7 +216,8 @@ export function figuresOf(tale, state, owners, time) {
     const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);
     figures.share.values[1] = yours;
     figures.rate = { values: [ours], label: `with our plan, which moves ${accounts(run.ours.moves)}`, isPredicted: true };
-    figures.share.label = "would cross clusters with yours";
+    const uneven = `, at +${percent(run.predicted.load_imbalance_pct)} load on its busiest`;
+    figures.share.label = `would cross clusters with yours${run.remarks?.length ? uneven : ""}`;
     figures.meters.push({ was: shares[0], value: run.ours.cross_shard_pct });
     return figures;
   }
@@ -207,11 +236,13 @@ export function figuresOf(tale, state, owners, time) {
 export function factsOf({ picture, run, now }, state, moved) {
   const facts = {
     traffic: () => (run?.observing
-      ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen` : !run && now?.source === "ambient" && "only the site's background transfers run"),
+      ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
+      : !run && restingFacts({ picture, now })),
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `${percent(picture.inside_pct)} of transfers stay in their group`),
-    plan: () => run.method && run.method !== "uploaded" && `method: ${run.method}`,
+    plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
-    result: () => run.started && `${count(run.progress.moved)} moved${run.own_traffic ? ", under its own load" : ""}`,
+    result: () => run.started
+      && `${count(run.progress.moved)} moved${run.own_traffic ? ", under its own load, which changed balances" : ""}`,
   };
   const isScaleSaid = state === "traffic" && !(run?.own_traffic && run.step === "observing");
   return [facts[state](), picture.dots.length < picture.accounts && !isScaleSaid && scaleOf(picture)].filter(Boolean).join(" · ");

@@ -6,7 +6,7 @@
 import { queryParameter, writeToUrl } from "../address.js";
 import { attribute, find, findAll, make, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, tiesBetween } from "../map/dots.js";
+import { dotNear, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, tiesBetween } from "../map/dots.js";
 import { BankMap } from "../map/map.js";
 import { Sightings } from "../map/sightings.js";
 import { isOver } from "../map/story.js";
@@ -16,16 +16,18 @@ import { toast } from "./toasts.js";
 
 const POLL_MS = 500;
 const NEW_TIES_MAX = 70;
+const PARTNERS_MAX = 100_000;
 /** The picture of the present traffic costs the site much more than its figures do. */
 const PICTURE_MS = 15_000;
 
 /** The buttons for a redistribution, or for none. */
 function buttonsFor(run, now) {
-  if (!run) return ["plan", "redistribute", now?.few && "few"];
+  if (!run) return ["terms", "plan", "redistribute", now?.few && "few"];
   if (run.status === "planning") return ["abort"];
   if (run.status === "planned") return run.continues ? [] : ["save", "apply"];
   if (run.step === "measuring") return [];
   if (!isOver(run)) return { running: ["pause"], paused: ["abort", "resume"] }[run.status] ?? [];
+  if (run.status === "refused" && !run.own_traffic && run.cause !== "down") return ["save", "again", "own"];
   return ["save", "again", run.progress.moved > 0 ? "rollback" : "redistribute"];
 }
 
@@ -35,7 +37,7 @@ export class LiveMap extends EventTarget {
     super();
     this.store = store;
     this.root = find("#stage");
-    this.form = find(".stage-actions form", this.root);
+    this.form = find(".stage-actions form:not(#map-drop)", this.root);
     const run = JSON.parse(find("#redistribution").textContent);
     this.key = run?.id ?? "";
     this.isPlanPage = this.key !== "";
@@ -43,7 +45,7 @@ export class LiveMap extends EventTarget {
     this.next = 0;
     this.wanted = { state: queryParameter("state"), account: Number(queryParameter("account")) };
     this.map = new BankMap(this.root, {
-      partners: async (account) => (await read(`map/accounts/${account}/`)).partners,
+      partners: (account) => read(`map/accounts/${account}/?limit=${PARTNERS_MAX}`),
       links: (account) => this.#linksOf(account),
       onChoice: (account) => writeToUrl({ account }),
     });
@@ -210,10 +212,12 @@ export class LiveMap extends EventTarget {
         globalThis.htmx.ajax("GET", why.href.replace("#why", ""), { target: "#why", swap: "outerHTML show:#why:top" });
       });
     }
+    const { picture } = this.tale;
+    const hasPartners = !["few", "too_little"].includes(picture.verdict) && picture.loads[dotNear(picture, account)] > 0;
     const batch = this.key && this.#stageAddress(({ accounts }) => accounts.includes(account));
     return [
       why, make("a", { href: `/accounts/${account}/` }, "Balance"),
-      ...(["few", "too_little"].includes(this.tale.picture.verdict) ? [] : [make("a", { href: `/shards/by-hand/?account=${account}` }, "Divide by hand")]),
+      ...(hasPartners ? [make("a", { href: `/shards/by-hand/?account=${account}` }, "Divide by hand")] : []),
       ...(batch ? [make("a", { href: batch }, "Its batch")] : []),
     ];
   }

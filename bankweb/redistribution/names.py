@@ -1,0 +1,14 @@
+"""The names that replays gave to the live bank's accounts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from consensus.protocol.types import AccountId
+
+
+def names() -> Mapping[AccountId, str]:
+    """This function does blocking I/O."""
+    from bankweb.benchmarks.names import names as read_names  # its views would slow the site's start
+
+    return read_names()

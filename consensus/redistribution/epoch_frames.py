@@ -1,0 +1,99 @@
+"""What the map draws of a replay in epochs: a dot for each name, and a frame for each epoch.
+
+Names are counted from 0, in the order of their first transfer. A large file has more names than dots.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Any, Final
+
+import numpy as np
+
+from consensus.redistribution.partitioner.traffic import Ids, Ints
+from consensus.redistribution.picture import DOTS_MAX
+
+TIES_MAX: Final = 400
+ALL_TIES_MAX: Final = 6_000
+"""In all epochs together. Their accounts all have a dot, so that the ties are a fair sample."""
+HUBS_MAX: Final = 90
+BUSIEST: Final = 12
+"""So many of the busiest accounts are hubs in any case."""
+FOLLOWERS_MIN: Final = 12
+"""Any other has so many *followers*: less busy accounts that trade with it more than with anyone else."""
+
+
+class EpochFrames:
+    """The rows are in order of time, and ``starts`` has the first row of each epoch and the end."""
+
+    def __init__(self, names: Sequence[str], payers: Ids, payees: Ids, starts: Ints) -> None:
+        self._names, self._starts = names, starts
+        self._rows = rows = np.column_stack((payers, payees)).astype(np.int64)
+        loads = np.bincount(rows.ravel(), minlength=len(names))
+        self._hubs, self._hub_of = _hubs_and_followers(rows, loads)
+        rng, epochs = np.random.default_rng(0), len(starts) - 1
+        ties_max = max(1, min(TIES_MAX, ALL_TIES_MAX // epochs))
+        self._ties = [
+            first + np.sort(rng.choice(end - first, min(end - first, ties_max), replace=False))
+            for first, end in pairwise(starts)
+        ]
+        priority = rng.random(len(names))
+        priority[np.r_[self._hubs, rows[np.concatenate(self._ties)].ravel()]] = -1
+        self._dots = np.sort(np.argsort(priority)[:DOTS_MAX])
+        self._dot_of = np.full(len(names) + 1, -1)  # the last is for -1
+        self._dot_of[self._dots] = np.arange(len(self._dots))
+
+    def cast(self) -> dict[str, Any]:
+        """What all frames share."""
+        dots, dot_of, starts = self._dots, self._dot_of, self._starts
+        pins = self._rows.ravel()
+        first_pin = np.zeros(len(self._names), dtype=np.int64)
+        names, first_pins = np.unique(pins, return_index=True)
+        first_pin[names] = first_pins
+        first_row = first_pin[dots] // 2
+        epoch = np.searchsorted(starts, first_row, side="right") - 1
+        return {
+            "accounts": len(self._names),
+            "transfers": len(self._rows),
+            "dots": (dots + 1).tolist(),
+            "opened": np.round((first_row - starts[epoch]) / np.diff(starts)[epoch], 2).tolist(),
+            "first_partners": dot_of[pins[first_pin[dots] ^ 1]].tolist(),
+            "hubs": dot_of[self._hubs].tolist(),
+            "hub_names": [self._names[hub] for hub in self._hubs.tolist()],
+            "follows": dot_of[self._hub_of[dots]].tolist(),
+        }
+
+    def frame(self, epoch: int, owners: Ints, clusters: int) -> dict[str, Any]:
+        """``epoch`` counts from 1, and ``owners`` has the cluster of each name during it, or 0."""
+        so_far = self._rows[: self._starts[epoch]]
+        return {
+            "epoch": epoch,
+            "owners": owners[self._dots].tolist(),
+            "sizes": np.bincount(owners, minlength=clusters + 1)[1:].tolist(),
+            "hub_loads": np.bincount(so_far.ravel(), minlength=len(owners))[self._hubs].tolist(),
+            "ties": self._dot_of[self._rows[self._ties[epoch - 1]]].tolist(),
+        }
+
+    def partners(self, name: int, epoch: int) -> list[tuple[int, int]]:
+        """All partners until the end of ``epoch`` and their numbers of transfers, most frequent first."""
+        so_far = self._rows[: self._starts[epoch]]
+        partners, counts = np.unique(so_far[:, ::-1][so_far == name], return_counts=True)
+        order = np.argsort(-counts, kind="stable")
+        return list(zip(partners[order].tolist(), counts[order].tolist(), strict=True))
+
+
+def _hubs_and_followers(rows: Ints, loads: Ints) -> tuple[Ints, Ints]:
+    """The hubs, busiest first, and for each name the hub that it follows, or -1."""
+    size = len(loads)
+    keys, counts = np.unique(np.r_[rows @ [size, 1], rows @ [1, size]], return_counts=True)
+    name, partner = np.divmod(keys, size)
+    order = np.lexsort((loads[partner], counts, name))
+    best = order[np.r_[np.diff(name[order]) > 0, True]]
+    leader = np.full(size, -1)
+    leader[name[best]] = np.where(loads[partner[best]] > loads[name[best]], partner[best], -1)
+    busiest = np.argsort(-loads, kind="stable")
+    followers = np.bincount(leader[leader >= 0], minlength=size)
+    hubs = busiest[(np.arange(size) < BUSIEST) | (followers[busiest] >= FOLLOWERS_MIN)][:HUBS_MAX]
+    leader[hubs] = -1
+    return hubs, np.where(np.isin(leader, hubs), leader, -1)

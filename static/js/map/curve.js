@@ -1,0 +1,99 @@
+/** The share across clusters, epoch by epoch: the bank's as a line that grows, and the baselines dashed. */
+
+import { attribute, svg } from "../dom.js";
+import { percent } from "./story.js";
+
+const DASHES = ["6 5", "2 4", "10 4 2 4"];
+const OURS = "this bank";
+
+/** Move `labels` apart, as little as possible, until they are `gap` apart and between `top` and `bottom`. */
+function spread(labels, gap, top, bottom) {
+  labels.sort((a, b) => a.y - b.y);
+  labels.reduce((least, label) => (label.y = Math.max(label.y, least)) + gap, top);
+  labels.reduceRight((most, label) => (label.y = Math.min(label.y, most)) - gap, bottom);
+}
+
+/** Where it is narrow, the names of the lines stand on them, and not to their right. */
+function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
+  const { clientWidth: width, clientHeight: height } = drawing;
+  const unit = parseFloat(getComputedStyle(drawing).fontSize);
+  const isNarrow = width < 45 * unit;
+  const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
+  const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
+  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
+  const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
+  const [top, bottom] = [(isNarrow ? 1.2 : 0.5) * unit, height - 1.5 * unit];
+  const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
+  const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
+  const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
+  return { total, unit, isNarrow, most, left, right, bottom, x, y, path };
+}
+
+function axes({ total, x, y, most, left, right, bottom, unit }, current) {
+  const step = most > 60 ? 30 : most > 30 ? 20 : 10;
+  const shares = Array.from({ length: Math.floor(most / step) + 1 }, (_, index) => index * step);
+  const every = Math.ceil((2.2 * unit * total) / (right - left));
+  const epochs = Array.from({ length: Math.ceil(total / every) }, (_, index) => 1 + index * every);
+  return [
+    ...shares.flatMap((share) => [
+      svg("line", { class: "curve-grid", x1: left, x2: right, y1: y(share), y2: y(share) }),
+      svg("text", { x: left - 0.7 * unit, y: y(share), "text-anchor": "end" }, `${share} %`),
+    ]),
+    ...epochs.map((epoch) => svg("text", {
+      x: x(epoch) - (epoch === 1 ? 1.5 * unit : 0), y: bottom + unit,
+      "text-anchor": "middle", class: epoch === current ? "is-now" : "",
+    }, epoch === 1 ? "epoch 1" : String(epoch))),
+  ];
+}
+
+const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }, current) => svg(
+  "path",
+  { class: `curve-range${epoch === current ? " is-now" : ""}`, d: `M${x(epoch)} ${y(low)}V${y(high)}` },
+  svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
+);
+
+function lineOf({ x, y, unit, path }, shares, grows) {
+  const settled = grows && shares.length > 1 ? shares.slice(0, -1) : shares;
+  const newest = path(shares.slice(settled.length - 1), settled.length);
+  const end = { cx: x(shares.length), cy: y(shares.at(-1)), r: 0.38 * unit };
+  return [
+    svg("path", { class: "curve-line", d: path(settled) }),
+    svg("path", { class: "curve-line is-growing", d: newest, pathLength: 1 }),
+    svg("circle", { class: `curve-end${grows ? " is-growing" : ""}`, ...end }),
+  ];
+}
+
+/** @param {{name: string, epoch: number, share: number}} head the newest thing on the bank's line */
+function namesOf({ x, y, unit, right, bottom, isNarrow }, baselines, head, grows) {
+  const lifted = isNarrow ? unit : 0;
+  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) - lifted }));
+  const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
+  const hasRoom = x(head.epoch) + 6 * unit < right;
+  if (!hasRoom && !isNarrow) labels.push(own);
+  spread(labels, 1.15 * unit, 0.4 * unit, bottom);
+  const column = isNarrow ? { x: right, "text-anchor": "end" } : { x: right + unit };
+  if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit, "text-anchor": "start" });
+  return labels.map(({ name, ...label }) => svg("text", { ...column, ...label }, name));
+}
+
+/** @param {{kind: string, epoch: number}} beat during its moves, an epoch has only its prediction */
+export function drawCurve(drawing, replay, { kind, epoch }, grows) {
+  const scales = scalesOf(drawing, replay);
+  const current = kind === "result" ? 0 : epoch;
+  const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
+  const ranges = replay.epochs.slice(0, epoch).filter((one) => Number.isFinite(one.predicted_low_pct));
+  const head = kind === "move" && ranges.length
+    ? { name: "predicted", epoch, share: ranges.at(-1).predicted_pct }
+    : { name: OURS, epoch: shares.length, share: shares.at(-1) };
+  drawing.replaceChildren(
+    ...axes(scales, current),
+    ...ranges.map((one) => rangeOf(scales, one, current)),
+    ...replay.baselines.map((line, index) => svg("path", {
+      class: "curve-baseline", d: scales.path(line.cross_shard_pct), "stroke-dasharray": DASHES[index % DASHES.length],
+    })),
+    ...lineOf(scales, shares, grows),
+    ...namesOf(scales, replay.baselines, head, grows),
+  );
+  const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");
+  attribute(drawing, "aria-label", `Transfers across clusters in ${told}`);
+}

@@ -1,0 +1,105 @@
+/** A replay in epochs: the map above, the curve below. It follows the run, and never gets ahead of it. */
+
+import { queryParameter, writeToUrl } from "../address.js";
+import { attribute, find, findAll, make, show, text } from "../dom.js";
+import { count } from "../format.js";
+import { drawCurve } from "../map/curve.js";
+import { startDrop } from "../map/drop.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { Seating } from "../map/flowers.js";
+import { MapView } from "../map/map.js";
+import { read, repeat } from "../rest.js";
+import { BeatPlayer } from "../stage/player.js";
+
+const POLL_MS = 600;
+/** Whoever steps through the beats waits only so long for the dots. */
+const STEPPED_MS = 250;
+
+class EpochsMap {
+  constructor(root) {
+    this.root = root;
+    this.path = `map/epochs/${find("[data-run]", root).dataset.run}/`;
+    this.replay = { frames: [] };
+    this.seatings = [];
+    this.curve = find(".epochs-curve svg", root);
+    this.view = new MapView(find(".epochs-map", root), {
+      partners: (account) => read(`${this.path}accounts/${account}/?epoch=${this.epochsRun}`),
+      onChoice: (account) => writeToUrl({ account }),
+    });
+    this.player = new BeatPlayer(root, (beat, isNext) => this.#draw(beat, isNext));
+    this.facts = make("span", { class: "map-facts" });
+    this.player.parts.controls.append(this.facts);
+    new ResizeObserver(() => this.beat && drawCurve(this.curve, this.replay, this.beat, false)).observe(this.curve);
+  }
+
+  async poll() {
+    const { player, replay: { cast, frames } } = this;
+    const news = await read(`${this.path}?after=${frames.length}`);
+    const replay = { ...news, cast: cast ?? news.cast, frames: [...frames, ...news.frames] };
+    this.replay = replay;
+    const isWaiting = replay.frames.length === 0;
+    attribute(this.root, "data-waiting", isWaiting && !isOver(replay) ? "" : null);
+    for (const link of findAll("[data-when=done]", this.root)) show(link, replay.status === "done");
+    const wanted = Number(queryParameter("epoch"));
+    if (isWaiting) player.say(waitingCaption(replay));
+    else if (player.isOpen) player.extend(beatsOf(replay), !isOver(replay));
+    else if (wanted <= replay.frames.length || replay.frames.length === replay.epochs.length) this.#open(wanted);
+    return !isOver(replay);
+  }
+
+  #open(epoch) {
+    const { replay } = this;
+    const { transfers, accounts } = replay.cast;
+    text(find("[data-size]", this.root), `${count(transfers)} transfers · ${count(accounts)} accounts`);
+    const beats = beatsOf(replay);
+    const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
+    const account = Number(queryParameter("account"));
+    this.player.open(beats, { index: Math.max(0, index), plays: index < 0, grows: !isOver(replay) });
+    if (account > 0) this.view.card.choose(account, true);
+  }
+
+  #seatingOf(epoch) {
+    const { seatings, replay: { cast, frames } } = this;
+    while (seatings.length < epoch) seatings.push(new Seating(cast, frames[seatings.length], seatings.at(-1)));
+    return seatings[epoch - 1];
+  }
+
+  /** While accounts move, those that the epoch will open are not there yet. */
+  #sceneOf({ kind, epoch }, spanMs) {
+    const { cast, frames } = this.replay;
+    const [frame, last] = [frames[epoch - 1], frames[this.epochsRun - 1]];
+    const owners = frame.owners.map((owner, dot) => (last.owners[dot] ? owner : 0));
+    const picture = {
+      ...cast, owners, clusters: frame.sizes.map((_, index) => index + 1), ties: kind === "result" ? frame.ties : [],
+      names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
+      hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
+    };
+    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, spanMs);
+    return { picture, owners, arrange, state: kind, layout: "epoch", sizes: last.sizes };
+  }
+
+  #draw(beat, isNext) {
+    const { view, replay, player } = this;
+    const { kind, epoch } = beat;
+    Object.assign(this, { beat, epochsRun: kind === "move" ? epoch - 1 : epoch });
+    const spanMs = isNext ? { run: RUN_MS, move: DEPARTURES_MS, result: 0 }[kind] : STEPPED_MS;
+    view.show(this.#sceneOf(beat, spanMs));
+    view.picture.resetTies();
+    if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs);
+    drawCurve(this.curve, replay, beat, isNext && kind === "run");
+    text(find("[data-figure-value]", this.root), beat.figure);
+    text(find("[data-figure-label]", this.root), beat.label);
+    attribute(find(".epochs-figure", this.root), "data-past", kind === "move" ? "" : null);
+    text(this.facts, factsOf(replay, beat));
+    writeToUrl({ epoch: player.isPlaying ? "" : epoch });
+    view.card.reload();
+  }
+}
+
+export function start() {
+  const root = find("#stage");
+  const map = new EpochsMap(root);
+  startDrop(root);
+  const showError = (error) => text(map.player.parts.note, `The map is not up to date: ${error.message}`);
+  repeat(() => map.poll(), POLL_MS, showError);
+}

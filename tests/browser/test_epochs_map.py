@@ -1,0 +1,89 @@
+"""A file that is dropped on the map sorts itself, epoch by epoch, on a bank of its own."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from consensus.benchmark.epochs import generated
+from tests.browser.accessibility import problems_by_layout
+from tests.browser.conftest import Visitor
+from tests.browser.test_consensus import api_get
+
+pytestmark = [pytest.mark.controls, pytest.mark.timeout(300)]
+WAIT_MS = 120_000
+DRAG_JS = """(stage, [type, name, content]) => {
+  const dataTransfer = new DataTransfer();
+  dataTransfer.items.add(new File([content], name));
+  stage.dispatchEvent(new DragEvent(type, { dataTransfer, bubbles: true, cancelable: true }));
+}"""
+PLACES_JS = """({ map: { marks, layout } }) => marks.map(({ x, y, r }) => (
+  r ? [...layout.lands].find(([, land]) => Math.hypot(land.x - x, land.y - y) <= land.r)?.[0] : 0))"""
+
+
+def expect_places(page: Page, owners: list[int]) -> None:
+    page.wait_for_function(
+        f"(owners) => String(({PLACES_JS})(document.querySelector('.epochs-map'))) === String(owners)",
+        arg=owners,
+    )
+
+
+def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tmp_path: Path) -> None:
+    trace = tmp_path / "trade.csv"
+    generated.write(trace, generated.generate(3_000, regulars=250))
+    visitor = visit()
+    page = visitor.open_live_page("/shards/")
+    expect(page.locator("#stage[data-resting]")).to_be_visible()
+    for kind in ("dragover", "drop"):
+        page.locator("#stage").evaluate(DRAG_JS, [kind, trace.name, trace.read_text()])
+    page.wait_for_url(re.compile(r"/shards/epochs/\d+/"), timeout=WAIT_MS)
+    url = page.url.partition("?")[0]
+    page.get_by_role("button", name="Result").click(timeout=WAIT_MS)
+    told = api_get(visitor, f"/api/map/epochs/{url.split('/')[-2]}/")
+    shares, frames = [epoch["cross_shard_pct"] for epoch in told["epochs"]], told["frames"]
+    figure = page.locator(".epochs-figure strong")
+    assert float(figure.inner_text().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
+    expect(page.locator(".epochs-curve")).to_contain_text("placed by hash")
+    expect_places(page, frames[9]["owners"])
+    assert problems_by_layout(page, axe) == {}
+
+    page.get_by_role("button", name="2", exact=True).click()
+    expect(page.locator("[data-caption]")).to_contain_text(f"{told['epochs'][1]['moves']} accounts move")
+    expect_places(
+        page, [now * bool(was) for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True)]
+    )
+    page.get_by_role("button", name="One beat forward").click()
+    page.reload()
+    expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
+    expect_places(page, frames[1]["owners"])
+
+    page.goto(f"{url}?epoch=10")
+    expect_places(page, frames[9]["owners"])
+    hub, name = told["cast"]["hubs"][0], told["cast"]["hub_names"][0]
+    at = page.locator(".epochs-map").evaluate(
+        "({ map }, dot) => ({ x: map.marks[dot].x, y: map.marks[dot].y })", hub
+    )
+    page.locator(".map-surface").click(position=at)
+    with trace.open() as file:
+        rows = [{row["sender"], row["receiver"]} for row in csv.DictReader(file)]
+    partners = {other for row in rows if name in row for other in row - {name}}
+    expect(page.locator(".map-card strong")).to_have_text(name)
+    expect(page.locator(".map-card")).to_contain_text(f"of {len(partners)} partners")
+    page.get_by_role("button", name="Show all").click()
+    for button in ("One beat back", "Play the beats", "Pause the beats"):
+        page.get_by_role("button", name=button).click()
+
+    with page.expect_download():
+        page.get_by_role("link", name="CSV").click()
+    page.get_by_role("link", name="Table").click()
+    (letter := tmp_path / "letter.txt").write_text("Dear bank,\nthis is no table.\n")
+    for address, label in ((url, "Another file"), ("/shards/", "Replay my file")):
+        page.goto(address)
+        expect(page.locator("[data-following]")).to_be_visible()
+        page.get_by_label(label).set_input_files(letter)
+        expect(page.locator("[data-toast]")).to_contain_text("letter.txt: ")
