@@ -13,7 +13,7 @@ from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.types import KEPT_PREFIX, TxId
 
 TXS_MAX: Final = 8
-_WORDS: Final[dict[type, str]] = {
+ENTRY_WORDS: Final[dict[type, str]] = {
     entries.OpenSession: "session",
     entries.EvictSessions: "session",
     entries.Abort: "abort",
@@ -47,7 +47,7 @@ def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
     holds: Counter[str] = Counter()
     for entry in batch.entries:
         holds.update(_counts(entry))
-    with_rows = [entry for entry in batch.entries if type(entry) not in _WORDS]
+    with_rows = [entry for entry in batch.entries if type(entry) not in ENTRY_WORDS]
     kept = (row for entry in with_rows if _has_kept(entry) for row in _rows(entry) if _is_kept(row[0]))
     others = (row for entry in with_rows for row in _rows(entry) if not _is_kept(row[0]))
     rows = [*islice(kept, TXS_MAX), *islice(others, TXS_MAX)][:TXS_MAX]
@@ -82,7 +82,7 @@ def _counts(entry: entries.Entry) -> dict[str, int]:
         return Counter("abort" if row.status else "commit" for row in entry.rows)
     if isinstance(entry, entries.PartDecide):
         return Counter("commit" if row.commit else "abort" for row in entry.rows)
-    return {_WORDS[type(entry)]: 1}
+    return {ENTRY_WORDS[type(entry)]: 1}
 
 
 def _is_kept(tx: TxId) -> bool:

@@ -23,12 +23,31 @@ _ENTRY_LABELS: Final[dict[type, str]] = {
 }
 _MESSAGE_LABELS: Final = {
     "NewViewNotice": "NEW-VIEW",
-    "TxPrepare": "prepare?",
+    "TxPrepare": "can commit?",
     "TxVote": "vote",
     "TxDecision": "decision",
     "TxAck": "ack",
     "TxResolve": "decided?",
     "TxPending": "not yet",
+}
+_MESSAGE_NAMES: Final = {
+    "NewViewNotice": "NEW-VIEW",
+    "PreVote": "pre-vote",
+    "PreVoteReply": "answer to a pre-vote",
+    "Heartbeat": "heartbeat",
+    "HeartbeatAck": "answer to a heartbeat",
+    "Chosen": "chosen values",
+    "TxPrepare": "request for a vote",
+    "TxVote": "vote",
+    "TxDecision": "decision",
+    "TxAck": "acknowledgement",
+    "TxResolve": "question",
+    "TxPending": "answer",
+    "MoveInstall": "copy",
+    "MoveReply": "confirmation",
+    "MoveFlip": "news of the flip",
+    "MoveActivate": "confirmation",
+    "MoveRollback": "news of the rollback",
 }
 _NODE_MOVES: Final = {
     "stand": "Fire its timer: stand for election",
@@ -74,6 +93,12 @@ def _of_entry(entry: Message) -> str:
 
 def _either(answers: set[bool], yes: str, no: str, mixed: str) -> str:
     return yes if answers == {True} else no if answers == {False} else mixed
+
+
+def name_of_message(message: Message) -> str:
+    """The kind of a message, for a sentence."""
+    kind = type(message).__name__
+    return _MESSAGE_NAMES.get(kind, kind)
 
 
 def of_message(message: Message, is_short: bool = False) -> str:

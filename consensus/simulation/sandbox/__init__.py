@@ -1,0 +1,13 @@
+"""The sandbox: the real replicas in simulated time, at the pace of beats, with a visitor's hand on them.
+
+One function, :func:`~consensus.simulation.sandbox.play.play`, leads from moves to beats. It needs no process,
+file or Django. The modules are internal; a sandbox's link is the stable format (docs/howto/sandbox.md).
+
+* ``shape``: which clusters, nodes and accounts there are.
+* ``network``, ``client``, ``bank``: messages on their links, requests and their retries, and time.
+* ``moves``: what the visitor does.
+* ``news``, ``ending``: what is worth a beat, and its sentence. All else passes in silence.
+* ``picture``: the scene of a beat, read from the replicas.
+* ``damage``: what goes wrong when a safety rule is switched off.
+* ``stories``: moves with captions and questions.
+"""

@@ -1,0 +1,289 @@
+"""A bank in which time passes one happening after the other, and stops whenever its caller wants.
+
+A disk write completes at once, unless the disk is stalled. All clocks run together, but a move may put one
+node's clock forward, which is how its timer is made to fire.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from consensus.core.bank.state import BankState
+from consensus.core.replica.replica import Replica
+from consensus.core.step_io import Input, Receive, Wake
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submit
+from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.records import AcceptedValue, ChosenValue
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
+from consensus.simulation.invariants import Checker
+from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
+from consensus.simulation.node import FAR_US
+from consensus.simulation.sandbox.client import Client, Request
+from consensus.simulation.sandbox.damage import Watchman
+from consensus.simulation.sandbox.network import Network, Trip
+from consensus.simulation.sandbox.shape import RefusedError, Shape
+from consensus.simulation.scene import SESSION, Mark, cells_of, letter_of
+from consensus.simulation.stepping.cluster import Unchecked
+
+STEPS_MAX: Final = 30_000
+"""Replica steps in one sandbox, heartbeats included. They take about a second."""
+_FUNDING: Final = b"funding".ljust(16, b".")
+_SEGMENT_BYTES: Final = 8_192
+_SETTLE_MS: Final = 10
+
+
+class Bank(ManualCluster):
+    """Without ``is_safe``, a rule is switched off, and only the damage is looked for."""
+
+    def __init__(self, shape: Shape, is_safe: bool) -> None:
+        self.shape = shape
+        self.network = Network(shape.topology)
+        self.client = Client(shape.topology)
+        self.watchman = None if is_safe else Watchman(shape, self.client.requests)
+        self.notes: list[Note] = []
+        """What has happened since the caller last replaced this list."""
+        self.ahead: dict[ClusterId, BankState] = {}
+        """The state of the replica that has applied the most, even if its process has died since."""
+        self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
+        """The cells of a node that is down, or whose disk is stalled."""
+        self.replaced: dict[tuple[NodeId, Slot], bytes] = {}
+        """Values that a node had accepted, and has given up for another."""
+        self.named: list[AccountId] = []
+        """The accounts that moves have named, the most recent last."""
+        self.acceptors: dict[tuple[NodeId, Slot], set[NodeId]] = {}
+        """The acceptances that a leader has counted for a slot. It forgets them when it applies the slot."""
+        self.effective: set[tuple[ClusterId, Slot, str]] = set()
+        """The slots in which a request has taken a lock or paid, with its letter."""
+        self.batches = 0
+        """How many moves of accounts were asked for."""
+        self._values: dict[tuple[NodeId, Slot], bytes] = {}
+        self._steps = 0
+        self._has_begun = False
+        super().__init__(topology=shape.topology, segment_bytes=_SEGMENT_BYTES)
+        self._open()
+        self.start_us = self.now_us
+        self.first_slot = {cluster: state.slot + 1 for cluster, state in self.ahead.items()}
+
+    def make_checker(self, topology: Topology, cluster: Cluster) -> Checker:
+        return (Unchecked if self.watchman else Checker)(topology, cluster, self.whole)
+
+    def _open(self) -> None:
+        """Open the client's session in every cluster, and give the accounts their balances."""
+        surplus = {
+            account: self.topology.initial_balance - balance
+            for account, balance in self.shape.balances.items()
+        }
+        for cluster in self.topology.clusters:
+            accounts = range(cluster.first_account, cluster.last_account + 1)
+            items = [
+                Item(account, (account, -surplus[account], cluster.last_account, surplus[account]))
+                for account in accounts
+                if surplus.get(account)
+            ]
+            self.request(cluster.first_leader, Open(SESSION), *([Open(_FUNDING)] if items else []))
+            if items:
+                self.run_due_events()
+                self.request(cluster.first_leader, Submit(_FUNDING, 0, items))
+        self.run(_SETTLE_MS)
+        self.in_flight.clear()
+        self._has_begun = True
+        self.watch = self._take_note
+        for node in self.nodes:
+            self.replica(node).trace_level = 1
+
+    # --- looking -------------------------------------------------------------------------
+
+    def replicas_of(self, cluster: Cluster) -> dict[NodeId, Replica]:
+        """Those that are up."""
+        return {node: replica for node in cluster.members if (replica := self.nodes[node].replica)}
+
+    def leader_of(self, cluster: Cluster) -> Replica | None:
+        """Of two nodes that believe that they lead, the one with the higher ballot."""
+        leaders = [replica for replica in self.replicas_of(cluster).values() if replica.leader is not None]
+        return max(leaders, key=lambda replica: replica.acceptor.promised, default=None)
+
+    def reaches(self, source: NodeId, target: NodeId) -> bool:
+        return self.nodes[target].up and self.network.fault_of(source, target) != "cut"
+
+    def value_at(self, node: NodeId, slot: Slot) -> bytes | None:
+        return self._values.get((node, slot))
+
+    def local_us(self, node: NodeId) -> int:
+        return self.now_us + self.nodes[node].clock.offset_us
+
+    # --- one step ------------------------------------------------------------------------
+
+    def step(self, node: NodeId, input: Input) -> None:
+        self._steps += 1
+        if self._steps > STEPS_MAX:
+            raise RefusedError("This is more time than a sandbox holds. Go back, or start again.")
+        first_note = len(self.notes)
+        replica = self.replica(node)
+        for slot, proposal in replica.leader.in_flight.items() if replica.leader is not None else ():
+            self.acceptors[node, slot] = proposal.accepted_by
+        super().step(node, input)
+        state, cluster = replica.machine.state, replica.ctx.cluster.id
+        if state.slot > self.ahead.setdefault(cluster, state).slot:
+            self.ahead[cluster] = state
+        if self.watchman is not None and self._has_begun:
+            self.watchman.after(
+                replica, [note.what for note in self.notes[first_note:] if note.kind == "event"]
+            )
+
+    def _send(self, flight: Flight) -> None:
+        if self._has_begun:
+            self.network.send(self.now_us, *flight)
+        else:
+            super()._send(flight)
+
+    def _take_note(self, note: Note) -> None:
+        self.notes.append(note)
+        kind, node, what = note
+        if kind == "reply":
+            self._check_reply(node, what.message)
+            self.client.receive(self.now_us, node, what.message)
+        elif (
+            kind == "event"
+            and what.kind in ("tx.lock", "tx.apply")
+            and what.fields.get("outcome") != "aborted"
+        ):
+            cluster = self.topology.cluster_by_node[node].id
+            self.effective.add((cluster, what.fields["s"], letter_of(*parse_tx_id(what.fields["tx"]))))
+        elif kind == "persist" and isinstance(what, AcceptedValue | ChosenValue):
+            before = self._values.get((node, what.slot), what.value)
+            self._values[node, what.slot] = what.value
+            if before != what.value:
+                self.replaced[node, what.slot] = before
+                self.notes.append(Note("replaced", node, what))
+
+    def _check_reply(self, node: NodeId, message: Message) -> None:
+        if self.watchman is not None:
+            return
+        checker = self.nodes[node].checker
+        for index, request in enumerate(self.client.concerned(message)):
+            if isinstance(message, Replies):
+                outcome = message.outcomes[index]
+                checker.check_outcome(SESSION, request.number, outcome)
+                if not outcome.status:
+                    checker.record_seen_versions(request.accounts, outcome.legs, self.now_us)
+            elif isinstance(message, ReadReplies):
+                checker.check_read(request.read, message.results[index], request.least_versions)
+                checker.record_seen_versions(request.accounts, message.results[index].values, self.now_us)
+
+    def settle(self, node: NodeId) -> None:
+        """Let a node finish what it can without time passing."""
+        sim_node = self.nodes[node]
+        while (replica := sim_node.replica) is not None:
+            if sim_node.disk.dirty and node not in self.stuck:
+                self.sync(node)
+            elif replica.wake_at_us <= self.local_us(node):
+                self.step(node, Wake())
+            elif node in self.stuck or not self.checkpoint(node):
+                return
+
+    # --- time ------------------------------------------------------------------------------
+
+    def pass_to_next(self, until_us: int) -> bool:
+        """Let the next thing happen: messages arrive, a timer fires or the client asks again.
+
+        Returns False, with the clock at ``until_us``, if nothing happens before.
+        """
+        wake_us, waking = min(
+            [
+                (replica.wake_at_us - sim_node.clock.offset_us, node)
+                for node, sim_node in self.nodes.items()
+                if (replica := sim_node.replica) is not None
+            ],
+            default=(FAR_US, 0),
+        )
+        arrival_us, retry_us = self.network.due_us(), self.client.due_us()
+        next_us = min(wake_us, arrival_us, retry_us)
+        self.now_us = max(self.now_us, min(next_us, until_us))
+        if next_us > until_us:
+            return False
+        if next_us == arrival_us:
+            self.land(self.network.take_due(self.now_us))
+        elif next_us == wake_us:
+            self.settle(waking)
+        else:
+            request = next(request for request in self.client.requests if request.due_us == retry_us)
+            self.ask(request, request.next_node)
+        return True
+
+    def hurry(self, node: NodeId, is_done: Callable[[], bool], within_us: int = FAR_US) -> None:
+        """Put the node's clock forward from timer to timer, until ``is_done`` or by ``within_us``."""
+        clock, end_us = self.nodes[node].clock, self.local_us(node) + within_us
+        while not is_done() and self.local_us(node) < end_us:
+            clock.offset_us = min(self.replica(node).wake_at_us, end_us) - self.now_us
+            self.settle(node)
+
+    def land(self, trips: Iterable[Trip], crashes: bool = False) -> None:
+        """What shares a link arrives as one frame. If it ``crashes``, the receiver dies before its write."""
+        frames: dict[tuple[NodeId, NodeId], list[Trip]] = {}
+        for trip in trips:
+            if self.reaches(trip.source, trip.target):
+                frames.setdefault((trip.source, trip.target), []).append(trip)
+        for (source, target), frame in frames.items():
+            messages = [trip.message for trip in frame]
+            if self.watchman is not None:
+                self.network.trips += frame  # they stay in the picture if they do damage
+                for message in messages:
+                    self.watchman.before(source, self.replica(target), message)
+                del self.network.trips[-len(frame) :]
+            self.step(target, Receive(source, messages))
+            if crashes:
+                self.start(target)
+            else:
+                self.settle(target)
+
+    def ask(self, request: Request, node: NodeId) -> None:
+        """The client reaches every node that is up, whatever is cut between the nodes."""
+        self.notes.append(Note("asked", node, request))
+        self.request(node, self.client.send(self.now_us, request, node))
+        self.settle(node)
+
+    # --- faults ------------------------------------------------------------------------------
+
+    def stall(self, node: NodeId) -> None:
+        self._remember_disk(node)
+        self.stuck.add(node)
+
+    def unstall(self, node: NodeId) -> None:
+        self.stuck.discard(node)
+        if self.nodes[node].up:
+            self.on_disk.pop(node, None)
+            self.settle(node)
+
+    def kill(self, node: NodeId) -> None:
+        if node not in self.stuck:
+            self._remember_disk(node)
+        self.stuck.discard(node)
+        self.crash(node)
+
+    def wipe(self, node: NodeId) -> None:
+        if self.nodes[node].up:
+            self.kill(node)
+        self.lose_disk(node)
+        self.on_disk[node] = {}
+
+    def start(self, node: NodeId) -> None:
+        """Start a node from its disk. One that is up is killed first."""
+        if self.nodes[node].up:
+            self.kill(node)
+        del self.on_disk[node]
+        self.restart(node)
+        replica = self.replica(node)
+        replica.trace_level = 1
+        for key in [
+            key for key in self._values if key[0] == node and replica.acceptor.log.get(key[1]) is None
+        ]:
+            del self._values[key]
+            self.replaced.pop(key, None)
+        self.settle(node)
+
+    def _remember_disk(self, node: NodeId) -> None:
+        replica = self.replica(node)
+        self.on_disk[node] = cells_of(replica, list(range(1, replica.acceptor.log.last + 1)))

@@ -1,0 +1,333 @@
+"""The scene of a beat: the sandbox's replicas, messages, accounts and requests at this instant."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from consensus.core.paxos.paxos import Phase
+from consensus.protocol.messages import migration, paxos, txn
+from consensus.protocol.messages.client import Level, ReadRefused, Refused, reason_name
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, TxId, majority
+from consensus.simulation import scene
+from consensus.simulation.sandbox.bank import Bank
+from consensus.simulation.sandbox.client import Request
+from consensus.simulation.sandbox.damage import Damage
+from consensus.simulation.sandbox.locks import waits_in
+from consensus.simulation.sandbox.network import Trip
+from consensus.simulation.sandbox.news import Moment, News
+from consensus.simulation.sandbox.words import reason_words
+from consensus.simulation.scene import SESSION, Mark
+
+CARDS_MAX: Final = 4
+_QUIET: Final = (
+    paxos.Heartbeat,
+    paxos.HeartbeatAck,
+    paxos.Commit,
+    paxos.PreVote,
+    paxos.PreVoteReply,
+    paxos.NewViewNotice,
+    paxos.LearnerQuery,
+    paxos.LearnerReply,
+    migration.MapNews,
+    migration.MoveReserve,
+)
+
+
+def scene_of(moment: Moment, news: list[News], first_trip: int, damage: Damage | None = None) -> Mark:
+    """``first_trip`` is the id of the first message that was sent since the beat before."""
+    bank = moment.bank
+    focus = next((each for each in news if each.slot), news[0] if news else None)
+    clusters = [_cluster(moment, cluster, focus) for cluster in bank.topology.clusters]
+    marks: Mark = {
+        "clusters": clusters,
+        "messages": [*_messages(bank, news, first_trip), *_client_messages(moment)],
+        "requests": [_request(bank, request) for request in bank.client.requests],
+        "faults": _faults(bank),
+        "arcs": _arcs(bank),
+    }
+    if focus is not None:
+        marks["active"] = moment.cluster(focus.node)
+    if damage is not None:
+        _mark_damage(bank, marks, damage)
+    return marks
+
+
+# --- clusters ----------------------------------------------------------------------------------------
+
+
+def _cluster(moment: Moment, cluster: Cluster, focus: News | None) -> Mark:
+    bank = moment.bank
+    replicas = bank.replicas_of(cluster)
+    on_disks = [slot for node in cluster.members for slot in bank.on_disk.get(node, ())]
+    last = max([1, *on_disks, *(replica.acceptor.log.last for replica in replicas.values())])
+    slots = scene.columns_of(last)
+    mark: Mark = {
+        "id": cluster.id,
+        "slots": slots,
+        "last": last,
+        "first": bank.first_slot[cluster.id],
+        "nodes": [_node(moment, node, slots) for node in sorted(cluster.members)],
+        "accounts": _accounts(moment, cluster),
+        "owns": [
+            name for account, name in bank.shape.names.items() if account in bank.ahead[cluster.id].accounts
+        ],
+    }
+    if focus is not None and focus.slot and focus.node in cluster.members:
+        mark["slot"] = focus.slot
+    prepared = bank.ahead[cluster.id].cross.prepared.values()
+    if len(replicas) < majority(len(cluster.members)):
+        mark |= {"note": "no majority", "tone": "bad"}
+    elif roles := {"coordinator" if each.coordinates else "participant" for each in prepared}:
+        mark["note"] = roles.pop() if len(roles) == 1 else "both roles"
+    return mark
+
+
+def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
+    bank = moment.bank
+    replica = bank.nodes[node].replica
+    mark = scene.node_of(node, replica, slots)
+    cells, on_disk = mark["cells"], bank.on_disk.get(node, {})
+    if replica is None:
+        cells.update({slot: cell for slot, cell in on_disk.items() if slot in slots})
+    elif node in bank.stuck:
+        mark["isStalled"] = True
+        for slot, cell in cells.items():
+            cell["isUnwritten"] = on_disk.get(slot, {}).get("ballot") != cell.get("ballot")
+    cluster = moment.cluster(node)
+    for slot, cell in cells.items():
+        if cell["state"] == "chosen" and bank.first_slot[cluster] <= slot <= bank.ahead[cluster].slot:
+            cells[slot] = cell | {
+                "deeds": [_with_effect(bank, cluster, slot, deed) for deed in cell["deeds"]]
+            }
+        if (replaced := bank.replaced.get((node, slot))) is not None:
+            cells[slot] = cells[slot] | {"replaced": scene.deed_marks(replaced)}
+    if node in bank.network.isolated:
+        mark["isCutOff"] = True
+    if replica is None:
+        return mark
+    if mark["role"] == "follower":
+        timer = replica.paxos.timer
+        has_run_out = replica.election.phase is Phase.PREVOTE
+        left = (timer.deadline_us - bank.local_us(node)) / timer.timeout_us
+        mark["timer"] = 0 if has_run_out else round(max(0.0, min(1.0, left)), 2)
+    if replica.leader is not None:
+        mark["canAnnounce"] = bool(replica.leader.commit_due_us)
+    return mark | _deciding_votes(moment, node)
+
+
+def _with_effect(bank: Bank, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:
+    """A transfer or a lock can be chosen and yet do nothing, for lack of money or because of a move."""
+    is_void = deed["word"] in ("transfer", "prepare") and (cluster, slot, deed["tx"]) not in bank.effective
+    return deed | {"isVoid": True} if is_void else deed
+
+
+def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
+    """A node forgets its count once it has a majority. The beat in which that happens still shows it."""
+    for _, fields in moment.events("paxos.leader", node):
+        if fields.get("quorum"):
+            return {"votes": fields["quorum"], "isElected": True}
+    for _, fields in moment.events("paxos.chosen", node)[-1:] if moment.leads(node) else ():
+        if acceptors := moment.bank.acceptors.get((node, fields["s"])):
+            return {"votes": sorted(acceptors)}
+    return {}
+
+
+# --- accounts ------------------------------------------------------------------------------------------
+
+
+def _accounts(moment: Moment, cluster: Cluster) -> list[Mark]:
+    bank = moment.bank
+    cards = {account: card for account in bank.named if (card := _account(moment, cluster, account))}
+    busy_last = sorted(cards, key=lambda account: bool(cards[account].keys() & {"holder", "tag"}))
+    shown = [cards[account] for account in sorted(busy_last[-CARDS_MAX:])]
+    unnamed = (_account(moment, cluster, account) for account in bank.shape.names)
+    return shown or [card for card in unnamed if card][:1]
+
+
+def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
+    bank = moment.bank
+    state, name = bank.ahead[cluster.id], bank.shape.names[account]
+    if account not in state.accounts:
+        for batch in state.moves.incoming.values():
+            for copy in batch.accounts:
+                if copy.id == account:
+                    return {"id": name, "balance": copy.balance, "tag": "copy", "isAbsent": True}
+        if (forward := state.moves.forwards.get(account)) is not None:
+            return {"id": name, "text": f"in cluster {forward.cluster}", "isAbsent": True}
+        return None
+    card = scene.account_of(state, account) | {"id": name}
+    if account in state.moves.migrating:
+        card["tag"] = "frozen"
+    if (leader := bank.leader_of(cluster)) is not None:
+        card["waiters"] = [
+            {"tx": wait.letter, "does": "waits"} for wait in waits_in(leader) if wait.account == account
+        ]
+        if (claim := leader.waiting.claims.get(account)) is not None and "holder" not in card:
+            card["claimant"] = scene.letter_of(*claim.tx)
+    for node, fields in moment.events("tx.vote"):
+        request = moment.request(fields["tx"])
+        if node in cluster.members and fields.get("why") == "lock_conflict" and account in request.accounts:
+            card.setdefault("waiters", []).append({"tx": request.letter, "does": "gives way"})
+    for node, fields in moment.events("paxos.applied"):
+        if node in cluster.members and fields["s"] == state.slot and moment.leads(node):
+            card["isNew"] = account in fields.get("accounts", ())
+    return card
+
+
+# --- messages --------------------------------------------------------------------------------------------
+
+
+def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
+    marks = []
+    for trip in bank.network.trips:
+        mark = scene.message_of(trip.source, trip.target, trip.message) | {
+            "id": f"m{trip.id}",
+            "name": trip.name,
+        }
+        if _serves_a_read(bank, trip):
+            mark["type"] = "read.confirm" if mark["type"] == "heartbeat" else "read.ack"
+        elif _is_quiet(bank, trip, news, first_trip):
+            mark["isQuiet"] = True
+        if isinstance(trip.message, paxos.Accepted):
+            mark["tx"] = _letter_in(bank, trip)
+        mark["isOld"] = trip.id < first_trip
+        mark["isHeld"] = trip.is_held
+        mark["lost"] = not trip.is_held and not bank.reaches(trip.source, trip.target)
+        marks.append(mark)
+    return marks
+
+
+def _serves_a_read(bank: Bank, trip: Trip) -> bool:
+    if not isinstance(trip.message, paxos.Heartbeat | paxos.HeartbeatAck):
+        return False
+    leader = bank.nodes[trip.message.ballot.node].replica
+    return leader is not None and leader.reads.pending and leader.reads.index.round_open
+
+
+def _is_quiet(bank: Bank, trip: Trip, news: list[News], first_trip: int) -> bool:
+    message = trip.message
+    if trip.is_held:
+        return False
+    if isinstance(message, paxos.Accept | paxos.Accepted):
+        value = (
+            message.value if isinstance(message, paxos.Accept) else bank.value_at(trip.source, message.slot)
+        )
+        return value is not None and scene.is_housekeeping(value)
+    if isinstance(message, migration.MoveReply):
+        return message.step == migration.Step.RESERVED
+    is_subject = trip.id >= first_trip and any(
+        each.node == trip.source and each.about is type(message) for each in news
+    )
+    return isinstance(message, _QUIET) and not is_subject
+
+
+def _letter_in(bank: Bank, trip: Trip) -> str:
+    assert isinstance(trip.message, paxos.Accepted)
+    value = bank.value_at(trip.source, trip.message.slot)
+    return scene.deeds_of(value)[0].tx if value is not None else ""
+
+
+def _client_messages(moment: Moment) -> list[Mark]:
+    """Requests and answers take no time. They are drawn in the beat in which they happen."""
+    marks: dict[str, Mark] = {}
+    for node, request in moment.noted("asked"):
+        label = "again" if request.tries > 1 else "request"
+        marks[request.letter] = {"from": "client", "to": node, "type": "request", "label": label}
+        marks[request.letter]["lost"] = not moment.bank.nodes[node].up
+    for node, reply in moment.noted("reply"):
+        for request in moment.bank.client.concerned(reply.message):
+            label = "refused" if isinstance(reply.message, Refused | ReadRefused) else _answer(request)
+            marks[request.letter] = {"from": node, "to": "client", "type": "reply", "label": label}
+    return [
+        mark | {"id": f"{letter} {mark['type']} {moment.bank.now_us}", "tx": letter}
+        for letter, mark in marks.items()
+    ]
+
+
+def _answer(request: Request) -> str:
+    if request.result is not None:
+        return f"{request.result.values[1]:,}"
+    return "aborted" if request.outcome and request.outcome.status else "committed"
+
+
+# --- requests ------------------------------------------------------------------------------------
+
+
+def _request(bank: Bank, request: Request) -> Mark:
+    names = [bank.shape.names[account] for account in request.accounts]
+    if request.item:
+        text = f"{names[0]} pays {request.amount:,} to {names[1]}"
+    else:
+        text = f"{'balance' if request.level == Level.LINEARIZABLE else 'local copy'} of {names[0]}"
+    card: Mark = {"tx": request.letter, "text": text}
+    if request.result is not None:
+        state = f"{_answer(request)}: stale" if request.is_stale else _answer(request)
+        return card | {"state": f"answer {state}", "outcome": "stale" if request.is_stale else "answered"}
+    if request.outcome is not None:
+        why = f": {reason_words(reason_name(request.outcome.status))}" if request.outcome.status else ""
+        return card | {"state": _answer(request) + why, "outcome": _answer(request)}
+    return card | {"state": _progress(bank, request)}
+
+
+def _progress(bank: Bank, request: Request) -> str:
+    tx = TxId(SESSION, request.number)
+    leaders = [leader for cluster in bank.topology.clusters if (leader := bank.leader_of(cluster))]
+    for wait in (wait for leader in leaders for wait in waits_in(leader)):
+        if wait.letter == request.letter:
+            return f"waits for {wait.holder}"
+    if any(request.number in state.sessions[SESSION].outcomes for state in bank.ahead.values()):
+        return "decided; the client cannot know"
+    prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
+    if prepared:
+        return "holds a lock" if all(each.coordinates for each in prepared) else "voted yes"
+    return "no answer yet"
+
+
+# --- links ---------------------------------------------------------------------------------------
+
+
+def _faults(bank: Bank) -> dict[str, str]:
+    return {
+        f"{a}>{b}": fault
+        for cluster in bank.topology.clusters
+        for a in cluster.members
+        for b in cluster.members
+        if a != b and (fault := bank.network.fault_of(a, b))
+    }
+
+
+def _arcs(bank: Bank) -> list[Mark]:
+    """The links between clusters that are in use or at fault. Two clusters always show theirs."""
+    topology, network = bank.topology, bank.network
+    in_use = {
+        network.link_of(trip.source, trip.target)
+        for trip in network.trips
+        if isinstance(trip.message, txn.TxnMessage | migration.MoveInstall)
+    }
+    arcs = []
+    for index, home in enumerate(topology.clusters):
+        for other in topology.clusters[index + 1 :]:
+            link = network.link_of(home.first_leader, other.first_leader)
+            fault = network.faults.get(link, "")
+            if len(topology.clusters) == 2 or fault or link in in_use:
+                arcs.append({"from": _speaker(bank, home), "to": _speaker(bank, other), "fault": fault})
+    return arcs
+
+
+def _speaker(bank: Bank, cluster: Cluster) -> NodeId:
+    leader = bank.leader_of(cluster)
+    return leader.ctx.me if leader is not None else cluster.first_leader
+
+
+def _mark_damage(bank: Bank, marks: Mark, damage: Damage) -> None:
+    for cluster, mark in zip(bank.topology.clusters, marks["clusters"], strict=True):
+        if cluster.id == damage.cluster:
+            scene.mark_conflict(mark, damage.slot, scene.rivals_in(damage.slot, bank.replicas_of(cluster)))
+    for request, card in zip(bank.client.requests, marks["requests"], strict=True):
+        if request.letter == damage.letter:
+            card.update(state=damage.harm, tone="bad")
+            names = {bank.shape.names[account] for account in request.accounts}
+            for account in (each for mark in marks["clusters"] for each in mark["accounts"]):
+                if account["id"] in names:
+                    account["tone"] = "bad"

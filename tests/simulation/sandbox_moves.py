@@ -1,0 +1,85 @@
+"""Random moves for a sandbox, each of which is possible when its turn comes."""
+
+from __future__ import annotations
+
+from consensus.simulation.sandbox.play import Request, Run
+
+BANKS = (
+    "1x1",
+    "1x2",
+    "1x3",
+    "1x3",
+    "1x5",
+    "2x1",
+    "2x3",
+    "2x3",
+    "2x3",
+    "3x3",
+    "1:2.1.3:21-100.5-7_3:9.8:70-9",
+)
+MOVES = 14
+
+
+def random_move(bank, rng):
+    nodes, names = list(bank.nodes), list(bank.shape.names.values())
+    node, other = rng.choice(nodes), rng.choice(nodes)
+    few = names[:: max(1, len(names) // 4)]  # so that requests meet
+    payer, payee = rng.sample(few, 2)
+    leader = bank.topology.initial_owner(bank.shape.account_named(payer)).first_leader
+    trip = rng.choice(bank.network.trips).name if bank.network.trips else "1-2 Accept"
+    weights = {
+        f"pay {rng.choice([leader, leader, node])} {payer}-{payee} {rng.choice([1, 5, 12])}": 6,
+        f"{rng.choice(['read', 'peek'])} {node} {payer}": 1,
+        f"retry {node}": 1,
+        f"move {payer} {rng.choice(bank.topology.clusters).id}": 2,
+        f"{rng.choice(['kill', 'restart', 'restart', 'stand', 'stand', 'announce'])} {node}": 5,
+        f"{rng.choice(['isolate', 'connect', 'stall', 'unstall', 'wipe'])} {node}": 2,
+        f"{rng.choice(['cut', 'slow', 'mend'])} {node}-{other}": 1,
+        f"{rng.choice(['deliver', 'hold', 'drop', 'double'])} {trip}": 3,
+        f"deliver {trip} crash": 1,
+        "heal": 1,
+        str(rng.choice([1, 1, 2, 3, 6])): 12,
+    }
+    return rng.choices(list(weights), list(weights.values()))[0]
+
+
+def random_moves(bank, rng):
+    made = []
+
+    def choose():
+        while len(made) < MOVES:
+            move = random_move(run.bank, rng)
+            if move.isdigit() or is_possible(move):
+                made.append(move)
+                yield move
+
+    def is_possible(move):
+        verb, _, operands = move.partition(" ")
+        if verb in ("deliver", "hold", "drop", "double"):
+            return bool(run.bank.network.trips)
+        if verb in ("cut", "slow", "mend"):
+            return len(set(operands.split("-"))) == 2
+        if verb == "retry":
+            return any(request.item for request in run.bank.client.requests)
+        if verb == "move":
+            return can_move(run.bank, *map(int, operands.split()))
+        if verb not in ("kill", "stall", "stand", "announce"):
+            return True
+        replica = run.bank.nodes[int(operands)].replica
+        if replica is None or verb in ("kill", "stall"):
+            return replica is not None
+        if verb == "stand":
+            return replica.leader is None and not replica.acceptor.learner
+        return replica.leader is not None and bool(replica.leader.commit_due_us)
+
+    run = Run(Request(bank, choose(), first=1_000, last=1_000, ahead=0))
+    for _ in run.beats():
+        pass
+    return tuple(made)
+
+
+def can_move(bank, name, destination):
+    account = bank.shape.account_named(name)
+    owners = [cluster for cluster, state in bank.ahead.items() if account in state.accounts]
+    leader = owners and bank.leader_of(bank.topology.cluster_by_id[owners[0]])
+    return bool(leader and leader.established) and owners != [destination]

@@ -1,0 +1,271 @@
+"""The sandbox: any moves keep the invariants, give the same beats again, and are drawn as they are."""
+
+from __future__ import annotations
+
+import os
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from consensus.protocol.codec import decode_batch
+from consensus.protocol.messages import entries
+from consensus.simulation import scene
+from consensus.simulation.sandbox import play as playing
+from consensus.simulation.sandbox.play import MOVES_MAX, Request, Run, play
+from consensus.simulation.sandbox.stories import puzzles, stories
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS
+from consensus.simulation.stepping.unsafe import values_of_the_quorum_ignored
+from tests.simulation.sandbox_moves import BANKS, random_moves
+
+ROOT = Path(__file__).parents[2]
+STORY_BEATS = ROOT / "tests/data/story-beats.txt"
+VOTED = "pay 1 1-6 5,until 2 vote"
+
+
+def beats_of(bank, moves, **options):
+    answer = play(Request(bank, tuple(moves.split(",")), **options))
+    assert answer.refused == ""
+    return answer.beats
+
+
+def nodes_of(beat):
+    return {node["id"]: node for cluster in beat.scene["clusters"] for node in cluster["nodes"]}
+
+
+def cards_of(beat):
+    return {card["id"]: card for cluster in beat.scene["clusters"] for card in cluster["accounts"]}
+
+
+def log_of(beat, node):
+    return [
+        (cell["state"], *(f"{deed['word']} {deed['tx']}".strip() for deed in cell["deeds"]))
+        for cell in nodes_of(beat)[node]["cells"].values()
+    ]
+
+
+def assert_shows(beat, bank):
+    shown = nodes_of(beat)
+    assert shown.keys() == bank.nodes.keys()
+    for cluster in beat.scene["clusters"]:
+        for node in cluster["nodes"]:
+            assert_node_shows(node, cluster["slots"], bank.nodes[node["id"]].replica)
+        state = bank.ahead[cluster["id"]]
+        replicas = [bank.nodes[node["id"]].replica for node in cluster["nodes"]]
+        assert all(replica.applied <= state.slot for replica in replicas if replica)
+        for card in cluster["accounts"]:
+            account = bank.shape.account_named(card["id"])
+            assert card.get("isAbsent", False) == (account not in state.accounts)
+            if account in state.accounts:
+                assert card["balance"] == state.accounts[account].balance
+                holder = state.cross.locks.get(account)
+                assert card.get("holder") == (holder and chr(64 + holder.number))
+                assert (card.get("tag") == "frozen") == (account in state.moves.migrating)
+    drawn = [(each["name"], each["from"], each["to"]) for each in beat.scene["messages"] if "name" in each]
+    assert drawn == [(trip.name, trip.source, trip.target) for trip in bank.network.trips]
+    assert beat.caption
+
+
+def assert_node_shows(node, slots, replica):
+    assert (node["state"] == "up") == (replica is not None)
+    if replica is None:
+        return
+    assert (node["role"] == "leader") == (replica.leader is not None)
+    assert node["ballot"] == replica.acceptor.promised
+    log = replica.acceptor.log
+    assert log.last <= slots[-1]
+    held = {slot: entry for slot in slots if (entry := log.get(slot))}
+    assert node["cells"].keys() == held.keys()
+    for slot, entry in held.items():
+        cell = node["cells"][slot]
+        assert (cell["state"] == "chosen", cell["ballot"]) == (entry.chosen, entry.ballot)
+        paying = [
+            chr(64 + item.number)
+            for each in decode_batch(entry.value).entries
+            if isinstance(each, entries.Transact) and each.session == scene.SESSION
+            for item in each.items
+        ]
+        assert [deed["tx"] for deed in cell["deeds"] if deed["word"] == "transfer" and deed["tx"]] == paying
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hundred", range(5))
+def test_random_moves_keep_the_invariants_and_are_drawn_as_they_are(hundred):
+    ends = set()
+    for seed in range(100 * hundred, 100 * hundred + 100):
+        rng = random.Random(seed)
+        request = Request(bank := rng.choice(BANKS), random_moves(bank, rng))
+        run = Run(request)
+        beats = []
+        for beat in run.beats():
+            assert beat.end != "broken", (request, beat.caption)
+            assert_shows(beat, run.bank)
+            beats.append(beat)
+        # A link writes each beat out, where the request may have said "until".
+        linked = tuple(beat.move or "1" for beat in beats[1:])
+        assert play(Request(request.bank, linked, first=len(beats) - 1)).beats == beats[-1:], request
+        ends.add(beats[-1].end)
+    assert {"blocked", "at rest", "A commits"} <= ends
+
+
+def test_a_broken_invariant_ends_the_beats(monkeypatch):
+    values_of_the_quorum_ignored(monkeypatch)
+    last = beats_of("1x3", "pay 1 1-2 5,kill 1")[-1]
+    assert (last.end, "leader completeness" in last.caption) == ("broken", True)
+
+
+def test_cut_off_leader_is_overwritten():
+    beats = beats_of("2x3", "isolate 1,pay 1 1-2 5,99,connect 1")
+    healed = next(beat for beat in beats if beat.move == "connect 1")
+    assert log_of(healed, 1)[1] == ("accepted", "transfer A")
+    assert log_of(beats[-1], 1)[1:] == [("chosen", "NEW-VIEW"), ("chosen", "transfer A")]
+    assert nodes_of(beats[-1])[1]["cells"][2]["replaced"][0]["tx"] == "A"
+    assert cards_of(beats[-1])[1]["balance"] == 5
+
+
+def test_new_leader_recovers_a_value_before_the_client_asks_again():
+    beats = beats_of("1x3", "pay 1 1-2 5,kill 1")
+    chosen = next(beat for beat in beats if "1 transfer chosen" in beat.steps)
+    assert (cards_of(chosen)[1]["balance"], chosen.scene["requests"][0].get("outcome")) == (5, None)
+    assert log_of(beats[-1], 2)[1:] == [("chosen", "transfer A"), ("chosen", "NEW-VIEW")]
+
+
+def test_two_phase_commit_survives_one_death_blocks_at_two_and_goes_on():
+    assert beats_of("2x3", f"{VOTED},kill 1")[-1].end == "A commits"
+    blocked = beats_of("2x3", f"{VOTED},kill 1,kill 2")[-1]
+    assert (blocked.end, cards_of(blocked)[6]["holder"]) == ("blocked", "A")
+    resumed = beats_of("2x3", f"{VOTED},kill 1,kill 2,99,restart 2")[-1]
+    assert [(card["balance"], card.get("holder")) for card in cards_of(resumed).values()] == [
+        (5, None),
+        (15, None),
+    ]
+
+
+def test_older_transfer_waits_and_younger_gives_way():
+    beats = beats_of("2x3", "pay 1 1-6 5,pay 4 6-1 3")
+    waiters = {
+        (card["id"], card["holder"], waiter["tx"], waiter["does"])
+        for beat in beats
+        for card in cards_of(beat).values()
+        if "holder" in card
+        for waiter in card.get("waiters", ())
+    }
+    assert waiters == {(6, "B", "A", "waits"), (1, "A", "B", "gives way")}
+    assert beats[-1].end == "A commits, B aborts"
+
+
+def test_a_lock_that_finds_too_little_money_is_drawn_without_effect():
+    last = beats_of("2x3", "pay 1 1-6 15")[-1]
+    assert [nodes_of(last)[node]["cells"][2]["deeds"][0].get("isVoid") for node in (1, 4)] == [True, None]
+
+
+def test_what_a_stalled_disk_has_not_written_dies_with_its_node():
+    *_, stalled, dead = beats_of("1x3", "stall 2,pay 1 1-2 5,1,kill 2", ahead=0)
+    assert nodes_of(stalled)[2]["cells"][2]["isUnwritten"]
+    assert list(nodes_of(dead)[2]["cells"]) == [1]
+
+
+def test_held_message_waits_with_its_repetitions_until_it_is_delivered():
+    held = "kill 3,pay 1 1-2 5,hold 1-2 Accept"
+    assert beats_of("1x3", held)[-1].end == "blocked"
+    assert beats_of("1x3", f"{held},99,deliver 1-2 Accept")[-1].end == "A commits"
+
+
+def test_reenactment_has_the_nodes_leaders_and_balances_that_it_was_given():
+    first, *_, last = beats_of("1:2.1.3:21-100_3:7.8.9:7000-9", "pay 2 21-7000 5")
+    assert [node for node, mark in nodes_of(first).items() if mark["role"] == "leader"] == [2, 7]
+    assert {name: card["balance"] for name, card in cards_of(first).items()} == {21: 100, 7000: 9}
+    assert {name: card["balance"] for name, card in cards_of(last).items()} == {21: 95, 7000: 14}
+
+
+def opening_of(rule):
+    return next((puzzle.bank, *puzzle.moves) for puzzle in puzzles() if puzzle.name == rule)
+
+
+@pytest.mark.parametrize("rule", RULES)
+def test_hints_solve_each_puzzle_and_its_rule_stops_the_solution(rule):
+    bank, *moves = opening_of(rule)
+    while (answer := play(Request(bank, tuple(moves), rule, ahead=0, hint=True))).beats[-1].end != "broken":
+        assert (answer.refused, answer.hint.kept) == ("", len(moves))
+        moves.append(answer.hint.move)
+    assert moves[1:] == SOLUTIONS[rule]
+    broken = answer.beats[-1]
+    is_red = [
+        cell["state"] == "conflict" for node in nodes_of(broken).values() for cell in node["cells"].values()
+    ]
+    assert any(is_red) or broken.scene["requests"][0]["tone"] == "bad"
+    assert play(Request(bank, tuple(moves), rule, kept=True)).beats[-1].end == "kept"
+    assert all(beat.end != "broken" for beat in play(Request(bank, tuple(moves))).beats)
+
+
+@pytest.mark.parametrize("rule", RULES)
+def test_random_moves_without_a_rule_end_in_words(rule):
+    for seed in range(10):
+        rng = random.Random(seed)
+        bank, opening = opening_of(rule)
+        assert play(Request(bank, (opening, *random_moves(bank, rng)), rule)).beats[-1].caption
+
+
+@pytest.mark.parametrize(
+    ("bank", "moves"),
+    [
+        ("6x3", ()),
+        ("2x0", ()),
+        ("", ()),
+        ("1:1.1:", ()),
+        ("1:1:5-1_2:2:5-1", ()),
+        ("2x3", ("kill 7",)),
+        ("2x3", ("kill 1", "kill 1")),
+        ("2x3", ("pay 1 1-1 5",)),
+        ("2x3", ("pay 1 1-11 5",)),
+        ("2x3", ("move 1 1",)),
+        ("2x3", ("drop 1-2 Accept",)),
+        ("2x3", ("stand 1",)),
+        ("2x3", ("dance",)),
+        ("2x3", ("²",)),
+        ("2x3", ("9" * 5_000,)),
+        ("2x3", ("heal",) * (MOVES_MAX + 1)),
+        ("1x1", ("pay 1 1-2 1",) * 27),
+        ("1x1", ("wait 1",) * MOVES_MAX),
+    ],
+)
+def test_what_cannot_be_played_is_refused(bank, moves):
+    assert play(Request(bank, moves)).refused
+
+
+def test_beats_beyond_the_limit_are_refused(monkeypatch):
+    monkeypatch.setattr(playing, "BEATS_MAX", 4)
+    answer = play(Request("2x3", ("pay 1 1-6 5",)))
+    assert (len(answer.beats), bool(answer.refused)) == (5, True)
+
+
+def test_playing_needs_neither_django_nor_a_process():
+    program = (
+        "import sys; from consensus.simulation.sandbox.play import *; play(Request(moves=('pay 1 1-6 5',)));"
+        "print(sorted({'django', 'subprocess', 'asyncio', 'numpy', 'yaml'} & set(sys.modules)))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).strip() == "[]"
+
+
+@pytest.mark.parametrize("story", stories(), ids=lambda story: story.name)
+def test_stories_are_short_and_have_words_only_for_their_beats(story):
+    beats = beats_of(story.bank, ",".join(story.moves))
+    assert 8 <= len(beats) <= 20
+    assert beats[-1].end not in ("", "broken")
+    assert {story.card, *story.captions, *story.questions} <= set(range(len(beats)))
+    assert all(0 <= question.answer < len(question.choices) for question in story.questions.values())
+    assert not story.scenario or (ROOT / "consensus/scenarios/files" / f"{story.scenario}.yaml").exists()
+
+
+def test_stories_come_out_as_their_captions_were_written_for():
+    """If the protocol changes a story's beats, read its captions again, and then write this file anew."""
+    told = "".join(
+        f"{story.name} {index}: {beat.caption}\n"
+        for story in stories()
+        for index, beat in enumerate(beats_of(story.bank, ",".join(story.moves)))
+    )
+    if os.environ.get("WRITE_STORIES"):
+        STORY_BEATS.write_text(told, encoding="utf-8")
+    assert told == STORY_BEATS.read_text(encoding="utf-8")
