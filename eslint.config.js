@@ -16,5 +16,10 @@ export default [
       "max-lines-per-function": ["error", { max: 70 }],
     },
   },
+  {
+    files: ["static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{learn,sandbox}.js", "static/js/parts/replay.js"],
+    ignores: ["static/js/stage/{address,awaited,beats,episodes,judged,subject,world}.js"],
+    rules: { complexity: ["error", 14] },
+  },
   { files: ["tests/web/**/*.mjs"], languageOptions: { ecmaVersion: 2024, globals: globals.node } },
 ];

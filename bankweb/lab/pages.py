@@ -27,6 +27,7 @@ from bankweb.lab.scenario_panel import scenario_panel, stage_context, visitor
 from bankweb.lab.schemas import ScenarioRequest, VerdictRequest
 from bankweb.lab.service import PRIVATE, shell_line
 from bankweb.lab.service import lab as service
+from bankweb.lab.shelf import shelf
 from bankweb.observatory import recordings
 from bankweb.observatory.context import place_of
 from bankweb.rest.bodies import checked
@@ -38,7 +39,6 @@ from consensus.course.report.cases import CASES
 from consensus.scenarios.scenario import scenarios
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
-from consensus.simulation.stepping.rules import RULES
 
 RUNS_LISTED_MAX: Final = 100
 FAILURES_MAX: Final = 20
@@ -49,13 +49,13 @@ COUNTER_NAMES: Final = ("committed", "aborted", "cross", "migrated", "elections"
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def lab(request: HttpRequest) -> HttpResponse:
-    """``/lab/``: scenarios, puzzles and lessons (``lab.html``). POST starts a simulation."""
+    """``/lab/``: stories, puzzles, scenarios and lessons (``lab.html``). POST starts a simulation."""
     if request.method == "POST":
         return await _verify_page(request, SimulationForm, "simulation")
     context = await _runs("lab")
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
-    context |= {"stories": cards(), "rules": RULES, "lessons": await asyncio.to_thread(lessons)}
+    context |= {"shelf": shelf(), "scenarios": cards(), "lessons": await asyncio.to_thread(lessons)}
     return render(request, "lab.html", context)
 
 

@@ -1,24 +1,20 @@
-"""The page on which a visitor steps through a simulated cluster by hand, one event at a time.
+"""The sandbox's page, and the routes from which its script gets beats.
 
-The visitor may switch off one safety rule of Paxos to see what breaks.
-
-The page works like a board game. The *board* is the initial setup. A *move* is one action, such as delivering
-a message, and a *turn* is a move that was played, with its effects. The URL holds the board and all moves, so
-the server has no state per visitor.
-
-The board is either a small bank or a *failed run*: a stored simulation that found a violation, which the
-visitor can replay.
+A sandbox's moves are in the URL's fragment, so the server has no state per visitor. A *board* is drawn by
+the same page, but its moves are in the query, and are played as they always were: it replays an exhaustive
+search, a failed simulation, or a link of an earlier release.
 """
 
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from io import BytesIO
 from typing import Any, Final
+from urllib.parse import urlencode
 
+import msgspec
 from django.contrib import messages
-from django.http import HttpRequest, HttpResponse, QueryDict
+from django.http import HttpRequest, HttpResponse, JsonResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
@@ -26,11 +22,12 @@ from django.views.decorators.http import require_POST, require_safe
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import step_links
+from bankweb.lab.shelf import shelf
 from bankweb.lab.step_links import link
-from bankweb.lab.stepping import Player, failed_run_player, player
+from bankweb.lab.stepping import failed_run_player, player, sandbox_player
 from bankweb.observatory import recordings
 from bankweb.rest.problems import Problem
-from consensus.simulation.stepping import rules
+from consensus.simulation.sandbox import play as sandbox
 from consensus.simulation.stepping.failed_run import FailedRun
 from consensus.simulation.stepping.play import MOVES_MAX
 from consensus.simulation.stepping.process import Request
@@ -45,124 +42,96 @@ RUN_GONE_MESSAGE: Final = "This run is not stored any more. Simulate its seed ag
 
 @require_safe
 async def step(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/?rule=&commit=&search=&run=&moves=&kept=&next=&hint=``: show the board after ``moves``.
+    """``/lab/step/``: the sandbox. With ``?moves=``, ``?search=`` or ``?run=``, a board.
 
-    Each possible next move is a link. ``rule`` names the safety rule to switch off. With ``kept=1``, the same
-    moves are played with that rule on, to show what the rule prevents. ``next`` is a move to recommend, and
-    ``hint=1`` asks for one. :func:`_parse_board` explains the other parameters.
+    ``next`` is a move to recommend after a board's moves. With ``kept=1`` its rule is on after all.
+    :func:`_parse_board` explains the other parameters.
     """
     board, moves = _parse_board(request.GET), _parse_moves(request.GET)
-    rule_name = board.get("rule", "")
-    failed_run = await asyncio.to_thread(step_links.find, board["run"]) if "run" in board else None
-    if "run" in board and failed_run is None:
-        error_context = {"rules": RULES, "problem": RUN_GONE_MESSAGE, "start": reverse("step")}
-        return render(request, "step.html", error_context, status=404)
-    if request.GET.get("amount"):  # the payment form was submitted, so turn its fields into a move
-        moves.append("pay {node} {payer}-{payee} {amount}".format_map(_payment_fields(request)))
-        return redirect(_step_url(board, moves))
-    keep_rule = bool(rule_name) and request.GET.get("kept") == "1"
-    is_puzzle = bool(rule_name) and not keep_rule and "search" not in board
-    hint = None
+    if request.GET.get("amount"):  # the payment form of release 0.3
+        fields = {
+            name: request.GET.get(name, "").strip()[:9] for name in ("node", "payer", "payee", "amount")
+        }
+        return redirect(link(board, [*moves, "pay {node} {payer}-{payee} {amount}".format_map(fields)]))
+    context: dict[str, Any] = {"mode": "sandbox", "shelf": shelf(), "engine": reverse("step-beats")}
+    if not moves and not board.keys() & {"run", "search"}:
+        if not board:
+            return render(request, "step.html", context)
+        return redirect(f"{reverse('step')}#{urlencode(board if 'rule' in board else {'bank': '2x1'})}")
     try:
-        view = await asyncio.to_thread(
-            _player_for(failed_run).play, _player_request(board, moves, failed_run, keep_rule=keep_rule)
-        )
-        if is_puzzle and not view.end and request.GET.get("hint") == "1":
-            hint = await asyncio.to_thread(rules.hint, rule_name, moves, partial(_breaks, rule_name))
+        run = await _failed_run(board)
     except Problem as problem:
-        error_context = {"rules": RULES, "problem": problem.detail, "start": _step_url(board, [])}
-        return render(request, "step.html", error_context, status=503)
-    assert isinstance(view.board, Board)
-    has_two_clusters = "commit" in board or (bool(rule_name) and RULES[rule_name].is_two_phase_commit)
-    played = [turn.move for turn in view.turns]
-    is_open = not view.end and len(moves) < MOVES_MAX
-    accepts_payments = is_open and not (has_two_clusters or failed_run or "search" in board)
-    next_move = (view.run.next if view.run else request.GET.get("next", "")) if is_open else ""
-    next_link = _step_url(board, [*moves, next_move])
-    caption = _caption(view, view.board, rule_name, has_two_clusters, next_move)
-    note = "Here the rule stops it" if view.end == "kept" else ""
-    if hint is not None:
-        if hint.kept == len(moves):
-            next_move, note = hint.move, f"Hint: {move_in_words(hint.move)}"
-            next_link = link(board, [*moves, next_move], hint="1")
-        else:
-            place = f"move {hint.kept}" if hint.kept else "the start"
-            note = f"Hint: go back to {place}"
-            next_link = link(board, moves[: hint.kept], hint="1")
-    offers = view.board.offers if is_open else []
-    pointed = (each.key for each in offers if any(move == next_move for _, move in each.moves))
-    context: dict[str, Any] = {
-        "rules": RULES,
-        "name": rule_name,
-        "rule": RULES.get(rule_name),
-        "number": list(RULES).index(rule_name) + 1 if rule_name else 0,
-        "kept": keep_rule,
-        "is_puzzle": is_puzzle,
-        "commit": has_two_clusters,
-        "view": view,
-        "picture": {
-            "scene": view.board.scene,
-            "start": _step_url(board, []),
-            "moves": played,
-            "labels": view.board.turns,
-            "end": view.end,
-            "caption": caption,
-            "note": note,
-            "pointed": next(pointed, None),
-        },
-        "offers": [
-            {
-                "key": each.key,
-                "title": each.title,
-                "moves": [(label, move, _step_url(board, [*moves, move])) for label, move in each.moves],
-            }
-            for each in offers
-        ],
-        "turns": [(move_in_words(turn.move), turn.effects) for turn in view.turns],
-        "used": sum(not move.startswith(("drop ", "double ")) for move in played),
-        "leaders": [node.id for node in view.nodes if node.leads] if accepts_payments else [],
-        "board": board,
-        "moves": ",".join(moves),
-        "next": next_link if next_move or hint else "",
-        "goes_back": hint is not None and hint.kept < len(moves),
-        "hint": link(board, moves, hint="1") if is_puzzle and is_open and hint is None else "",
-        "undo": _step_url(board, played[:-1]),
-        "with_rule": _step_url(board, moves, keep_rule=True),
-        "without_rule": _step_url(board, moves),
-        "following": _step_url({"rule": _rule_after(rule_name)}, []) if rule_name else "",
-    }
+        return render(request, "step.html", context | {"problem": problem.detail}, status=404)
+    is_kept = "rule" in board and request.GET.get("kept") == "1"
+    given = {"kept": "1" if is_kept else "", "next": request.GET.get("next", ""), "after": len(moves)}
+    title = f"Seed {run.seed} breaks “{run.invariant}”" if run else ""
+    context["shelf"]["board"] = {"moves": moves, "rule": board.get("rule"), "kept": is_kept, "title": title}
+    context |= {"engine": f"{reverse('step-board')}?{urlencode(board | given)}", "board": board}
     return render(request, "step.html", context)
 
 
-def _breaks(rule_name: str, moves: list[str]) -> bool:
-    return player.play(Request(moves, rule_name)).end == "broken"
+@require_safe
+async def beats(request: HttpRequest) -> HttpResponse:
+    """``/lab/step/beats/``: the sandbox's answer to a request, whose fields are the parameters."""
+    fields: dict[str, Any] = request.GET.dict() | {"moves": _parse_moves(request.GET)}
+    try:
+        answer = await sandbox_player.answer(msgspec.convert(fields, sandbox.Request, strict=False))
+    except msgspec.ValidationError as error:
+        return JsonResponse({"detail": str(error)}, status=400)
+    except Problem as problem:
+        return JsonResponse({"detail": problem.detail}, status=503)
+    return HttpResponse(answer, content_type="application/json")
 
 
-def _caption(view: View, drawn: Board, rule_name: str, has_two_clusters: bool, next_move: str) -> str:
-    if not view.end and len(view.turns) >= MOVES_MAX:
-        return "The URL cannot hold more moves. Undo some, or start again."
-    if next_move and not (view.run and view.turns):
-        return f"One step before the violation. Next: {move_in_words(next_move)}."
-    if drawn.caption:
-        return drawn.caption
-    if rule_name:
-        return f"{RULES[rule_name].goal} Click a message or a node."
-    goal = "lose money between two clusters" if has_two_clusters else "get two values chosen in one slot"
-    return f"You are the network: click a message or a node, and try to {goal}."
+@require_safe
+async def board_beats(request: HttpRequest) -> HttpResponse:
+    """``/lab/step/board/``: the same for a board, which has a beat for each move from ``first`` on."""
+    board, moves = _parse_board(request.GET), _parse_moves(request.GET)[:MOVES_MAX]
+    first = request.GET.get("first", "")[:3]
+    answer: dict[str, Any] = {"beats": []}
+    try:
+        run = await _failed_run(board)
+        for count in range(int(first) if first.isdecimal() else 0, len(moves) + 1):
+            view = await _play(board, moves[:count], run, kept=request.GET.get("kept") == "1")
+            if view.end == "impossible" or len(view.turns) < count:
+                answer["refused"] = view.reason or "The moves end here."
+                break
+            next_move = request.GET.get("next", "") if request.GET.get("after") == str(count) else ""
+            answer["beats"].append(_beat(view, view.run.next if view.run else next_move))
+            if view.end:
+                break
+    except Problem as problem:
+        return JsonResponse({"detail": problem.detail}, status=503)
+    return HttpResponse(msgspec.json.encode(answer), content_type="application/json")
+
+
+def _beat(view: View, next_move: str) -> dict[str, Any]:
+    assert isinstance(view.board, Board)
+    caption = view.board.caption or "You are the network: click a message or a node."
+    if next_move and not view.end and not (view.run and view.turns):
+        caption = f"One step before the violation. Next: {move_in_words(next_move)}."
+    beat = {
+        "caption": caption,
+        "move": view.turns[-1].move if view.turns else "",
+        "end": view.end,
+        "next": "" if view.end else next_move,
+        "state": view.hash,
+    }
+    offers = {each.key: each.moves for each in view.board.offers}
+    return {name: value for name, value in beat.items() if value} | {
+        "scene": view.board.scene,
+        "offers": offers,
+    }
 
 
 @require_POST
 async def record(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/record/``: save the moves (fields ``rule``, ``moves``) as a recording, and open it."""
+    """``/lab/step/record/``: save a board's ``moves`` as a recording, and open it."""
     board, moves = _parse_board(request.POST), _parse_moves(request.POST)
     rule_name = board.get("rule", "")
     try:
-        failed_run = await asyncio.to_thread(step_links.find, board["run"]) if "run" in board else None
-        if "run" in board and failed_run is None:
-            raise Problem("not_found", RUN_GONE_MESSAGE)
-        view = await asyncio.to_thread(
-            _player_for(failed_run).play, _player_request(board, moves, failed_run, with_trace=True)
-        )
+        failed_run = await _failed_run(board)
+        view = await _play(board, moves, failed_run, filmed=True)
         title = f"Without the rule “{RULES[rule_name].title}”" if rule_name else "All rules on, step by step"
         if failed_run is not None:
             title = f"Seed {failed_run.seed}, step by step"
@@ -170,45 +139,30 @@ async def record(request: HttpRequest) -> HttpResponse:
         recording_id = await asyncio.to_thread(recordings.add, BytesIO(trace), title)
     except (Problem, TraceError, recordings.FullError, OSError) as error:
         messages.error(request, f"Not recorded: {error}")
-        return redirect(_step_url(board, moves))
+        return redirect(link(board, moves))
     await action_log.record(actor_of(request), "recording", {"id": recording_id}, "ok")
     return redirect("recording", recording_id)
-
-
-def _rule_after(name: str) -> str:
-    names = list(RULES)
-    return names[(names.index(name) + 1) % len(names)]
 
 
 def _parse_moves(fields: QueryDict) -> list[str]:
     return [move for move in fields.get("moves", "").split(",") if move]
 
 
-def _payment_fields(request: HttpRequest) -> dict[str, str]:
-    return {field: request.GET.get(field, "").strip()[:9] for field in ("node", "payer", "payee", "amount")}
+async def _failed_run(board: dict[str, str]) -> FailedRun | None:
+    if "run" not in board:
+        return None
+    run = await asyncio.to_thread(step_links.find, board["run"])
+    if run is None:
+        raise Problem("not_found", RUN_GONE_MESSAGE)
+    return run
 
 
-def _player_for(failed_run: FailedRun | None) -> Player:
-    return player if failed_run is None else failed_run_player
-
-
-def _player_request(
-    board: dict[str, str],
-    moves: list[str],
-    failed_run: FailedRun | None,
-    keep_rule: bool = False,
-    with_trace: bool = False,
-) -> Request:
-    proposed_slots = int(board.get("search", "0"))
-    return Request(
-        moves=moves,
-        rule=board.get("rule", ""),
-        kept=keep_rule,
-        filmed=with_trace,
-        commit="commit" in board,
-        searched=proposed_slots,
-        run=failed_run,
-    )
+async def _play(
+    board: dict[str, str], moves: list[str], run: FailedRun | None, kept: bool = False, filmed: bool = False
+) -> View:
+    rule, searched = board.get("rule", ""), int(board.get("search", "0"))
+    request = Request(moves, rule, kept and bool(rule), filmed, "commit" in board, searched, run)
+    return msgspec.json.decode(await (failed_run_player if run else player).answer(request), type=View)
 
 
 def _parse_board(fields: QueryDict) -> dict[str, str]:
@@ -226,7 +180,3 @@ def _parse_board(fields: QueryDict) -> dict[str, str]:
     if not board and fields.get("commit") == "1":
         board = {"commit": "1"}
     return board | ({"search": fields["search"]} if fields.get("search") in SEARCH_VALUES else {})
-
-
-def _step_url(board: dict[str, str], moves: list[str], keep_rule: bool = False) -> str:
-    return link(board, moves, **({"kept": "1"} if keep_rule else {}))

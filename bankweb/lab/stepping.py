@@ -1,14 +1,15 @@
-"""Computes the state that ``/lab/step/`` shows, by playing a visitor's moves on a simulated cluster.
+"""The subprocesses that play moves for ``/lab/step/``.
 
-A move is one action, such as delivering a message. The moves are played in a subprocess, because a visitor
-may switch off a safety rule of the consensus core, which must not affect the site's process.
+A visitor may switch off a safety rule of the consensus core, which must not affect the site's process.
 """
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 import msgspec
@@ -22,6 +23,8 @@ TIMEOUT_S: Final = 10.0
 FAILED_RUN_TIMEOUT_S: Final = 120.0
 """The timeout for replaying a failed simulation, which may have up to 200,000 steps before its violation."""
 COMMAND: Final = (sys.executable, "-m", "consensus.simulation.stepping.process")
+SANDBOX_COMMAND: Final = (sys.executable, "-m", "consensus.simulation.sandbox.process")
+WAITING_MAX: Final = 500
 
 
 class Player:
@@ -30,22 +33,37 @@ class Player:
     The subprocess is started on first use, and exits when it is idle.
     """
 
-    def __init__(self, timeout_s: float | None = None) -> None:
+    def __init__(self, timeout_s: float | None = None, command: tuple[str, ...] = COMMAND) -> None:
         self._timeout_s = timeout_s
+        self._command = command
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
+        # A thread of its own, because a class of visitors would otherwise take all that the site has.
+        self._thread = ThreadPoolExecutor(1, "player")
+        self._waiting = 0
+
+    async def answer(self, request: msgspec.Struct) -> bytes:
+        """The subprocess's answer, as JSON."""
+        if self._waiting >= WAITING_MAX:
+            raise Problem("unavailable", "Too many moves are waiting. Try again in a moment.")
+        self._waiting += 1
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._thread, self._ask, request)
+        finally:
+            self._waiting -= 1
 
     def play(self, request: Request) -> View:
         """Play the moves of ``request`` and return the resulting state. This call blocks."""
+        return msgspec.json.decode(self._ask(request), type=View)
+
+    def _ask(self, request: msgspec.Struct) -> bytes:
         request_line = msgspec.json.encode(request) + b"\n"
         with self._lock:
             # Try twice, because an idle process may exit just as we write to it.
             reply = self._exchange(request_line) or self._exchange(request_line)
         if not reply:
-            raise Problem(
-                "unavailable", "These moves could not be played. Undo the last one, or start again."
-            )
-        return msgspec.json.decode(reply, type=View)
+            raise Problem("unavailable", "These moves could not be played. Go back, or start again.")
+        return reply
 
     def _exchange(self, request_line: bytes) -> bytes:
         """Send a request to the process, which is started first if necessary.
@@ -55,7 +73,7 @@ class Player:
         process = self._process
         if process is None:
             process = self._process = subprocess.Popen(
-                COMMAND, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=settings.BASE_DIR
+                self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=settings.BASE_DIR
             )
         assert process.stdin is not None
         assert process.stdout is not None
@@ -77,6 +95,7 @@ class Player:
         return b""
 
 
+sandbox_player: Final = Player(command=SANDBOX_COMMAND)
 player: Final = Player()
 failed_run_player: Final = Player(FAILED_RUN_TIMEOUT_S)
 """The player for failed simulations. Its process caches the simulation that it replayed last."""

@@ -58,8 +58,8 @@ NAVIGATION: Final = (
     Entry(
         "Learn",
         (
-            Link("Lab", "lab", below=("scenario",)),
-            Link("Break Paxos", "step", below=("step-record",)),
+            Link("Stories", "lab", below=("scenario",)),
+            Link("Sandbox", "step", below=("step-record",)),
             Link("Help", "help", "h"),
         ),
     ),

@@ -32,7 +32,7 @@ EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT
 saving: Final = Signal()
 """Asks the apps above this one for what else the page fetches. Each receiver returns a name and its JSON."""
 EVENTS_MAX: Final = 200_000
-ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js", "parts/momentmap.js")
+ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js", "parts/momentmap.js", "stage/beats.js")
 """The JavaScript modules that the page loads directly. All others are found by following their imports."""
 JSON_FILES: Final = ("sentences.json", "glossary.json")
 _RELATIVE_IMPORT: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')

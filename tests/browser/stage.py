@@ -62,7 +62,37 @@ def pills(page: Page) -> list[str]:
 
 
 def save(page: Page, folder: Path) -> Path:
+    """A stage offers its beats as slides, of which a web page is one form. A map is saved at once."""
+    has_slides = page.locator("#stage [data-picture] [data-node]:visible").count() > 0
     with page.expect_download() as download:
         page.get_by_role("button", name="Save", exact=True).click()
+        if has_slides:
+            page.get_by_role("button", name="Web page").click()
     download.value.save_as(folder / "saved.html")
+    if has_slides:
+        page.get_by_role("dialog").get_by_role("button", name="Close").click()
     return folder / "saved.html"
+
+
+def settled(page: Page) -> None:
+    """Wait until the sandbox has its beats, also those after the last move."""
+    page.locator("#stage[data-following=sandbox]:not([data-growing], [aria-busy])").wait_for()
+
+
+def choose(page: Page, thing: str, offer: str) -> None:
+    """Make a move in the sandbox, by a click on a thing and one in its menu."""
+    before = page.url
+    page.locator(thing).first.click()
+    page.get_by_role("menuitem", name=offer).first.click()
+    expect(page).not_to_have_url(before)
+    settled(page)
+
+
+def play_to_the_end(page: Page) -> list[str]:
+    """Step through the sandbox's remaining beats, and return their captions."""
+    captions = []
+    forward = page.get_by_role("button", name="One beat forward")
+    while not forward.is_disabled():
+        forward.click()
+        captions.append(page.locator("[data-caption]").inner_text())
+    return captions

@@ -91,7 +91,7 @@ def test_one_click_plays_two_phase_commit_and_its_paxos_rounds(visit: Visit, axe
     )
     assert [is_locked for is_locked, _ in groupby(locks)] == [False, True, False]
     expect(card.locator(".amount")).to_have_text(f"{balance} → {balance - 1}")
-    expect(page.locator("#live")).to_contain_text("SLOW MOTION")
+    expect(page.locator("#live")).to_contain_text("REPLAY")
     assert problems_by_layout(page, axe) == {}
 
     # The address opens the same beats again.

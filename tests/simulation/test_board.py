@@ -15,6 +15,7 @@ from consensus.simulation.stepping import words
 from consensus.simulation.stepping.failed_run import FailedRun, play_run
 from consensus.simulation.stepping.play import _make_move, begin, play
 from consensus.simulation.stepping.rules import RULES, SOLUTIONS, Hint, hint, switched_off
+from tests.simulation.test_sandbox import assert_node_shows
 
 
 def offered(view):
@@ -31,7 +32,7 @@ def nodes_of(view):
 
 def red_cells(view):
     return {
-        (node["id"], slot, cell["label"])
+        (node["id"], slot, cell["deeds"][0]["word"])
         for node in nodes_of(view).values()
         for slot, cell in node["cells"].items()
         if cell["state"] == "conflict"
@@ -41,28 +42,12 @@ def red_cells(view):
 def assert_shows(view, cluster):
     for mark in view.board.scene["clusters"]:
         for node in mark["nodes"]:
-            replica = cluster.replica(node["id"])
-            log, promised = replica.acceptor.log, replica.acceptor.promised
-            assert (node["role"] == "leader") == (replica.leader is not None)
-            assert node["note"].endswith(f"({promised.round}, n{promised.node})")
-            assert log.last <= mark["slots"][-1]
-            assert {
-                slot: (cell["state"], cell["note"], cell["title"]) for slot, cell in node["cells"].items()
-            } == {
-                slot: (
-                    "chosen" if entry.chosen else "accepted",
-                    f"({entry.ballot.round}, n{entry.ballot.node})",
-                    words.describe_value(entry.value),
-                )
-                for slot in mark["slots"]
-                if (entry := log.get(slot))
-            }
+            assert_node_shows(node, mark["slots"], cluster.replica(node["id"]))
         states = [cluster.replica(node["id"]).machine.state for node in mark["nodes"]]
         state = max(states, key=lambda state: state.slot)
         for card in mark.get("accounts", ()):
-            if card["id"] != "client":
-                assert card["balance"] == state.accounts[card["id"]].balance
-                assert card.get("locked", False) == (card["id"] in state.cross.locks)
+            assert card["balance"] == state.accounts[card["id"]].balance
+            assert card.get("locked", False) == (card["id"] in state.cross.locks)
 
 
 @pytest.mark.parametrize(
@@ -100,7 +85,7 @@ def test_board_equals_the_cluster_after_each_of_any_offered_moves(board, seed):
 def test_rings_count_the_promises_and_then_the_acceptances():
     moves = SOLUTIONS["same-ballot"]
     shown = [nodes_of(play(moves[:count]))[2] for count in range(6)]
-    assert [(node["role"], node["votes"]) for node in shown] == [
+    assert [(node["role"], node.get("votes")) for node in shown] == [
         ("follower", None),
         *[("candidate", [2])] * 2,
         *[("leader", [2])] * 2,
@@ -123,21 +108,19 @@ def test_links_of_earlier_releases_reach_the_same_state():
 @pytest.mark.parametrize(
     ("rule", "cells", "money"),
     [
-        ("majority-accepts", {(1, 2, "pay 5"), (2, 2, "n2 leads")}, ["5 lost", "95 ≠ 100", "105 ≠ 100"]),
-        ("promise", {(1, 2, "pay 5"), (2, 2, "n2 leads")}, ["5 lost", "95 ≠ 100", "105 ≠ 100"]),
-        ("same-ballot", {(1, 2, "pay 5"), (2, 2, "n2 leads")}, ["95 ≠ 100", "105 ≠ 100"]),
-        ("highest-ballot", {(2, 2, "n2 leads"), (3, 2, "pay 5")}, []),
-        ("once", set(), ["paid twice", 90]),
-        ("vote-on-disk", {(1, 3, "commit")}, ["5 lost", 95, 100]),
-        ("decision-on-disk", {(1, 4, "abort"), (2, 2, "commit")}, ["5 created", 100, 105]),
+        ("majority-accepts", {(1, 2, "transfer"), (2, 2, "NEW-VIEW")}, ["committed, yet 5 lost"]),
+        ("promise", {(1, 2, "transfer"), (2, 2, "NEW-VIEW")}, ["committed, yet 5 lost"]),
+        ("same-ballot", {(1, 2, "transfer"), (2, 2, "NEW-VIEW")}, []),
+        ("highest-ballot", {(2, 2, "NEW-VIEW"), (3, 2, "transfer")}, []),
+        ("once", set(), ["paid twice"]),
+        ("vote-on-disk", set(), ["5 lost"]),
+        ("decision-on-disk", set(), ["5 created"]),
     ],
 )
 def test_damage_is_red(rule, cells, money):
     view = play(SOLUTIONS[rule], rule)
-    scene = view.board.scene
-    cards = [scene.get("client", {}), *(card for mark in scene["clusters"] for card in mark["accounts"])]
     assert red_cells(view) == cells
-    assert [card.get("text") or card["balance"] for card in cards if card.get("tone")] == money
+    assert [card["state"] for card in view.board.scene["requests"] if card.get("tone")] == money
 
 
 @pytest.mark.parametrize("rule", RULES)
@@ -187,8 +170,8 @@ def test_board_of_a_simulated_run_shows_its_nodes_and_drops_and_doubles_its_mess
         assert (shown[node.id]["role"] == "leader") == node.leads
         cells = shown[node.id]["cells"]
         assert [
-            (cells[entry.slot]["title"], cells[entry.slot]["state"] == "chosen") for entry in node.log
-        ] == [(entry.value, entry.chosen) for entry in node.log]
+            (str(cells[entry.slot]["ballot"]), cells[entry.slot]["state"] == "chosen") for entry in node.log
+        ] == [(entry.ballot, entry.chosen) for entry in node.log]
     pending = [message.name for message in view.messages] + [m for node in view.nodes for m in node.moves]
     assert {*pending, *view.run.others} <= set(offered(view))
     name = next(iter(waiting(view)))

@@ -9,16 +9,17 @@ import re
 from collections.abc import Iterator
 from io import StringIO
 from typing import Any
+from urllib.parse import urlencode
 
 import pytest
 from django.core.management import call_command
 
 from bankweb.lab import step_links, stepping
 from consensus.simulation.stepping.failed_run import FailedRun
-from tests.site.fakes import Answer, Site
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS
+from tests.site.fakes import Site
 
 pytestmark = pytest.mark.long
-BROKEN = 'data-end="broken"'
 STEP_URL_PATTERN = re.compile(r"/lab/step/\S+")
 
 
@@ -46,11 +47,16 @@ async def simulate(**options: Any) -> str:
     return stdout.getvalue()
 
 
-def next_step_url(page: Answer) -> str:
-    """The URL of the button that takes the next step, which causes the violation."""
-    button = re.search(r'id="step-go-on"[^>]+href="([^"]+)"', page.text)
-    assert button is not None, page.text
-    return html.unescape(button[1])
+async def beats_of(site: Site, url: str, *more: str) -> list[dict[str, Any]]:
+    """What the script of the page at ``url`` gets for its moves, and for ``more`` after them."""
+    page = await site.get(url)
+    engine = re.search(r'data-engine="([^"]+)"', page.text)
+    shelf = re.search(r'id="shelf"[^>]*>(.*?)</script>', page.text)
+    assert engine is not None and shelf is not None, page.text
+    moves = ",".join([*json.loads(shelf[1])["board"]["moves"], *more])
+    answer = await site.get(f"{html.unescape(engine[1])}&{urlencode({'moves': moves})}")
+    assert answer.status == 200
+    return json.loads(answer.text)["beats"]
 
 
 @pytest.mark.parametrize(("scope", "rule"), [("quick", "promise"), ("two-clusters", "vote-on-disk")])
@@ -62,27 +68,33 @@ async def test_counterexample_url_opens_one_step_before_the_violation(
     state_match = re.search(r"state ([0-9a-f]{16})", output)
     assert url_match is not None
     assert state_match is not None
-    page = await site.get(url_match[0])
-    assert f"State {state_match[1]}" in page.text
-    assert BROKEN not in page.text
-    assert BROKEN in (await site.get(next_step_url(page))).text
+    *_, before = await beats_of(site, url_match[0])
+    assert (before["state"], before.get("end")) == (state_match[1], None)
+    assert (await beats_of(site, url_match[0], before["next"]))[-1]["end"] == "broken"
 
 
 @pytest.mark.long
 async def test_failed_run_url_opens_one_step_before_the_violation(site: Site) -> None:
     report = json.loads(await simulate(seed=1, steps=500, without="accepted-on-disk", json=True))
     (failure,) = report["failures"]
-    page = await site.get(failure["page"])
-    assert "Seed 1 " in page.text
-    assert BROKEN not in page.text
-    violation_page = await site.get(next_step_url(page))
-    assert BROKEN in violation_page.text
-    assert failure["invariant"] in violation_page.text
-    undo_link = re.search(r'id="step-undo"\s+href="([^"]+)"', violation_page.text)
-    assert undo_link is not None
-    state_pattern = re.compile(r"State [0-9a-f]{16}")
-    page_after_undo = await site.get(html.unescape(undo_link[1]))
-    assert state_pattern.findall(page_after_undo.text) == state_pattern.findall(page.text) != []
+    assert "Seed 1 " in (await site.get(failure["page"])).text
+    (before,) = await beats_of(site, failure["page"])
+    assert "end" not in before
+    again, broken = await beats_of(site, failure["page"], before["next"])
+    assert (again["state"], broken["end"]) == (before["state"], "broken")
+    assert failure["invariant"] in broken["caption"]
+
+
+@pytest.mark.parametrize("rule", RULES)
+async def test_links_of_earlier_releases_keep_their_outcomes(site: Site, rule: str) -> None:
+    url = step_links.link({"rule": rule}, SOLUTIONS[rule])
+    assert (await beats_of(site, url))[-1]["end"] == "broken"
+    assert (await beats_of(site, f"{url}&kept=1"))[-1]["end"] == "kept"
+
+
+@pytest.mark.parametrize(("query", "fragment"), [("rule=once", "rule=once"), ("commit=1", "bank=2x1")])
+async def test_a_puzzle_without_moves_opens_in_the_sandbox(site: Site, query: str, fragment: str) -> None:
+    assert (await site.get(f"/lab/step/?{query}")).headers["location"] == f"/lab/step/#{fragment}"
 
 
 @pytest.mark.parametrize(
@@ -94,14 +106,12 @@ async def test_failed_run_url_opens_one_step_before_the_violation(site: Site) ->
         "moves=double+1-2+Accept+crash",
         "rule=promise&hint=1&moves=restart",
         "rule=promise&kept=1&moves=pay",
-        "rule=promise&next=deliver",
+        "rule=promise&next=deliver&moves=stand+2",
         "search=2&hint=1&rule=once&moves=deliver+1-2+Accept",
     ],
 )
 async def test_mistyped_url_still_shows_a_board(site: Site, query: str) -> None:
-    page = await site.get(f"/lab/step/?{query}")
-    assert page.status == 200
-    assert "data-picture" in page.text
+    assert (await beats_of(site, f"/lab/step/?{query}"))[0]["scene"]["clusters"]
 
 
 @pytest.mark.parametrize("name", ["0123456789ab", "../../secret", "x"])

@@ -5,10 +5,15 @@ The tests use the move "stand 2", in which node 2 starts an election.
 
 from __future__ import annotations
 
+import asyncio
+from urllib.parse import urlencode
+
+import msgspec
 import pytest
 
 from bankweb.lab import stepping
 from bankweb.rest.problems import Problem
+from consensus.simulation.sandbox import play as sandbox
 from consensus.simulation.stepping.process import Request
 
 
@@ -34,3 +39,34 @@ def test_moves_that_take_too_long_are_refused(player, monkeypatch):
         player.play(Request(["stand 2"]))
     monkeypatch.undo()
     assert player.play(Request(["stand 2"])).end == ""
+
+
+def beats_url(**fields):
+    return f"/lab/step/beats/?{urlencode(fields)}"
+
+
+@pytest.mark.long
+async def test_thirty_visitors_get_their_own_beats_whatever_rules_the_others_switch_off(site):
+    requests = [
+        sandbox.Request("1x3", (f"pay 1 1-2 {1 + index % 9}", "stand 2"), "majority-accepts" * (index % 2))
+        for index in range(30)
+    ]
+    answers = await asyncio.gather(
+        *(
+            site.get(beats_url(bank=each.bank, moves=",".join(each.moves), rule=each.rule))
+            for each in requests
+        )
+    )
+    assert [answer.text.strip() for answer in answers] == [
+        msgspec.json.encode(sandbox.play(each)).decode() for each in requests
+    ]
+
+
+@pytest.mark.parametrize("fields", [{"first": "x"}, {"first": -1}, {"kept": "perhaps"}, {"ahead": 10**30}])
+async def test_a_malformed_request_for_beats_is_a_400(site, fields):
+    assert (await site.get(beats_url(**fields))).status == 400
+
+
+async def test_visitors_beyond_the_queue_are_refused_at_once(site, monkeypatch):
+    monkeypatch.setattr(stepping, "WAITING_MAX", 0)
+    assert (await site.get(beats_url())).status == 503

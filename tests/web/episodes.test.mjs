@@ -55,7 +55,7 @@ test("a slice has what came before it in its state, even if that was reported la
 
 test("a still picture shows what a node has learned since its last status", () => {
   const { scene } = stillBeat(traceOf({ k: "paxos.accepted", n: 2, ts: 1, s: 1, b, value: "7→12" }, { k: "paxos.chosen", n: 2, ts: 2, s: 1, b }), "");
-  assert.deepEqual(scene.clusters[0].nodes.map(({ cells }) => cells[1]?.state), [undefined, "chosen", undefined]);
+  assert.deepEqual(scene.clusters[0].nodes.map(({ cells }) => cells[1]?.state), ["unknown", "chosen", "unknown"]);
 });
 
 test("replicas that differ get a card each, before the accounts on which they agree", () => {

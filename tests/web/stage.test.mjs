@@ -8,7 +8,7 @@ import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js"
 import { Awaited } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 import { layOut, overlap } from "../../static/js/stage/layout.js";
-import { marksOf } from "../../static/js/stage/marks.js";
+import { marksOf } from "../../static/js/stage/drawing.js";
 import { instantScene, restScene } from "../../static/js/stage/scene.js";
 import { Store } from "../../static/js/store.js";
 import { load, names } from "./fixtures.mjs";
@@ -132,7 +132,7 @@ test("a promise carries the value that must survive, and the dead leader promise
   const beats = play(events, parseFollowWord(followWordOf(events[4], bank())).subject);
   assert.deepEqual(beats.map(({ kind }) => kind), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
   assert.deepEqual(beats[1].scene.clusters[0].nodes.map(({ timer }) => timer), [null, 0.5, 0.25]);
-  assert.deepEqual(beats[4].scene.messages[0].cargo, ["1: 7→12"]);
+  assert.deepEqual(beats[4].scene.messages[0].cargo.map(({ text }) => text), ["1: 7→12"]);
   assert.deepEqual(foldAll(bank(), events).paxos[1].views.at(-1).promised, [3, 2]);
 });
 
@@ -168,10 +168,10 @@ for (const [name, deliver] of Object.entries(MISHAPS)) {
     const awaited = new Awaited(store, ({ k }) => k === "node.down");
     deliver(store);
     if (name !== "nothing") {
-      await assert.rejects(awaited.look());
+      await assert.rejects(awaited.look(beatsOf));
       store.source = { after: async (last) => ({ events: ELECTION.filter(({ q }) => q > last), next: null }) };
     }
-    assert.deepEqual(kindsOf(await awaited.look()), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
+    assert.deepEqual(kindsOf(await awaited.look(beatsOf)), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
   });
 }
 
@@ -182,9 +182,9 @@ test("however much happens before a kill takes effect, it is played; too much af
   const flood = (ts) => store.applyFrame({ events: Array(60).fill({ k: "timer.set", n: 2, ts, name: "election" }) });
   for (const ts of [-9e6, -6e6, -3e6]) flood(ts);
   store.applyFrame({ events: ELECTION });
-  assert.equal(kindsOf(await awaited.look()).at(-1), "elected");
+  assert.equal(kindsOf(await awaited.look(beatsOf)).at(-1), "elected");
   for (const ts of [1e6, 2e6]) flood(ts);
-  await assert.rejects(awaited.look());
+  await assert.rejects(awaited.look(beatsOf));
 });
 
 test("a read takes no slot, and is answered once a majority has confirmed the leader", () => {
@@ -232,14 +232,15 @@ test("a node that is behind a truncated log gets a snapshot, and never the value
 test("a slot with several entries is named after the transfer that is followed", () => {
   const shared = { value: "3 entries", txs: ["u", "t"], does: ["commit", "7→12"], holds: { commit: 1, transfer: 2 } };
   const beats = play(ROUND.map((event) => (event.value ? { ...event, ...shared } : event)));
-  assert.equal(beats[1].scene.clusters[0].nodes[0].cells[1].label, "7→12 +2");
+  const { label, txs, more } = beats[1].scene.clusters[0].nodes[0].cells[1];
+  assert.deepEqual([label, txs, more], ["pay 2", ["A"], 2]);
 });
 
 test("a bulk is never shown as its first transfer", () => {
   const slot = { value: "3,000 transfers", does: ["3,000 transfers"], holds: { transfer: 3_000 } };
   const events = ROUND.map((event) => ({ ...event, ...(event.value && slot), ...(event.k === "tx.submit" && { bulk: 3_000 }) }));
   const beats = play([...events, { k: "tx.apply", n: 1, ts: 425, q: 99, tx: "t", s: 1, outcome: "committed", bulk: 2_990 }]);
-  const { client, clusters: [{ nodes, accounts }] } = beats.at(-1).scene;
+  const { requests: [client], clusters: [{ nodes, accounts }] } = beats.at(-1).scene;
   assert.deepEqual([client.text, nodes[0].cells[1].label, accounts.map(({ text }) => text)], ["3,000 transfers", "3,000 transfers", ["2,990 paid"]]);
 });
 
@@ -260,7 +261,7 @@ test("a restarted node shows the unchosen values that its status lists, and no o
     { k: "agg", ts: 5, window: 1, nodes: { 2: status } }, { k: "mark", ts: 6, text: "" },
   ]);
   for (const scene of [instantScene(bank(), events, events.at(-1)), restScene(foldAll(bank(), events))]) {
-    assert.deepEqual(scene.clusters[0].nodes[1].cells, { 1: { label: "7→12", state: "accepted" } });
+    assert.deepEqual(Object.entries(scene.clusters[0].nodes[1].cells).map(([slot, { label, state }]) => [slot, label, state]), [["1", "7→12", "accepted"]]);
   }
 });
 

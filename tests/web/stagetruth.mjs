@@ -10,7 +10,7 @@ import { begin, foldAll } from "../../static/js/reducer.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 import { layOut } from "../../static/js/stage/layout.js";
-import { marksOf } from "../../static/js/stage/marks.js";
+import { marksOf } from "../../static/js/stage/drawing.js";
 
 const SUBJECTS_PER_KIND = 2;
 const TYPES = {
@@ -69,7 +69,7 @@ function compareNodes({ scene, cut }, subject, truth, check) {
         if (cluster.own?.includes(slot)) same("cell", `${slot} ${cell?.state ?? "empty"}`, (state) => `${slot} ${stateOf(state)}`);
         else if (cell) check("cell", states.some((state) => ranks.indexOf(stateOf(state)) >= ranks.indexOf(cell.state)), `n${node.id} shows slot ${slot} early`);
         if (cell?.ballot && cluster.own?.includes(slot)) same("cell", `${slot} ${cell.ballot}`, ({ ballots }) => `${slot} ${ballots[slot]}`);
-        if (cell?.label && slot in states.at(-1).log) same("cell", `${slot} ${cell.value ?? cell.label}`, ({ log }) => `${slot} ${log[slot]}`);
+        if (cell?.value && slot in states.at(-1).log) same("cell", `${slot} ${cell.value}`, ({ log }) => `${slot} ${log[slot]}`);
       }
       // A card shows what the last recorded transaction left. A migration or a snapshot since then is not one.
       const isCurrent = ({ slot }) => {

@@ -312,8 +312,6 @@ def _board(view: View, world: SteppedWorld) -> Board:
     replicas = {node: sim_node.replica for node, sim_node in world.nodes.items()}
     drawn = board.draw(view, world.config.topology, replicas, waiting)
     drawn.scene["open"] = [drawn.scene.get("active", drawn.scene["clusters"][0]["id"])]
-    for pill in drawn.scene["messages"]:  # there are many, and little room
-        pill["label"] = pill.get("short", pill["label"])
     for offers in drawn.offers:
         for request in view.messages:
             if request.source < 0 and offers.key == f"node {request.target}":

@@ -12,7 +12,6 @@ import { LinkPicker } from "../parts/links.js";
 import { startNodes } from "../parts/nodes.js";
 import { startRates } from "../parts/rates.js";
 import { startStageActions } from "../parts/stageactions.js";
-import { startStory } from "../parts/story.js";
 import { figures, sampling } from "../select.js";
 
 /** Minimum redraw intervals that keep the metrics and the table of nodes readable. */
@@ -47,7 +46,7 @@ export function start(shell) {
     showSampling(store.recent(SAMPLE_EVENTS));
   }, METRICS_MS);
   startDrawers();
-  startStory(stage);
+  if (find("[data-story-recorded]")) import("bank/parts/story.js").then(({ startStory }) => startStory(stage));
   onTheme(() => charts.recolour());
   store.subscribe((view) => {
     if (!view.run) return;

@@ -6,7 +6,6 @@
 
 import { attribute, find, findAll, text } from "../dom.js";
 import { jsonOf, parseJson } from "../json.js";
-import { BankMap } from "../map/map.js";
 import { mapBeats } from "../parts/storymap.js";
 import { StoryStage } from "../parts/storystage.js";
 import { Recorded } from "../recorded.js";
@@ -50,6 +49,9 @@ async function read(from, until) {
   return read(from, until);
 }
 
+/** Loaded for the first round that plays on the map. */
+let BankMap = null;
+
 async function beatsOfRound(index, isFresh) {
   for (let reads = 1; ; reads += 1) {
     if (isFresh) await pause(REPORTS_MS);
@@ -58,6 +60,7 @@ async function beatsOfRound(index, isFresh) {
     const next = stepsOf(recorded.events.filter(({ k }) => k === "mark")).find(({ ts }) => ts >= plan.to);
     const trace = slice(recorded, 0, next?.ts ?? Infinity);
     const onMap = await mapBeats(views().slice(0, index + 1).flatMap((view) => planOf(view).steps), trace, (time) => read(time, time));
+    if (onMap) ({ BankMap } = await import("bank/map/map.js"));
     // Behind the map, the stage has the nodes as they were.
     if (onMap) return onMap.map((beat) => ({ ...beat, scene: stillBeat({ state: trace.state, events: [] }, "").scene }));
     const { beats, isOver, after } = stepBeats(trace, plan.to);

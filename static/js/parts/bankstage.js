@@ -17,6 +17,7 @@ import { Stage } from "../stage/stage.js";
 import { followWordOf } from "../stage/address.js";
 import { placeBeside, toggleDrawer } from "./drawer.js";
 import { fallbackText, markSlowMotion } from "./frame.js";
+import { replayActions } from "./replay.js";
 import { toast } from "./toasts.js";
 
 /** At rest the logs move on at most this often, so that they can be read. A change of a node is drawn sooner. */
@@ -29,6 +30,8 @@ const PATIENCE_MS = [2_000, 30_000];
 /** How many events before and after a paused view are searched for the messages that are on their way. */
 const INSTANT_EVENTS = 600;
 
+const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
+
 export class BankStage {
   /**
    * @param {object} shell what shell.js passes to a page's `start`
@@ -39,15 +42,15 @@ export class BankStage {
     this.store = shell.store;
     this.root = find("#stage");
     this.stage = new Stage(this.root, {
-      ...(find("[data-drawer]") && { node: toggleDrawer }),
-      ...(onLink && { link: (ids) => onLink(...ids.split(" ")) }),
+      ...(find("[data-drawer]") && { node: (id) => this.#actOn(() => toggleDrawer(id)) }),
+      ...(onLink && { link: (ids) => this.#actOn(() => onLink(...ids.split(" "))) }),
       ...(rests && { slot: (id, element) => this.#offerSlot(id, element) }),
     });
     this.player = this.stage.player;
     /** Set while a subject is being waited for or fetched. Its `stop` ends that. */
     this.pending = null;
     this.player.addEventListener("beat", () => markSlowMotion(clockOf(this.player)));
-    shell.actions.save = () => this.#save();
+    Object.assign(shell.actions, replayActions(this.stage));
     if (!rests) return;
     this.paced = new Paced(() => this.#rest(), REST_MS);
     this.changes = new Paced((view) => this.paced.update(view, true), CHANGE_MS);
@@ -123,7 +126,7 @@ export class BankStage {
     let beats = [];
     let problem = missing;
     try {
-      ({ beats } = await recordedBeats(this.store, word));
+      ({ beats } = await recordedBeats(this.store, word, await loadBeats()));
     } catch (error) {
       problem = `The recording cannot be read: ${error.message}`;
     }
@@ -152,7 +155,7 @@ export class BankStage {
       await new Promise((resolve) => { setTimeout(resolve, REPORTS_MS); });
       if (this.pending !== pending) return;
       const waitedMs = performance.now() - started;
-      const { beats, isOver, mayGoOn, isBehind } = await awaited.look().catch((error) => {
+      const { beats, isOver, mayGoOn, isBehind } = await loadBeats().then((beatsOf) => awaited.look(beatsOf)).catch((error) => {
         problem = error.message;
         return { beats: [] };
       });
@@ -192,13 +195,11 @@ export class BankStage {
     find("button", menu).focus();
   }
 
-  async #save() {
-    try {
-      const { save } = await import("bank/stage/save.js");
-      await save(this.root, this.player.beats);
-    } catch (error) {
-      toast(`Not saved: ${error.message}`, "bad");
-    }
+  /** What is seen in a replay is past, so a click on it must not reach the live bank. */
+  #actOn(act) {
+    if (!this.player.isOpen) return act();
+    this.player.play(false);
+    return toast("This is a replay. “What if?” lets you interfere with it; “Back to live” leads to the real bank.");
   }
 }
 
@@ -209,7 +210,10 @@ function restCaption(view) {
   const clusters = Object.values(view.clusters);
   if (view.src === "judged") return "The nodes of the program under test.";
   const stalled = clusters.find(({ id }) => !hasMajority(view, id));
-  if (stalled) return `Cluster ${stalled.id} has no majority. It decides nothing until a node is back.`;
+  if (stalled) {
+    const isCut = 2 * stalled.nodes.filter((id) => view.nodes[id].up === "up").length > stalled.nodes.length;
+    return `Cluster ${stalled.id} has no majority. It decides nothing until ${isCut ? "its links work again" : "a node is back"}.`;
+  }
   const leaderless = clusters.find(({ id }) => !leaderOf(view, id));
   if (leaderless) return `Cluster ${leaderless.id} has no leader at the moment.`;
   const absent = Object.values(view.nodes).find(({ up }) => up !== "up" && up !== "unknown");

@@ -40,7 +40,7 @@ export function present(isOn) {
 
 let slowMotionNote = null;
 
-/** Let the mark say SLOW MOTION and `note`, such as "3.1 of 9.4 ms". Null ends that. */
+/** Let the mark say REPLAY, in slow motion, and `note`, such as "3.1 of 9.4 ms". Null ends that. */
 export function markSlowMotion(note) {
   slowMotionNote = note;
   drawMark();
@@ -52,8 +52,8 @@ function drawMark() {
   // A lost connection matters more than the speed of the picture.
   const isSlowed = slowMotionNote !== null && mark.isSound;
   attribute(find("#live"), "data-slowed", isSlowed && "");
-  text(find("[data-live=mode]"), isSlowed && mark.label !== MODE_LABELS.sim ? "SLOW MOTION" : mark.label);
-  text(find("[data-live=note]"), isSlowed ? slowMotionNote : mark.note);
+  text(find("[data-live=mode]"), isSlowed && mark.label !== MODE_LABELS.sim ? MODE_LABELS.replay : mark.label);
+  text(find("[data-live=note]"), isSlowed ? ["slow motion", slowMotionNote].filter(Boolean).join(", ") : mark.note);
 }
 
 /** Update the mark: whether the page is live or replaying, how old its data is, and how many events it missed. */

@@ -5,7 +5,7 @@ import { emptyScene } from "../stage/episodes.js";
 import { clockOf } from "../stage/player.js";
 import { Stage } from "../stage/stage.js";
 import { markSlowMotion } from "./frame.js";
-import { toast } from "./toasts.js";
+import { replayActions } from "./replay.js";
 
 /** How long a last beat stays before the next episode plays by itself. */
 const LINGER_MS = 2_500;
@@ -19,15 +19,7 @@ export class StoryStage extends Stage {
     this.onPlayed = () => {};
     this.player.addEventListener("beat", () => this.#onBeat());
     this.player.addEventListener("close", () => markSlowMotion(null));
-    actions.save = async () => {
-      try {
-        const { save } = await import("bank/stage/save.js");
-        const { beats } = this.player;
-        await save(this.root, beats, ...(beats[0].tale ? ["../map/standalone.js", ["map"]] : []));
-      } catch (error) {
-        toast(`Not saved: ${error.message}`, "bad");
-      }
-    };
+    Object.assign(actions, replayActions(this));
   }
 
   get isAtEnd() {

@@ -1,11 +1,11 @@
 /**
  * Finds the beats of a subject in a store (../store.js): one of the past, or one that is about to happen on the live
- * bank. A browser that falls behind is not sent all events, but the recording has them.
+ * bank. A browser that falls behind is not sent all events, but the recording has them. The caller passes `beatsOf`
+ * (beats.js), which a page loads only when it first follows something.
  */
 
 import { foldAll } from "../reducer.js";
 import { followWordOf, parseFollowWord } from "./address.js";
-import { beatsOf } from "./beats.js";
 
 /** The parts of a recording that are tried for a subject, in microseconds around its time. */
 const WINDOWS_US = [[-1e6, 2e6], [-6e6, 25e6]];
@@ -13,7 +13,7 @@ const LEAD_US = 1e6;
 const EVENTS_MAX = 100_000;
 
 /** What `beatsOf` gives for the subject `word`. `between(from, to)` resolves to a state and the events after it. */
-export async function recordedBeats(source, word) {
+export async function recordedBeats(source, word, beatsOf) {
   const { subject, ts } = parseFollowWord(word);
   let best = { beats: [], isOver: false };
   for (const [before, after] of subject ? WINDOWS_US : []) {
@@ -48,7 +48,7 @@ export class Awaited {
    * Resolves to what `beatsOf` gives so far, and to `isBehind` if the recording has more that is not read yet. Rejects if
    * the events cannot be had.
    */
-  async look() {
+  async look(beatsOf) {
     const { store } = this;
     if (this.#isFull()) throw new Error("too much has happened since it began");
     let isBehind = false;

@@ -9,8 +9,10 @@
  * *head*), and the messages that it sends because of it.
  */
 
-import { captionOf, phaseOf } from "./captions.js";
-import { storyScene } from "./scene.js";
+import { captionOf } from "./captions.js";
+import { phaseOf } from "./phases.js";
+import { reenactmentOf } from "./reenactment.js";
+import { storyScene } from "./storyscene.js";
 import { select } from "./subject.js";
 import { FAULTS, RETURNS, advance, inTimeOrder, reporterOf, worldOf } from "./world.js";
 
@@ -292,6 +294,7 @@ class Run {
       ts,
       ms: (ts - story.from) / 1_000,
       cut: { ...this.cut },
+      whatIf: reenactmentOf(moment, previous?.whatIf),
     };
   }
 }

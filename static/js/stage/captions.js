@@ -1,66 +1,159 @@
-/** The sentence and the phase of a beat. Each takes a moment of beats.js; `head` is the event that the beat is about. */
+/** The sentence of a beat. It takes a moment of beats.js; `head` is the event that the beat is about. */
 
 import { count } from "../format.js";
 import { inWords } from "../words.js";
-import { accountsText, ballotText, entryOf, isBetweenClusters, messageLabel } from "./scene.js";
+import { ballotText, isBetweenClusters, writeValue } from "./notation.js";
+import { accountsText } from "./storycards.js";
+import { entryOf, messageLabel } from "./storyscene.js";
 
 const listFormat = new Intl.ListFormat("en-GB");
 const list = (items) => listFormat.format([...new Set(items)].map(String));
-const names = (events) => list(events.map(({ n }) => n).sort((a, b) => a - b).map((n) => `n${n}`));
+const names = (events) =>
+  list(
+    events
+      .map(({ n }) => n)
+      .sort((a, b) => a - b)
+      .map((n) => `n${n}`),
+  );
 /** "n2 accepts" or "n2 and n3 accept". */
 const they = (heads, verb) => `${names(heads)} ${verb}${new Set(heads.map(({ n }) => n)).size > 1 ? "" : "s"}`;
 const rangeText = ({ first, last }) => (first === last ? `slot ${first}` : `slots ${first}–${last}`);
 function slotsText(numbers) {
   const slots = [...new Set(numbers)].sort((a, b) => a - b);
-  return slots.length === 1 || slots.length > 3 ? rangeText({ first: slots[0], last: slots.at(-1) }) : `slots ${list(slots)}`;
+  return slots.length === 1 || slots.length > 3
+    ? rangeText({ first: slots[0], last: slots.at(-1) })
+    : `slots ${list(slots)}`;
 }
 const because = (why) => (why ? `: ${inWords(why)}` : "");
-const clusterOf = ({ world }, id) => world.nodes[id].cluster;
-const membersOf = ({ world }, id) => Object.values(world.nodes).filter(({ cluster }) => cluster === world.nodes[id].cluster);
+export const clusterOf = ({ world }, id) => world.nodes[id].cluster;
+const membersOf = ({ world }, id) =>
+  Object.values(world.nodes).filter(({ cluster }) => cluster === world.nodes[id].cluster);
 const sent = ({ events }, type) => events.filter(({ k, m }) => k === "msg.send" && m === type);
 const others = (moment, sends) => `cluster ${list(sends.map(({ to }) => clusterOf(moment, to)))}`;
 
 /** By the entry of a migration: its phase, why it is proposed, and what has happened once it is applied. */
 const MOVE_STEPS = {
-  freeze: ["Freeze", "A migration begins with a Paxos round", (cluster, what) => `${cluster} freezes ${what}: reads go on, and transfers are turned away.`],
+  freeze: [
+    "Freeze",
+    "A migration begins with a Paxos round",
+    (cluster, what) => `${cluster} freezes ${what}: reads go on, and transfers are turned away.`,
+  ],
   reserve: ["Copy", "The copy comes in several parts", (cluster) => `${cluster} has logged a part of the copy.`],
-  copy: ["Copy", "The copy must survive a crash too", (cluster, what) => `${cluster} has a copy of ${what}, but is not the owner yet.`],
-  flip: ["Flip", "The copy is safe in the other cluster", (cluster, what) => `The flip is the commit point: ${cluster.toLowerCase()} gives up ${what}.`],
-  activate: ["Activate", "The source has given the batch up", (cluster, what) => `${cluster} is the owner now, and serves ${what}.`],
-  rollback: ["Roll back", "No copy was confirmed in time", (cluster, what) => `The batch is rolled back: ${cluster.toLowerCase()} keeps ${what}, and transfers go on.`],
-  drop: ["Drop", "The source has rolled the batch back", (cluster) => `${cluster} drops the batch. It has never been the owner.`],
+  copy: [
+    "Copy",
+    "The copy must survive a crash too",
+    (cluster, what) => `${cluster} has a copy of ${what}, but is not the owner yet.`,
+  ],
+  flip: [
+    "Flip",
+    "The copy is safe in the other cluster",
+    (cluster, what) => `The flip is the commit point: ${cluster.toLowerCase()} gives up ${what}.`,
+  ],
+  activate: [
+    "Activate",
+    "The source has given the batch up",
+    (cluster, what) => `${cluster} is the owner now, and serves ${what}.`,
+  ],
+  rollback: [
+    "Roll back",
+    "No copy was confirmed in time",
+    (cluster, what) => `The batch is rolled back: ${cluster.toLowerCase()} keeps ${what}, and transfers go on.`,
+  ],
+  drop: [
+    "Drop",
+    "The source has rolled the batch back",
+    (cluster) => `${cluster} drops the batch. It has never been the owner.`,
+  ],
 };
 const MOVE_NEWS = {
-  "move.reserve": "announces the batch to", "move.install": "sends the copy to", "move.flip": "reports the flip to", "move.rollback": "reports the rollback to",
-  "move.activate": "confirms the activation to", "move.resolve": "has heard no decision, and asks",
+  "move.reserve": "announces the batch to",
+  "move.install": "sends the copy to",
+  "move.flip": "reports the flip to",
+  "move.rollback": "reports the rollback to",
+  "move.activate": "confirms the activation to",
+  "move.resolve": "has heard no decision, and asks",
 };
 
 /** What the slot at node `n` does for the subject. */
-const wordAt = ({ story, world }, n, slot) => entryOf(story, world.nodes[n].cluster, slot, world.nodes[n].log[slot]?.value).word;
-const moveStepAt = (moment, n, slot) => moment.story.batch && Object.hasOwn(MOVE_STEPS, wordAt(moment, n, slot)) && MOVE_STEPS[wordAt(moment, n, slot)];
+export const wordAt = ({ story, world }, n, slot) =>
+  entryOf(story, world.nodes[n].cluster, slot, world.nodes[n].log[slot]?.value).word;
+export const moveStepAt = (moment, n, slot) =>
+  moment.story.batch && Object.hasOwn(MOVE_STEPS, wordAt(moment, n, slot)) && MOVE_STEPS[wordAt(moment, n, slot)];
+
+/** Whether the subject holds a lock in the cluster of node `n`, by what has happened so far. */
+function holdsLock(moment, n) {
+  const { story, done } = moment;
+  const here = [...story.own].filter(
+    (event) => done.has(event) && event.n && clusterOf(moment, event.n) === clusterOf(moment, n),
+  );
+  return here.some(({ k }) => k === "tx.lock") && !here.some(({ k }) => k === "tx.apply");
+}
+
+/** Whether the coordinator has aborted the subject already. Its request for a vote may still be under way. */
+const isAborted = (moment) =>
+  [...moment.story.own].some(
+    (event) =>
+      moment.done.has(event) &&
+      event.k === "tx.apply" &&
+      event.outcome === "aborted" &&
+      clusterOf(moment, event.n) === moment.story.clusters[0],
+  );
+
+function proposeView(moment, again) {
+  const { head } = moment;
+  if (again.length === 0) {
+    const reason = holdsLock(moment, head.n)
+      ? "A's lock is chosen already, and no slot is open"
+      : "No promise reports an open slot";
+    return `${reason}. n${head.n} proposes its NEW-VIEW entry for slot ${head.s}.`;
+  }
+  const what =
+    again.length === 1 && head.value
+      ? `“${writeValue(head.value).label}” for slot ${head.s}`
+      : `the values of ${slotsText(again.map(({ s }) => s))}`;
+  return `n${head.n} proposes ${what} again, and then its NEW-VIEW entry.`;
+}
+
+function proposeLock(moment) {
+  const { head, story } = moment;
+  const asked = sent(moment, "tx.prepare");
+  const proposes = `n${head.n} proposes A's lock for slot ${head.s}`;
+  if (asked.length > 0) return `${proposes}, and asks ${others(moment, asked)} to vote.`;
+  if (clusterOf(moment, head.n) === story.clusters[0]) return `${proposes}.`;
+  if (isAborted(moment)) return `The request for a vote left before A aborted, and arrives first: ${proposes}.`;
+  return `Cluster ${clusterOf(moment, head.n)} needs a Paxos round before it can vote: ${proposes}.`;
+}
+
+function proposeDecision(moment, word) {
+  const { head, story } = moment;
+  const proposes = `n${head.n} proposes “${word}” for slot ${head.s}.`;
+  if (clusterOf(moment, head.n) !== story.clusters[0])
+    return `Cluster ${clusterOf(moment, head.n)} logs the decision too: ${proposes}`;
+  return word === "commit"
+    ? `Every cluster is ready. The decision must survive a crash, so ${proposes}`
+    : `Without a yes from everyone, ${proposes}`;
+}
+
+function valueText({ head, story }, word) {
+  const entries = Object.values(head.holds ?? {}).reduce((a, b) => a + b, 0);
+  const isOwn = Boolean(story.subject.tx && word);
+  if (entries > 0 && word !== head.value)
+    return isOwn ? `A, one of ${count(entries)} entries,` : `${count(entries)} entries`;
+  if (isOwn) return "A";
+  return head.value ? `“${writeValue(head.value).label}”` : "a value";
+}
 
 function propose(moment) {
-  const { head, events, story, world } = moment;
+  const { head, events, story } = moment;
   const slots = events.filter(({ k, n }) => k === "paxos.accepted" && n === head.n);
   const again = slots.filter(({ value }) => value !== "NEW-VIEW");
-  if (again.length < slots.length) {
-    if (again.length === 0) return `Nothing is left to recover. n${head.n} proposes its NEW-VIEW entry for slot ${head.s}.`;
-    const what = again.length === 1 && head.value ? `“${head.value}” for slot ${head.s}` : `the values of ${slotsText(again.map(({ s }) => s))}`;
-    return `n${head.n} proposes ${what} again, and then its NEW-VIEW entry.`;
-  }
+  if (again.length < slots.length) return proposeView(moment, again);
   const word = story.subject.tx || story.batch ? wordAt(moment, head.n, head.s) : "";
   const [, reason] = moveStepAt(moment, head.n, head.s) || [];
   if (reason) return `${reason}: n${head.n} proposes “${word}” for slot ${head.s}.`;
-  const coordinates = clusterOf(moment, head.n) === story.clusters[0];
-  const asked = sent(moment, "tx.prepare");
-  const cluster = `Cluster ${world.nodes[head.n].cluster}`;
-  if (asked.length > 0) return `n${head.n} proposes “prepare” for slot ${head.s}, and asks ${others(moment, asked)} to prepare too.`;
-  if (word === "prepare" && !coordinates) return `${cluster} needs a Paxos round of its own: n${head.n} proposes “prepare” for slot ${head.s}.`;
-  if (word === "commit" && coordinates) return `Every cluster is prepared. The decision must survive a crash, so n${head.n} proposes “commit”.`;
-  if (word === "abort" && coordinates) return `Without a yes from everyone, n${head.n} proposes “abort” for slot ${head.s}.`;
-  if (word === "commit" || word === "abort") return `${cluster} logs the decision too: n${head.n} proposes “${word}” for slot ${head.s}.`;
-  return `n${head.n} puts ${head.holds && word !== head.value ? `${word ? `“${word}”, one of ` : ""}${count(Object.values(head.holds).reduce((a, b) => a + b))} entries${word ? "," : ""}`
-    : head.value ? `“${head.value}”` : "a value"} into slot ${head.s}${sent(moment, "accept").length > 0 ? " and sends Accept to the others" : ""}.`;
+  if (word === "prepare" || sent(moment, "tx.prepare").length > 0) return proposeLock(moment);
+  if (word === "commit" || word === "abort") return proposeDecision(moment, word);
+  return `n${head.n} puts ${valueText(moment, word)} into slot ${head.s}${sent(moment, "accept").length > 0 ? " and sends Accept to the others" : ""}.`;
 }
 
 function chosen(moment) {
@@ -70,38 +163,76 @@ function chosen(moment) {
   const votes = world.nodes[head.n].votes[slot]?.length ?? 0;
   const { length } = membersOf(moment, head.n);
   if (2 * votes <= length) return `Slot ${slot} is chosen. Not all of its votes were recorded.`;
-  const before = [...story.shown].findLast((event) => event.k === "paxos.chosen" && event.n === head.n && done.has(event) && !events.includes(event))?.s ?? 0;
-  const slots = story.slots[clusterOf(moment, head.n)].filter((number) => number === slot || (number > before && number < slot && world.nodes[head.n].votes[number]));
+  const before =
+    [...story.shown].findLast(
+      (event) => event.k === "paxos.chosen" && event.n === head.n && done.has(event) && !events.includes(event),
+    )?.s ?? 0;
+  const slots = story.slots[clusterOf(moment, head.n)].filter(
+    (number) => number === slot || (number > before && number < slot && world.nodes[head.n].votes[number]),
+  );
   return `${votes} of ${length} ${votes > 1 ? "have" : "has"} accepted, a majority: ${slotsText(slots)} ${slots.length > 1 ? "are" : "is"} chosen and can never change.`;
+}
+
+function appliedBulk({ story }, cluster, lock, result) {
+  if (lock) return `Cluster ${cluster} locks its accounts of the bulk, and keeps their balances in an undo record.`;
+  if (result.outcome !== "committed") return `In cluster ${cluster}, the bulk aborts as a whole${because(result.why)}.`;
+  if (!("bulk" in result)) return `Cluster ${cluster} keeps the credits, and unlocks its accounts.`;
+  return `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.`;
+}
+
+function appliedLock(cluster, account, lock) {
+  if (!account) return `Cluster ${cluster} locks account ${list(lock.accounts ?? [])} and keeps an undo record.`;
+  const { id, balance, was } = account;
+  return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it, and keeps ${count(was)} in an undo record.`;
+}
+
+function appliedDecision(cluster, { id, balance }, { outcome }) {
+  if (outcome === "committed")
+    return `Committed in cluster ${cluster}: account ${id} keeps ${count(balance)} and is unlocked.`;
+  return `Aborted in cluster ${cluster}: the undo record takes account ${id} back to ${count(balance)}, and it is unlocked.`;
+}
+
+function appliedPlainly(moment, accounts, result) {
+  const { head, events } = moment;
+  if (result?.outcome === "aborted")
+    return `n${head.n} applies slot ${head.s}, and the transfer aborts${because(result.why)}.`;
+  if (events.some(({ k, has }) => k === "paxos.applied" && has?.includes("new view"))) {
+    const resumes = holdsLock(moment, head.n) ? " It finds A undecided in its log, and takes it up." : "";
+    return `NEW-VIEW is applied: n${head.n} now serves requests.${resumes}`;
+  }
+  const changed = accounts.filter(({ slot, balance, was }) => slot === head.s && balance !== was);
+  return `n${head.n} applies slot ${head.s}${changed.length > 0 ? `: ${list(changed.map(({ id, balance }) => `account ${id} has ${count(balance)}`))}` : ""}.`;
 }
 
 function applied(moment) {
   const { head, events, story, world } = moment;
-  const node = world.nodes[head.n];
-  const accounts = story.accounts.filter(({ id, cluster }) => cluster === node.cluster && id in node.accounts).map(({ id }) => ({ id, ...node.accounts[id] }));
-  const [first] = accounts;
-  const step = events.map(({ k, n, s }) => k === "paxos.applied" && n === head.n && moveStepAt(moment, n, s)).findLast(Boolean);
-  if (step) return step[2](`Cluster ${node.cluster}`, accountsText(story.batch));
-  const own = (kind) => events.find(({ k, n }) => k === kind && n === head.n);
-  const result = own("tx.apply");
-  if (story.request?.bulk && own("tx.lock")) return `Cluster ${node.cluster} locks its accounts of the bulk, and keeps their balances in an undo record.`;
-  if (story.request?.bulk && result) {
-    if (result.outcome !== "committed") return `In cluster ${node.cluster}, the bulk aborts as a whole${because(result.why)}.`;
-    return "bulk" in result ? `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.` : `Cluster ${node.cluster} keeps the credits, and unlocks its accounts.`;
-  }
-  if (own("tx.lock") && first) {
-    return `Cluster ${node.cluster} locks account ${first.id}, ${first.balance < first.was ? "debits" : "credits"} it, and keeps ${count(first.was)} in an undo record.`;
-  }
-  if (own("tx.lock")) return `Cluster ${node.cluster} locks account ${list(own("tx.lock").accounts ?? [])} and keeps an undo record.`;
-  const wasLocked = [...story.shown].some(({ k, n, ts }) => k === "tx.lock" && clusterOf(moment, n) === node.cluster && ts <= head.ts);
-  if (result && wasLocked && first) {
-    if (result.outcome === "committed") return `Committed in cluster ${node.cluster}: account ${first.id} keeps ${count(first.balance)} and is unlocked.`;
-    return `Aborted in cluster ${node.cluster}: the undo record takes account ${first.id} back to ${count(first.balance)}, and it is unlocked.`;
-  }
-  if (result?.outcome === "aborted") return `n${head.n} applies slot ${head.s}, and the transfer aborts${because(result.why)}.`;
-  if (events.some(({ k, has }) => k === "paxos.applied" && has?.includes("new view"))) return `NEW-VIEW is applied: n${head.n} now serves requests.`;
-  const changed = accounts.filter(({ slot, balance, was }) => slot === head.s && balance !== was);
-  return `n${head.n} applies slot ${head.s}${changed.length > 0 ? `: ${list(changed.map(({ id, balance }) => `account ${id} has ${count(balance)}`))}` : ""}.`;
+  const { cluster, accounts: known } = world.nodes[head.n];
+  const accounts = story.accounts
+    .filter((account) => account.cluster === cluster && account.id in known)
+    .map(({ id }) => ({ id, ...known[id] }));
+  const step = events
+    .map(({ k, n, s }) => k === "paxos.applied" && n === head.n && moveStepAt(moment, n, s))
+    .findLast(Boolean);
+  if (step) return step[2](`Cluster ${cluster}`, accountsText(story.batch));
+  const [lock, result] = ["tx.lock", "tx.apply"].map((kind) => events.find(({ k, n }) => k === kind && n === head.n));
+  if (story.request?.bulk && (lock || result)) return appliedBulk(moment, cluster, lock, result);
+  if (lock) return appliedLock(cluster, accounts[0], lock);
+  const wasLocked = [...story.shown].some(
+    ({ k, n, ts }) => k === "tx.lock" && clusterOf(moment, n) === cluster && ts <= head.ts,
+  );
+  return result && wasLocked && accounts[0]
+    ? appliedDecision(cluster, accounts[0], result)
+    : appliedPlainly(moment, accounts, result);
+}
+
+function vote(moment) {
+  const { n, yes, why } = moment.head;
+  const votes = `Cluster ${clusterOf(moment, n)} votes ${yes ? "yes" : "no"}`;
+  if (why === "lock_conflict") return `An older transfer has the lock, so A gives way. ${votes}.`;
+  if (!yes) return `${votes}${because(why)}.`;
+  return isAborted(moment)
+    ? `${votes}, but too late: this vote and the abort cross on their way.`
+    : `${votes}. From now on it must wait for the decision.`;
 }
 
 function fault(moment) {
@@ -109,7 +240,8 @@ function fault(moment) {
   const members = membersOf(moment, head.n);
   const alive = members.filter(({ up }) => up === "up").length;
   const verb = { "node.down": "dies", "node.fail": "drops off the network", "node.pause": "freezes" }[head.k];
-  if (2 * alive <= members.length) return `n${head.n} ${verb}. ${alive} of ${members.length} is no majority: cluster ${clusterOf(moment, head.n)} can decide nothing.`;
+  if (2 * alive <= members.length)
+    return `n${head.n} ${verb}. ${alive} of ${members.length} is no majority: cluster ${clusterOf(moment, head.n)} can decide nothing.`;
   if (story.led.has(head)) return `The leader, n${head.n}, ${verb}. Nobody tells the others.`;
   return `n${head.n} ${verb}. ${alive} of ${members.length} are still a majority, so the cluster carries on.`;
 }
@@ -118,7 +250,8 @@ function promise(moment) {
   const { head, heads } = moment;
   const promises = sent(moment, "promise");
   const reported = promises.flatMap(({ again }) => again ?? []);
-  if (reported.length === 0) return `${they(heads, "promise")} to ignore lower ballots${promises.length > 0 ? ", with no open slot to report" : ""}.`;
+  if (reported.length === 0)
+    return `${they(heads, "promise")} to ignore lower ballots${promises.length > 0 ? ", with no open slot to report" : ""}.`;
   return `${they(heads, "promise")}, reporting ${slotsText(reported)}: it may be chosen, so n${head.b[1]} must propose it again.`;
 }
 
@@ -126,37 +259,65 @@ function resend(moment) {
   const { head, heads } = moment;
   const sends = sent(moment, head.m).filter(({ n }) => n === head.n);
   const isInside = clusterOf(moment, head.n) === clusterOf(moment, head.to);
-  if (isInside && isBetweenClusters(head)) return `${they(heads, "forward")} it to the leader, n${head.to}.`;
-  if (head.move) return `n${head.n} ${MOVE_NEWS[head.m] ?? `reports “${messageLabel(head)}” to`} ${others(moment, sends)}.`;
-  if (head.m === "tx.prepare") return `n${head.n} has no vote yet, and asks ${others(moment, sends)} to prepare.`;
+  if (isInside && isBetweenClusters(head.m)) return `${they(heads, "forward")} it to the leader, n${head.to}.`;
+  if (head.move)
+    return `n${head.n} ${MOVE_NEWS[head.m] ?? `reports “${messageLabel(head, moment)}” to`} ${others(moment, sends)}.`;
+  if (head.m === "tx.prepare") return `n${head.n} has no vote yet, and asks ${others(moment, sends)} for one.`;
   if (head.m === "tx.vote") return `n${head.n} sends its cluster's vote to n${head.to}.`;
   return `n${head.n} sends ${messageLabel(head, moment)} to ${list(sends.map(({ to }) => `n${to}`))}.`;
 }
 
-function request({ head, story, done }) {
+function request(moment) {
+  const { head, story, done } = moment;
   if (head.read) return `A client asks n${head.n} for the balance of ${accountsText(head)}. A read takes no slot.`;
-  if (head === story.request && head.bulk) return `A bulk of ${count(head.bulk)} transfers reaches n${head.n}. They share one slot.`;
-  if (head === story.request) return story.batch ? `Meanwhile, a transfer that needs the batch reaches n${head.n}.` : `The transfer reaches n${head.n}, the leader of the payer's cluster.`;
-  const before = [...story.own].findLast((event) => done.has(event) && event !== head && (event.k === "tx.reply" || event.k === "tx.submit"));
+  if (head === story.request && head.bulk)
+    return `A bulk of ${count(head.bulk)} transfers reaches n${head.n}. They share one slot.`;
+  if (head === story.request)
+    return story.batch
+      ? `Meanwhile, a transfer that needs the batch reaches n${head.n}.`
+      : `The transfer reaches n${head.n}, the leader of the payer's cluster.`;
+  const before = [...story.own].findLast(
+    (event) => done.has(event) && event !== head && (event.k === "tx.reply" || event.k === "tx.submit"),
+  );
+  if (holdsLock(moment, head.n))
+    return `The client asks n${head.n} again. That starts nothing: A is in the log, and goes on from there.`;
   return `The client ${before?.outcome === "refused" ? "sends" : "has no answer, and sends"} the same ${head.bulk ? "bulk" : "transfer"} again, to n${head.n}.`;
 }
 
-function reply(moment) {
-  const { head, story, world } = moment;
-  if (head.outcome === "refused") return `n${head.n} turns the ${head.read ? "read" : story.request?.bulk ? "bulk" : "transfer"} away${because(head.why)}. Nothing has changed.`;
-  // A node measures only the attempt that it answers.
-  const isRepeated = [...story.own].some((event) => event.k === "tx.submit" && event !== story.request && event.ts <= head.ts);
+/** A node measures only the attempt that it answers. */
+function afterText({ head, story }) {
+  const isRepeated = [...story.own].some(
+    (event) => event.k === "tx.submit" && event !== story.request && event.ts <= head.ts,
+  );
   const ms = isRepeated ? (head.ts - story.request.ts) / 1_000 : head.ms;
-  const after = ms ? ` after ${ms < 100 ? ms.toFixed(1) : count(ms)} ms` : "";
-  if (head.read) {
-    const confirmed = [...story.own].some(({ m, to }) => m === "read.ack" && to === head.n) && world.nodes[head.n].confirms?.by.length;
-    return `${confirmed > 1 ? `${confirmed} of ${membersOf(moment, head.n).length} confirm the leader, so ` : ""}n${head.n} answers from its own state${after}: ${list((head.balances ?? []).map(count))}.`;
-  }
-  const outcome = story.request?.bulk && head.outcome === "committed" ? "a status for each transfer" : `${head.outcome}${because(head.why).replace(":", ",")}`;
-  if (story.batch) return `After ${count(story.refusals)} refusal${story.refusals > 1 ? "s" : ""} the transfer runs, once: ${outcome}.`;
+  return ms ? ` after ${ms < 100 ? ms.toFixed(1) : count(ms)} ms` : "";
+}
+
+function readReply(moment) {
+  const { head, story, world } = moment;
+  const confirmed =
+    [...story.own].some(({ m, to }) => m === "read.ack" && to === head.n) && world.nodes[head.n].confirms?.by.length;
+  const reason = confirmed > 1 ? `${confirmed} of ${membersOf(moment, head.n).length} confirm the leader, so ` : "";
+  return `${reason}n${head.n} answers from its own state${afterText(moment)}: ${list((head.balances ?? []).map(count))}.`;
+}
+
+function reply(moment) {
+  const { head, story } = moment;
+  const isBulk = story.request?.bulk;
+  if (head.outcome === "refused")
+    return `n${head.n} turns the ${head.read ? "read" : isBulk ? "bulk" : "transfer"} away${because(head.why)}. Nothing has changed.`;
+  if (head.read) return readReply(moment);
+  const outcome =
+    isBulk && head.outcome === "committed"
+      ? "a status for each transfer"
+      : `${head.outcome}${because(head.why).replace(":", ",")}`;
+  if (story.batch)
+    return `After ${count(story.refusals)} refusal${story.refusals > 1 ? "s" : ""} the transfer runs, once: ${outcome}.`;
   const asked = [...story.own].findLast(({ k, n, ts }) => k === "tx.submit" && n === head.n && ts <= head.ts);
-  const isStored = asked && [...story.own].some(({ k, n, ts }) => k === "tx.apply" && n === head.n && ts < asked.ts);
-  return isStored ? `n${head.n} runs nothing twice. It answers with the outcome in its log: ${outcome}.` : `The client has its answer${after}: ${outcome}.`;
+  const isStored = [...story.own].some(({ k, n, ts }) => k === "tx.apply" && n === head.n && ts < asked?.ts);
+  return isStored
+    ? `n${head.n} runs nothing twice. It answers with the outcome in its log: ${outcome}.`
+    : `The client has its answer${afterText(moment)}: ${outcome}.`;
 }
 
 function heal({ head, story, world }) {
@@ -170,26 +331,36 @@ function heal({ head, story, world }) {
 const CAPTIONS = {
   request,
   query: ({ head }) => `n${head.n} only follows. It asks the leader which slot it must have applied.`,
-  confirm: ({ head }) => `n${head.n} might have been deposed without knowing it. So it first asks whether it still leads.`,
+  confirm: ({ head }) =>
+    `n${head.n} might have been deposed without knowing it. So it first asks whether it still leads.`,
   confirmed: ({ heads }) => `${they(heads, "know")} of no higher ballot.`,
   index: ({ head }) => `A majority has confirmed n${head.n}. It names the slot up to which the log was chosen.`,
   propose,
-  accept: (moment) => `${they(moment.heads, "write")} ${slotsText(moment.events.filter(({ k }) => k === "paxos.accepted").map(({ s }) => s))} to disk${
-    sent(moment, "accepted").length > 0 ? ", and Accepted goes back to the leader" : ""}.`,
+  accept: (moment) =>
+    `${they(moment.heads, "write")} ${slotsText(moment.events.filter(({ k }) => k === "paxos.accepted").map(({ s }) => s))} to disk${
+      sent(moment, "accepted").length > 0 ? ", and Accepted goes back to the leader" : ""
+    }.`,
   chosen,
   applied,
-  vote: (moment) => `Cluster ${clusterOf(moment, moment.head.n)} votes ${moment.head.yes ? "yes. From now on it must wait for the decision" : `no${because(moment.head.why)}`}.`,
+  vote,
   tell: (moment) => `n${moment.head.n} sends the decision to ${others(moment, sent(moment, "tx.decision"))}.`,
   reply,
-  learn: ({ heads }) => `${they(heads, "learn")} what is chosen. ${new Set(heads.map(({ n }) => n)).size > 1 ? "Their copies follow" : "Its copy follows"} the leader's.`,
+  learn: ({ heads }) =>
+    `${they(heads, "learn")} what is chosen. ${new Set(heads.map(({ n }) => n)).size > 1 ? "Their copies follow" : "Its copy follows"} the leader's.`,
   fault,
-  silence: ({ head }) => `Silence. No heartbeat comes from n${head.silent}, and each follower's election timer runs down.`,
-  timeout: (moment) => `n${moment.head.n}'s timer runs out${moment.head.since_ms ? ` after ${count(moment.head.since_ms)} ms` : ""}.${
-    sent(moment, "prevote").length > 0 ? " It first asks whether the others would vote for it." : ""}`,
+  silence: ({ head }) =>
+    `Silence. No heartbeat comes from n${head.silent}, and each follower's election timer runs down.`,
+  timeout: (moment) =>
+    `n${moment.head.n}'s timer runs out${moment.head.since_ms ? ` after ${count(moment.head.since_ms)} ms` : ""}.${
+      sent(moment, "prevote").length > 0 ? " It first asks whether the others would vote for it." : ""
+    }`,
   prevote: ({ heads, head, world }) => {
     const willing = heads.filter(({ granted }) => granted);
-    if (willing.length === 0 && world.nodes[head.n].promises.length > 0) return `n${head.n} refuses: it has a ballot of its own.`;
-    return willing.length > 0 ? `${they(willing, "agree")}: the leader is gone.` : `${they(heads, "refuse")}: it is too early to give up on the leader.`;
+    if (willing.length === 0 && world.nodes[head.n].promises.length > 0)
+      return `n${head.n} refuses: it has a ballot of its own.`;
+    return willing.length > 0
+      ? `${they(willing, "agree")}: the leader is gone.`
+      : `${they(heads, "refuse")}: it is too early to give up on the leader.`;
   },
   stand: (moment) => {
     const { n, b, m } = moment.head;
@@ -201,10 +372,16 @@ const CAPTIONS = {
     const { n, quorum, b } = moment.head;
     return `${quorum ? `${quorum.length} of ${membersOf(moment, n).length} promised, a majority: ` : ""}n${n} leads with ballot ${ballotText(b)}.`;
   },
-  newview: ({ head }) => `n${head.n} announces its NEW-VIEW${head.first <= head.last ? `: it will propose ${rangeText(head)} again` : ""}.`,
-  follow: ({ heads, head }) => (head.leader === 0 ? `n${head.n} no longer leads.` : `${they(heads, "follow")} n${head.leader ?? head.b[1]}.`),
-  rejoin: ({ head }) => (head.leader ? `n${head.n} hears from n${head.leader}, the leader of ballot ${ballotText(head.b)}, and follows it.` : `n${head.n} sees a higher ballot and stops leading.`),
-  "step down": ({ head }) => `n${head.n} ${head.name === "disk_stalled" ? "cannot write to its disk" : "hears from no majority"}, and steps down.`,
+  newview: ({ head }) =>
+    `n${head.n} announces its NEW-VIEW${head.first <= head.last ? `: it will propose ${rangeText(head)} again` : ""}.`,
+  follow: ({ heads, head }) =>
+    head.leader === 0 ? `n${head.n} no longer leads.` : `${they(heads, "follow")} n${head.leader ?? head.b[1]}.`,
+  rejoin: ({ head }) =>
+    head.leader
+      ? `n${head.n} hears from n${head.leader}, the leader of ballot ${ballotText(head.b)}, and follows it.`
+      : `n${head.n} sees a higher ballot and stops leading.`,
+  "step down": ({ head }) =>
+    `n${head.n} ${head.name === "disk_stalled" ? "cannot write to its disk" : "hears from no majority"}, and steps down.`,
   nack: ({ head }) => `n${head.n} refuses: it has promised ballot ${ballotText(head.b)}.`,
   return: (moment) => {
     const { n } = moment.head;
@@ -212,14 +389,20 @@ const CAPTIONS = {
     return `n${n} is back${missed > 0 ? `. The others have chosen ${count(missed)} slot${missed > 1 ? "s" : ""} without it` : ", and has missed nothing"}.`;
   },
   catchup: ({ head }) => {
-    if (head.checkpoint) return `n${head.n} no longer has those values: its log is truncated up to slot ${head.checkpoint}.`;
-    return "w" in head ? `n${head.n} sends the chosen values of ${rangeText(head)}.` : `n${head.n} asks n${head.to} for what it has missed: ${rangeText(head)}.`;
+    if (head.checkpoint)
+      return `n${head.n} no longer has those values: its log is truncated up to slot ${head.checkpoint}.`;
+    return "w" in head
+      ? `n${head.n} sends the chosen values of ${rangeText(head)}.`
+      : `n${head.n} asks n${head.to} for what it has missed: ${rangeText(head)}.`;
   },
-  snapshot: ({ head }) => (head.done ? `n${head.n} sends a snapshot${head.chunk > 0 ? ` in ${count(head.chunk + 1)} chunks` : ""}: every account as slot ${head.w} left it.`
-    : `n${head.n} asks n${head.to} for a snapshot of its state instead.`),
+  snapshot: ({ head }) =>
+    head.done
+      ? `n${head.n} sends a snapshot${head.chunk > 0 ? ` in ${count(head.chunk + 1)} chunks` : ""}: every account as slot ${head.w} left it.`
+      : `n${head.n} asks n${head.to} for a snapshot of its state instead.`,
   "caught up": ({ head, world }) => {
     const { chosen: slot, snapshot } = world.nodes[head.n];
-    return snapshot?.last <= slot ? `n${head.n} has installed the snapshot in place of ${rangeText(snapshot)}${slot > snapshot.last ? `, and its log is chosen up to slot ${slot}` : ""}.`
+    return snapshot?.last <= slot
+      ? `n${head.n} has installed the snapshot in place of ${rangeText(snapshot)}${slot > snapshot.last ? `, and its log is chosen up to slot ${slot}` : ""}.`
       : `n${head.n} fills its log: it is chosen up to slot ${slot}.`;
   },
   "link.cut": ({ head }) => `The link from n${head.a} to n${head.b} is ${head.what ?? "cut"}.`,
@@ -230,42 +413,23 @@ const CAPTIONS = {
     if (head.k === "msg.drop") return `${messageLabel(head, moment)} from n${head.n} does not reach n${head.to}.`;
     if (head.k !== "msg.send") return CAPTIONS.step(moment);
     if (head.m === "accepted") return `${they(moment.heads, "send")} Accepted to n${head.to}.`;
-    return head.m === "commit" || head.m === "heartbeat" ? `n${head.n} tells the others what is chosen.` : resend(moment);
+    return head.m === "commit" || head.m === "heartbeat"
+      ? `n${head.n} tells the others what is chosen.`
+      : resend(moment);
   },
-  receive: (moment) => (moment.events.includes(moment.story.closing) ? `The acknowledgement arrives. ${moment.story.batch ? "The migration of this batch" : "Two-phase commit"} is over.`
-    : `n${moment.head.to} receives ${messageLabel(moment.head, moment)} from n${moment.head.n}.`),
-  step: ({ head, heads }) => (head.k === "tx.lock" ? `${they(heads, "lock")} account ${list(head.accounts ?? [])}.`
-    : `At ${names(heads)}, the transfer is ${head.outcome}${because(head.why)}.`),
+  receive: (moment) =>
+    moment.events.includes(moment.story.closing)
+      ? `The acknowledgement arrives. ${moment.story.batch ? "The migration of this batch" : "Two-phase commit"} is over.`
+      : `n${moment.head.to} receives ${messageLabel(moment.head, moment)} from n${moment.head.n}.`,
+  step: ({ head, heads }) =>
+    head.k === "tx.lock"
+      ? `${they(heads, "lock")} account ${list(head.accounts ?? [])}.`
+      : `At ${names(heads)}, the transfer is ${head.outcome}${because(head.why)}.`,
 };
 
 export function captionOf(moment) {
-  const lost = moment.events.filter(({ k, to }) => k === "msg.drop" && moment.world.nodes[to]?.up === "up" && moment.head.k !== k);
+  const lost = moment.events.filter(
+    ({ k, to }) => k === "msg.drop" && moment.world.nodes[to]?.up === "up" && moment.head.k !== k,
+  );
   return `${CAPTIONS[moment.kind](moment)}${lost.length > 0 ? ` The message to ${list(lost.map(({ to }) => `n${to}`))} is lost.` : ""}`;
-}
-
-const PHASES = {
-  request: "Request", vote: "Vote", reply: "Answer", fault: "Fault", silence: "Silence", timeout: "Timeout", stand: "Prepare",
-  promise: "Promise", elected: "Majority", newview: "NEW-VIEW", return: "Back", catchup: "Catch up", snapshot: "Snapshot", "caught up": "Catch up",
-  "link.heal": "Heal", query: "Confirm", confirm: "Confirm",
-};
-const ELECTION = new Set(["silence", "timeout", "stand", "promise", "elected", "newview"]);
-const ROUND = { propose: "Accept", accept: "Accept", chosen: "Chosen", applied: "Apply" };
-
-/** The name of the step that a beat belongs to; "" if it continues the one before. */
-export function phaseOf(moment, previous) {
-  const { kind, head, story, world } = moment;
-  if (kind === "caught up" && previous === "Snapshot") return "";
-  if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";
-  if (head.outcome === "refused") return "Refused";
-  if (story.clusters.length > 1 && ELECTION.has(kind)) return "Election";
-  if (!(kind in ROUND)) return PHASES[kind] ?? "";
-  if (Object.keys(story.roles).length === 0) return "tx" in story.subject || "slot" in story.subject ? ROUND[kind] : "Accept";
-  const node = world.nodes[head.n];
-  const slot = story.slots[node.cluster].findLast((number) => number <= head.s);
-  if (story.batch) return moveStepAt(moment, head.n, slot)?.[0] ?? "";
-  const word = wordAt(moment, head.n, slot);
-  // "Prepare" is the name of Paxos's first phase, so that of two-phase commit is named after its effect.
-  if (word === "prepare" || word?.endsWith(" transfers")) return previous === "Vote" ? "" : "Lock";
-  if (word === "commit" || word === "abort") return node.cluster === story.clusters[0] ? "Decide" : "Unlock";
-  return "";
 }

@@ -95,7 +95,7 @@ export function stepBeats(trace, to) {
 /**
  * A beat in which nothing moves: the bank at the end of `trace`.
  * @param {{cluster?: number, id: number}[]} [options.accounts] cards; their clusters are shown large
- * @param {object} [options.after] the scene before it, whose clusters, slots, cards and client stay in sight
+ * @param {object} [options.after] the scene before it, whose clusters, slots, cards and requests stay in sight
  */
 export function stillBeat({ state, events }, caption, { phase = "Result", note = "", accounts = [], after } = {}) {
   const end = foldAll(state, events);
@@ -103,7 +103,7 @@ export function stillBeat({ state, events }, caption, { phase = "Result", note =
   const world = worldOf(state);
   for (const event of inTimeOrder(events)) advance(world, event);
   const nodes = Object.fromEntries(Object.values(end.nodes).map((node) => [node.id, { ...node, watermark: world.nodes[node.id].chosen }]));
-  const scene = { ...restScene({ ...end, nodes }), rates: {}, active: after?.active, client: after?.client && { ...after.client, node: undefined } };
+  const scene = { ...restScene({ ...end, nodes }), rates: {}, active: after?.active, requests: after?.requests?.map((request) => ({ ...request, node: undefined })) };
   for (const [index, cluster] of scene.clusters.entries()) {
     const { own, last, accounts: earlier = [] } = after?.clusters[index] ?? {};
     // Cards that compare replicas have a name, and show only what each holds.

@@ -129,7 +129,7 @@ function accountOf(id, index, { op, holds, amount, accounts }, { verdict, came, 
   const card = { id, tone: isWrong && op !== "print_balance" ? "bad" : undefined };
   if (op === "transfer" && came.main === "committed" && !isWrong && accounts[0] !== accounts[1]) {
     const change = index === 0 ? -amount : amount;
-    return values?.length === 1 ? { id, was: values[0], balance: values[0] + change } : { id, text: `${index === 0 ? "−" : "+"}${amount}` };
+    return values?.length === 1 ? { id, was: values[0], balance: values[0] + (typeof values[0] === "bigint" ? BigInt(change) : change) } : { id, text: `${index === 0 ? "−" : "+"}${amount}` };
   }
   if (op === "balance" && /^-?\d+$/.test(came.main)) {
     return { ...card, text: isWrong && /^\d+$/.test(possible.main) ? `${came.main} ≠ ${possible.main}` : came.main };

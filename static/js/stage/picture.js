@@ -4,16 +4,15 @@
  */
 
 import { attribute, findAll, svg } from "../dom.js";
-import { layOut, pointOn, scaleOf, withinReach } from "./layout.js";
-import { marksOf } from "./marks.js";
+import { drawingOf } from "./drawing.js";
+import { scaleOf } from "./layout.js";
+import { markOf, patch } from "./patch.js";
+import { pointOn } from "./ways.js";
 
 export const ARRIVE_MS = 380;
 const LEAVE_MS = 520;
 const TRIP_POINTS = 8;
 const DIRECTIONS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
-
-/** The mark that each element was last drawn from. */
-const drawn = new WeakMap();
 
 export class Picture {
   /**
@@ -23,7 +22,10 @@ export class Picture {
   constructor(root, onPick) {
     this.root = root;
     this.onPick = { cluster: (id) => this.toggle(Number(id)), ...onPick };
-    this.svg = svg("svg", { role: "group", "aria-label": "The nodes, their messages and their logs. The arrow keys go from one thing to the next." });
+    this.svg = svg("svg", {
+      role: "group",
+      "aria-label": "The nodes, their messages and their logs. The arrow keys go from one thing to the next.",
+    });
     this.scene = null;
     /** The cluster that the viewer has opened. */
     this.opened = null;
@@ -32,7 +34,9 @@ export class Picture {
     this.svg.addEventListener("keydown", (event) => this.#onKey(event));
     // The dots move 15 times a second. In step with each other, they leave the other frames without painting.
     this.svg.addEventListener("animationstart", ({ target }) => {
-      if (target.matches(".dots")) for (const animation of target.getAnimations().filter(({ playState }) => playState === "running")) animation.startTime = 0;
+      if (target.matches(".dots"))
+        for (const animation of target.getAnimations().filter(({ playState }) => playState === "running"))
+          animation.startTime = 0;
     });
     // In Chromium, an SVG element that listens for the focus becomes a stop for the Tab key itself.
     root.addEventListener("focusin", ({ target }) => {
@@ -51,15 +55,27 @@ export class Picture {
   show(scene, travels = false) {
     this.scene = scene;
     clearTimeout(this.arrival);
+    this.arrival = 0;
     const staying = new Set(scene.messages?.map(({ id }) => id));
     const isMoving = travels && !this.reducedMotion.matches;
-    const arriving = isMoving ? findAll(".pill", this.svg).filter((pill) => !staying.has(drawn.get(pill).key)) : [];
+    const arriving = isMoving ? findAll(".pill", this.svg).filter((pill) => !staying.has(markOf(pill).key)) : [];
     for (const pill of arriving) {
-      const { trip } = drawn.get(pill);
-      pill.animate(trip.lost ? { opacity: 0 } : framesOf(trip, 1), { duration: ARRIVE_MS, easing: "ease-in", fill: "forwards" });
+      const { trip } = markOf(pill);
+      pill.animate(trip.lost ? { opacity: 0 } : framesOf(trip, 1), {
+        duration: ARRIVE_MS,
+        easing: "ease-in",
+        fill: "forwards",
+      });
     }
     if (arriving.length > 0) this.arrival = setTimeout(() => this.#draw(true), ARRIVE_MS);
     else this.#draw(isMoving);
+  }
+
+  /** Draw the scene now, if messages are still arriving from the one before. Returns whether they were. */
+  settle() {
+    if (!this.arrival) return false;
+    this.#draw(true);
+    return true;
   }
 
   /** Open a cluster large, or go back to all. */
@@ -71,12 +87,13 @@ export class Picture {
 
   /** The marks of the scene in a room of this size, and the size that they take. A picture of other things overrides it. */
   describe(width, height) {
-    const scene = withinReach(this.scene, width);
-    const layout = layOut(scene, width, height, this.opened);
-    return { width: layout.width, height: layout.height, marks: marksOf(scene, layout, new Set(Object.keys(this.onPick))) };
+    const picks = new Set(Object.keys(this.onPick));
+    return { width, height, marks: drawingOf(this.scene, width, height, { opened: this.opened, picks }) };
   }
 
   #draw(travels) {
+    clearTimeout(this.arrival);
+    this.arrival = 0;
     if (!this.scene || !this.size?.width || !this.size.height) return;
     if (!this.svg.isConnected) this.root.prepend(this.svg);
     const scale = scaleOf(this.size.width, this.size.height);
@@ -84,14 +101,23 @@ export class Picture {
     attribute(this.svg, "viewBox", `0 0 ${width} ${height}`);
     if (scale !== this.scale) this.root.style.setProperty("--unit", `${scale}px`);
     this.scale = scale;
+    const hadFocus = this.svg.contains(document.activeElement);
+    this.#replaceMarks(marks, travels);
+    this.#keepCursor(hadFocus);
+  }
+
+  #replaceMarks(marks, travels) {
     const old = new Set(findAll(".pill", this.svg));
     for (const pill of old) for (const animation of pill.getAnimations()) animation.cancel();
-    const hadFocus = this.svg.contains(document.activeElement);
     patch(this.svg, marks);
     for (const pill of travels ? findAll(".pill", this.svg).filter((other) => !old.has(other)) : []) {
-      pill.animate(framesOf(drawn.get(pill).trip, 0), { duration: LEAVE_MS, easing: "ease-in", direction: "reverse" });
+      pill.animate(framesOf(markOf(pill).trip, 0), { duration: LEAVE_MS, easing: "ease-in", direction: "reverse" });
     }
-    if (!this.cursor?.isConnected || !this.cursor.dataset.pick) this.#placeCursor(this.svg.querySelector("[data-pick=node]") ?? this.svg.querySelector("[data-pick]"));
+  }
+
+  #keepCursor(hadFocus) {
+    if (!this.cursor?.isConnected || !this.cursor.dataset.pick)
+      this.#placeCursor(this.svg.querySelector("[data-pick=node]") ?? this.svg.querySelector("[data-pick]"));
     if (hadFocus && !this.svg.contains(document.activeElement)) this.cursor?.focus({ preventScroll: true });
   }
 
@@ -117,7 +143,9 @@ export class Picture {
         const ahead = (x - from.x) * dx + (y - from.y) * dy;
         return ahead > 1 ? ahead + 2 * Math.abs((x - from.x) * dy + (y - from.y) * dx) : Infinity;
       };
-      const [next] = findAll("[data-pick]", this.svg).map((element) => [element, distanceTo(element)]).sort((a, b) => a[1] - b[1]);
+      const [next] = findAll("[data-pick]", this.svg)
+        .map((element) => [element, distanceTo(element)])
+        .sort((a, b) => a[1] - b[1]);
       if (next[1] < Infinity) {
         this.#placeCursor(next[0]);
         next[0].focus();
@@ -139,33 +167,9 @@ function framesOf({ way, share, place }, end) {
     const progress = index / TRIP_POINTS;
     const { x, y } = pointOn(way, share + (end - share) * progress);
     const [dx, dy] = [(place.x - rest.x) * (1 - progress), (place.y - rest.y) * (1 - progress)];
-    return { transform: `translate(${x + dx}px, ${y + dy}px) scale(${1 - 0.4 * progress ** 3})`, opacity: 1 - progress ** 6 };
+    return {
+      transform: `translate(${x + dx}px, ${y + dy}px) scale(${1 - 0.4 * progress ** 3})`,
+      opacity: 1 - progress ** 6,
+    };
   });
-}
-
-/** Make the children of `parent` equal to `marks`, keeping the elements whose keys remain. */
-function patch(parent, marks) {
-  if (typeof marks[0] === "string") {
-    if (parent.textContent !== marks[0]) parent.textContent = marks[0];
-    return;
-  }
-  const keys = new Set(marks.map(({ key }) => key));
-  const elements = new Map();
-  for (const child of [...parent.children]) {
-    if (keys.has(drawn.get(child).key)) elements.set(drawn.get(child).key, child);
-    else child.remove();
-  }
-  for (const [index, mark] of marks.entries()) {
-    const element = elements.get(mark.key) ?? svg(mark.tag);
-    const old = drawn.get(element)?.attributes ?? {};
-    for (const name of Object.keys({ ...old, ...mark.attributes })) {
-      const value = mark.attributes[name] ?? null;
-      if (value === (old[name] ?? null)) continue;
-      if (name === "place") element.style.transform = value;
-      else attribute(element, name, value);
-    }
-    drawn.set(element, mark);
-    patch(element, mark.children);
-    if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
-  }
 }

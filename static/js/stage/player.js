@@ -7,12 +7,13 @@ import { attribute, find, findAll, iconAddress, make, show, text } from "../dom.
 import { count } from "../format.js";
 
 /** A beat lasts as long as its sentence takes to read, within these bounds. */
-const BEAT_MS = { least: 1_300, most: 2_600, perLetter: 27 };
+const BEAT_MS = { least: 1_300, most: 3_600, perLetter: 27 };
 
 const millis = ({ ms }) => (ms < 100 ? ms.toFixed(1) : count(ms));
 
 /** The real time of a player's beat, such as "3.1 of 9.4 ms"; null if its beats have none. */
-export const clockOf = ({ beats, index }) => ("ms" in beats[index] ? `${millis(beats[index])} of ${millis(beats.at(-1))} ms` : null);
+export const clockOf = ({ beats, index }) =>
+  "ms" in beats[index] ? `${millis(beats[index])} of ${millis(beats.at(-1))} ms` : null;
 
 export class BeatPlayer extends EventTarget {
   /**
@@ -32,7 +33,10 @@ export class BeatPlayer extends EventTarget {
     this.hasKeys = true;
     this.parts = Object.fromEntries(findAll("[data-beat]", root).map((element) => [element.dataset.beat, element]));
     this.actions = {
-      back: () => this.step(-1), forward: () => this.step(1), play: () => this.play(!this.isPlaying), close: () => this.close(),
+      back: () => this.step(-1),
+      forward: () => this.step(1),
+      play: () => this.play(!this.isPlaying),
+      close: () => this.close(),
     };
     for (const [name, action] of Object.entries(this.actions)) this.parts[name]?.addEventListener("click", action);
     // Before the page's own shortcuts, which act on the time bar.
@@ -49,10 +53,10 @@ export class BeatPlayer extends EventTarget {
     text(this.parts.note, note);
   }
 
-  open(beats, { index = 0, plays = true, grows = false } = {}) {
+  open(beats, { index = 0, plays = true, grows = false, travels = index === 0 } = {}) {
     Object.assign(this, { beats, grows, isPlaying: plays });
     this.#listPhases();
-    this.goto(index, index === 0);
+    this.goto(index, travels);
   }
 
   /** Replace the beats by a longer version of them, and stay at the same position. */
@@ -102,45 +106,70 @@ export class BeatPlayer extends EventTarget {
     this.timer = 0;
     if (this.isPlaying && this.index < this.beats.length - 1) this.goto(this.index + 1);
     else if (!this.grows) this.play(false);
+    else this.#showControls();
   }
 
   #listPhases() {
-    this.phaseStarts = this.beats.flatMap(({ phase }, index) => (phase && phase !== this.beats[index - 1]?.phase ? [index] : []));
+    if (!this.parts.phases) return;
+    this.phaseStarts = this.beats.flatMap(({ phase }, index) =>
+      phase && phase !== this.beats[index - 1]?.phase ? [index] : [],
+    );
     const key = this.phaseStarts.map((index) => `${index} ${this.beats[index].phase}`).join();
     if (key === this.listedPhases) return;
     this.listedPhases = key;
-    this.parts.phases.replaceChildren(...this.phaseStarts.map((index) => {
-      const button = make("button", { type: "button", "data-phase": "" }, this.beats[index].phase);
-      button.addEventListener("click", () => this.step(index - this.index));
-      return button;
-    }));
+    this.parts.phases.replaceChildren(
+      ...this.phaseStarts.map((index) => {
+        const button = make("button", { type: "button", "data-phase": "" }, this.beats[index].phase);
+        button.addEventListener("click", () => this.step(index - this.index));
+        return button;
+      }),
+    );
   }
 
   #showControls() {
     const { parts, beats, index, root } = this;
-    attribute(root, "data-following", this.isOpen ? beats[index].kind ?? "" : null);
+    attribute(root, "data-following", this.isOpen ? (beats[index].kind ?? "") : null);
     attribute(root, "data-playing", this.isPlaying ? "" : null);
     attribute(root, "data-growing", this.isOpen && this.grows ? "" : null);
     show(parts.controls, this.isOpen);
     if (!this.isOpen) return;
-    attribute(parts.play, "aria-label", this.isPlaying ? "Pause the beats" : "Play the beats");
+    attribute(
+      parts.play,
+      "aria-label",
+      `${this.isPlaying ? "Pause" : "Play"}${parts.play.dataset.what ?? " the beats"}`,
+    );
     attribute(find("use", parts.play), "href", iconAddress(this.isPlaying ? "paused" : "play"));
     attribute(parts.back, "aria-disabled", index === 0 ? "true" : null);
     attribute(parts.forward, "aria-disabled", index === beats.length - 1 ? "true" : null);
+    if (parts.phases) this.#showPhase();
+  }
+
+  #showPhase() {
+    const { parts, index } = this;
     const current = this.phaseStarts.findLastIndex((start) => start <= index);
     for (const [position, button] of [...parts.phases.children].entries()) {
       attribute(button, "aria-current", position === current ? "step" : null);
       attribute(button, "data-phase", position < current ? "past" : "");
-      if (position === current) parts.phases.scrollLeft = button.offsetLeft - (parts.phases.clientWidth - button.offsetWidth) / 2;
+      if (position === current)
+        parts.phases.scrollLeft = button.offsetLeft - (parts.phases.clientWidth - button.offsetWidth) / 2;
     }
   }
 
   #onKey(event) {
     const within = (selector) => event.target instanceof Element && event.target.closest(selector);
-    if (!this.isOpen || !this.hasKeys || event.ctrlKey || event.metaKey || event.altKey || within("input:not([type=range]), select, textarea, dialog")) return;
-    const keys = { ",": "back", ".": "forward", " ": !within("button, summary") && "play" };
+    if (
+      !this.isOpen ||
+      !this.hasKeys ||
+      event.ctrlKey ||
+      event.metaKey ||
+      event.altKey ||
+      within("input:not([type=range]), select, textarea, dialog, [role=menu]")
+    )
+      return;
+    const keys = { ",": "back", ".": "forward", " ": !within("button, summary, a") && "play" };
     // A presenter's remote control sends these.
-    if ("presenting" in document.documentElement.dataset) Object.assign(keys, { PageUp: "back", PageDown: "forward", ArrowLeft: "back", ArrowRight: "forward" });
+    if ("presenting" in document.documentElement.dataset)
+      Object.assign(keys, { PageUp: "back", PageDown: "forward", ArrowLeft: "back", ArrowRight: "forward" });
     if (!keys[event.key]) return;
     event.preventDefault();
     event.stopPropagation();

@@ -4,32 +4,48 @@
  *
  * @typedef {object} Scene
  * @property {Cluster[]} clusters
- * @property {{id: string, from: number | "client", to: number | "client", label: string, type?: string, cargo?: string[],
- *   look?: "ask" | "reply" | "twopc" | "client", lost?: boolean, isOld?: boolean, title?: string}[]} [messages] those on their way; an
- *   id names one trip, and an old one left in an earlier beat
- * @property {{text: string, title?: string, node?: number, outcome?: string}} [client]
- * @property {{from: number, to: number, label?: string}[]} [arcs] two-phase commit or a migration
+ * @property {Message[]} [messages] those on their way
+ * @property {{tx: string, text: string, state?: string, outcome?: string, node?: number, tone?: "bad"}[]} [requests]
+ *   each has a letter, `tx`, which it wears on its messages, cells and locks
+ * @property {{from: number, to: number, label?: string, fault?: string}[]} [arcs] links between clusters; with a
+ *   label, two-phase commit or a migration
  * @property {Record<string, string>} [faults] words on a link, such as `{"1>2": "cut"}`
  * @property {string[]} [healed] links that have just begun to work again
  * @property {Record<string, number>} [rates] messages per second on a link
  * @property {number[]} [open] the clusters to show large, if not all; `active` is preferred when they do not fit
- * @property {boolean} [waits] the messages wait on their links, each with an arrow to its receiver. On such a board a node, cell or
- *   message may have a `hue` of its own, a cell a `note` and a `title`, a message a `short` label, and a message or the client a `tone`
- * @property {boolean} [hasBand] keeps room above the clusters, for a client, an arc or the page's own form
+ * @property {boolean} [isByHand] the visitor acts on it, so nothing is left out; with `canAdd`, they can add a request
+ * @property {boolean} [hasBand] keeps room above the clusters, for a request, an arc or the page's own form
+ *
+ * @typedef {object} Message
+ * @property {string} id names one trip
+ * @property {number | "client"} from likewise `to`
+ * @property {string} label `short` is for a crowded ring
+ * @property {"ask" | "reply" | "twopc" | "client"} [look]
+ * @property {{text: string, tx?: string}[]} [cargo] the values that it carries
+ * @property {boolean} [lost] likewise `isHeld`, `isOld` (it left in an earlier beat) and `isQuiet` (housekeeping)
  *
  * @typedef {object} Cluster
  * @property {number} id
- * @property {{id: number, name?: string, state: string, role: string, note?: string, tone?: "bad", timer?: number | null,
- *   votes?: number[], cells?: Record<number, {label: string, state: "accepted" | "chosen" | "conflict" | "unknown"}>}[]} nodes `state` is "up" or a
- *   fault, and `timer` the share of the election timeout that is left
+ * @property {Node[]} nodes
  * @property {number[]} slots the columns of the logs; those up to `last` are preferred. Without any, there are no logs
- * @property {number[]} [own] the slots that matter; the others are dimmed
+ * @property {number[]} [own] the slots that matter; the others recede
  * @property {number} [slot] the slot in hand, which is framed; in red and with these words if there is a `mark`
- * @property {{id: number, name?: string, balance?: number, was?: number, locked?: boolean, tone?: "bad", text?: string, tag?: string,
- *   isAbsent?: boolean, isNew?: boolean}[]} [accounts] `text` replaces the balance, `isAbsent` draws a card that the cluster does not own,
- *   and `isNew` one that has just changed
- * @property {boolean} [hasCardRow] keeps room for accounts, so that the nodes stay where they are when some appear; `hasCard` for one
+ * @property {Account[]} [accounts]
+ * @property {number} [cardRoom] keeps room for so many accounts, so that the nodes stay put; `hasCardRow` for a row
  * @property {string} [note] below the name; red with `tone: "bad"`
+ *
+ * @typedef {object} Node
+ * @property {string} state "up" or a fault
+ * @property {number | null} [timer] the share of the election timeout that is left
+ * @property {number[]} [votes] for the slot or ballot in hand
+ * @property {Record<number, {label: string, state: "accepted" | "chosen" | "conflict" | "unknown", txs?: string[],
+ *   note?: string, more?: number, replaced?: string}>} [cells] `more` counts further entries in the slot
+ *
+ * @typedef {object} Account
+ * @property {number} [balance] `text` replaces it, and `was` is the one before, or in the undo record
+ * @property {boolean} [locked] by the request `holder`
+ * @property {{tx: string, does: "waits" | "gives way"}[]} [waiters]
+ * @property {boolean} [isAbsent] the cluster does not own it; `isNew` if it has just changed
  */
 
 import { find } from "../dom.js";
@@ -38,8 +54,9 @@ import { BeatPlayer } from "./player.js";
 
 export class Stage {
   /**
-   * @param {Partial<Record<"node" | "link" | "slot" | "message", (id: string, element: Element) => void>>} onPick
-   *   A link's id is "1 2", and a slot's is "<cluster> <slot>". Things without a handler are not controls.
+   * @param {Partial<Record<string, (id: string, element: Element) => void>>} onPick
+   *   By kind: node, link, arc, slot, message, account and adder. A link's or an arc's id is "1 2", and a slot's is
+   *   "<cluster> <slot>". Things without a handler are not controls.
    */
   constructor(root, onPick = {}) {
     this.root = root;

@@ -10,7 +10,8 @@ export function start(root, beats) {
   find(".stage-bar", root).append(clock);
   stage.player.addEventListener("beat", () => text(clock, clockOf(stage.player) ?? ""));
   addEventListener("keydown", ({ key }) => {
-    if (key.toLowerCase() === "p" || key === "Escape") document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
+    if (key.toLowerCase() === "p" || key === "Escape")
+      document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
   });
   stage.play(beats, { plays: false });
   // In a deck of slides, the beats start when their slide is shown.

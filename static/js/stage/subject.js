@@ -14,6 +14,7 @@
 
 import { compareBallots } from "../fold/ballots.js";
 import { clusterOf } from "../select.js";
+import { rivalsOf } from "./rivals.js";
 import { FAULTS, RETURNS, advance, reporterOf, worldOf } from "./world.js";
 
 /** How long followers get to learn the result, and a node that returns to catch up. */
@@ -52,6 +53,7 @@ export function select(state, events, subject) {
   if (!found) return null;
   const story = { slots: {}, roles: {}, accounts: [], returning: 0, isWhole: true, ...found, own: new Set(found.own), entries: {}, subject, led };
   const near = events.filter((event) => story.clusters.includes(clusterAt(event)) && event.ts >= story.from && event.ts <= story.to + AFTERMATH_US);
+  for (const event of events) if (event.value && event.ts < story.from) noteEntry(story, `${clusterAt(event)} ${event.s}`, event);
   for (const id of story.clusters) story.slots[id] = [...new Set(story.slots[id])];
   for (const event of near) {
     const slots = story.slots[clusterAt(event)];
@@ -64,14 +66,14 @@ export function select(state, events, subject) {
   }
   for (const slots of Object.values(story.slots)) slots.sort((a, b) => a - b);
   story.shown = new Set(near.filter(shows(state, story, clusterAt)));
-  return story;
+  return Object.assign(story, rivalsOf(events, story));
 }
 
 /** `word` is what the slot does for the subject, and `others` counts the entries that share the slot. */
 function noteEntry({ entries, wordOf }, key, event) {
   if (entries[key]?.isChosen) return;
   const others = Object.values(event.holds ?? {}).reduce((sum, number) => sum + number, -1);
-  entries[key] = { value: event.value, holds: event.holds, word: wordOf?.(event) || "", others, isChosen: event.k === "paxos.applied" };
+  entries[key] = { value: event.value, txs: event.txs, holds: event.holds, word: wordOf?.(event) || "", others, isChosen: event.k === "paxos.applied" };
 }
 
 function shows(state, story, clusterAt) {

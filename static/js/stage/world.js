@@ -27,7 +27,7 @@ export function worldOf(state) {
       if (isChosen || node.up === "down" || cell.accepted > died) continue;
       const held = heldBallot(node.ts > died ? node : {}, slot.s);
       if (held === null) delete log[slot.s];
-      else if (!held || !isSame(held, cell.b)) log[slot.s] = UNKNOWN;
+      else if (!held || !isSame(held, cell.b)) log[slot.s] = held && compareBallots(held, cell.b) < 0 ? { value: "", b: held } : UNKNOWN;
     }
     // A value that was fetched ahead of a gap has no event of its own.
     for (const slot of node.up === "down" || node.ts <= died ? [] : unchosenOf(node)) log[slot] ??= UNKNOWN;

@@ -1,0 +1,166 @@
+/** The sandbox: the stage with the visitor's hand on it. It keeps the branches, and asks the engine for their beats. */
+
+import { attribute, find } from "../dom.js";
+import { Stage } from "../stage/stage.js";
+import { Branches, movesOf, pathOf } from "./branches.js";
+import { dressed } from "./dress.js";
+import { Menu, TransferForm } from "./menu.js";
+import { offersOn, pointedAt } from "./offers.js";
+import { TimeLine } from "./timeline.js";
+
+/** What follows a move is asked for after this long, so that it does not hold up a second move. */
+const LOOK_AHEAD_MS = 120;
+
+export class Sandbox extends EventTarget {
+  /**
+   * Dispatches "beat" whenever it shows another beat, or the branches have changed.
+   * @param {(request: object) => Promise<object>} engine see engine.js
+   * @param {(problem: string) => void} onProblem
+   */
+  constructor(root, engine, onProblem) {
+    super();
+    Object.assign(this, { root, engine, onProblem });
+    const kinds = ["node", "link", "arc", "message", "account"];
+    const picks = Object.fromEntries(kinds.map((kind) => [kind, (id, element) => this.offer(kind, id, element)]));
+    this.stage = new Stage(root, { ...picks, adder: (_, element) => this.#offerTransfer(element) });
+    this.player = this.stage.player;
+    this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
+    this.form = new TransferForm(find("[data-new-transfer]"), (move) => this.make(move));
+    this.timeLine = new TimeLine(find("[data-timeline]", root), (branch, index) => this.show(branch, index));
+    this.branches = new Branches();
+    /** Changes the beats of a branch before they are played: a story writes its captions on them. */
+    this.tell = (beats) => beats;
+    this.player.addEventListener("beat", () => this.#onBeat());
+  }
+
+  get beat() {
+    return this.branches.current.beats[this.player.index];
+  }
+
+  /** The moves up to the beat that is shown. */
+  get path() {
+    return pathOf(this.branches.current.beats).slice(0, this.player.index);
+  }
+
+  /**
+   * @param {{bank: string, rule?: string, kept?: boolean}} setup
+   * @param {string[][]} lists the moves of each branch
+   * @returns {Promise<object[] | null>} the branches; null if another opening has overtaken this one
+   */
+  async open(setup, lists) {
+    const opening = (this.opening = {});
+    const answers = await this.#busy(Promise.all(lists.map((moves) => this.engine({ ...setup, moves }))));
+    if (this.opening !== opening) return null;
+    const refused = answers.find((answer) => answer.refused)?.refused;
+    if (answers.some(({ beats }) => beats.length === 0)) throw new Error(refused);
+    if (refused) this.onProblem(refused);
+    this.setup = setup;
+    this.branches = new Branches();
+    this.stage.picture.opened = null;
+    return answers.map(({ beats }) => this.branches.add(beats));
+  }
+
+  show(branch, index, { plays = false, travels = false } = {}) {
+    this.branches.current = branch;
+    this.player.open(this.#beats(), { index, plays, grows: !isWhole(branch), travels });
+    if (!isWhole(branch)) setTimeout(() => this.#lookAhead(branch), LOOK_AHEAD_MS);
+  }
+
+  /** The beats of the current branch as the stage plays them. */
+  #beats() {
+    const { beats } = this.branches.current;
+    const scenes = dressed(beats.map(({ scene }) => scene));
+    const canAdd = !beats[0].offers && beats[0].scene.clusters.flatMap(({ owns }) => owns).length > 1;
+    return this.tell(beats.map((beat, index) => ({ ...beat, kind: "sandbox", scene: { ...scenes[index], canAdd } })));
+  }
+
+  /** Mark the thing that offers `move`, until the next beat. */
+  point(move) {
+    this.stage.picture.show(pointedAt(this.player.beats[this.player.index].scene, move));
+  }
+
+  offer(kind, id, element) {
+    this.player.play(false);
+    // While messages land, the picture still has things of the beat before.
+    if (this.stage.picture.settle() && !element.isConnected) return;
+    const offers = offersOn(this.beat, kind, id, Boolean(this.setup.rule));
+    if (offers.length > 0) this.menu.open(offers, element);
+  }
+
+  #offerTransfer(element) {
+    this.player.play(false);
+    this.form.open(this.beat.scene, element);
+  }
+
+  /** Make a move at the beat that is shown. Moves that come faster than their answers are made in turn. */
+  make(move) {
+    this.making = Promise.resolve(this.making)
+      .then(() => this.#make(move))
+      .catch((error) => this.onProblem(`The move was not made: ${error.message}`));
+    return this.making;
+  }
+
+  async #make(move) {
+    const { branches, player } = this;
+    const [{ index }, { current }] = [player, branches];
+    player.play(false);
+    const known = branches.find(index, move);
+    if (known) return this.show(known, index + 1, { travels: true });
+    const moves = [...movesOf(this.path, true), move];
+    const { beats, refused } = await this.#busy(this.engine({ ...this.setup, moves, first: index + 1, ahead: 0 }));
+    if (this.branches !== branches) return undefined;
+    if (refused) return this.onProblem(refused);
+    // Play may have been pressed since the move was chosen.
+    const plays = player.isPlaying;
+    branches.current = current;
+    branches.fork(index, beats);
+    return this.show(branches.current, index + 1, { travels: true, plays });
+  }
+
+  async #lookAhead(branch) {
+    if (branch !== this.branches.current || branch.isAsked) return;
+    branch.isAsked = true;
+    try {
+      const { beats, refused } = await this.engine({
+        ...this.setup,
+        moves: movesOf(pathOf(branch.beats), true),
+        first: branch.beats.length,
+      });
+      branch.beats = [...branch.beats, ...beats];
+      if (refused) branch.beats.push({ ...branch.beats.pop(), end: "limit", note: refused });
+    } catch (error) {
+      branch.isAsked = false;
+      this.player.play(false);
+      this.onProblem(`What follows is not known: ${error.message}`);
+      return;
+    }
+    if (branch !== this.branches.current) return;
+    this.player.extend(this.#beats(), false);
+    this.#showPlace();
+  }
+
+  async #busy(promise) {
+    attribute(this.root, "aria-busy", "true");
+    try {
+      return await promise;
+    } finally {
+      attribute(this.root, "aria-busy", null);
+    }
+  }
+
+  #onBeat() {
+    const { current } = this.branches;
+    current.seen = Math.max(current.seen, this.player.index);
+    attribute(this.root, "data-end", this.beat.end ?? null);
+    this.menu.close();
+    this.#showPlace();
+    this.dispatchEvent(new Event("beat"));
+  }
+
+  #showPlace() {
+    this.timeLine.show(this.branches, this.player.index);
+  }
+}
+
+/** A board has no beats but its moves. */
+const isWhole = ({ beats }) => Boolean(beats.at(-1).end || beats.at(-1).offers);

@@ -1,0 +1,166 @@
+/** The time line of a sandbox: the visitor's deeds, a fork wherever they went back and did otherwise, and how each branch ends. */
+
+import { attribute, svg } from "../dom.js";
+import { classes, group, mark, round, widthOf, words } from "../stage/marks.js";
+import { patch } from "../stage/patch.js";
+import { PASS, forkOf, pathOf } from "./branches.js";
+
+const FONT = 13;
+const ROW = 34;
+const TOP = 14;
+const LEFT = 12;
+/** The width of a beat that is no deed. */
+const BEAT = { least: 4, most: 34 };
+const HARMFUL = /^(kill|wipe|isolate|cut|drop|stall)| crash$/;
+const NODE_DEEDS = {
+  isolate: "cut off",
+  connect: "reconnect",
+  stand: "timer",
+  unstall: "disk of",
+  retry: "again to",
+  wait: "10 s at",
+};
+
+export function deedOf({ move, scene }) {
+  const [verb, first, second] = move.split(" ");
+  if (["pay", "read", "peek"].includes(verb))
+    return `${verb === "pay" ? "send" : "read"} ${scene.requests?.at(-1)?.tx ?? ""}`.trim();
+  if (verb === "move" || ["cut", "slow", "mend"].includes(verb)) return `${verb} ${first.replace("-", "–")}`;
+  if (/^\d+$/.test(first)) return `${NODE_DEEDS[verb] ?? verb} n${first}`;
+  if (!/^\d+-\d+$/.test(first)) return move;
+  const kind = second.replace(/^(Tx|Move)(.*)/, (_, __, word) =>
+    word === "Prepare" ? "can commit?" : word.toLowerCase(),
+  );
+  return verb === "deliver" ? `${kind}→n${first.split("-")[1]}` : `${verb} ${kind}`;
+}
+
+/** Each branch with its row, the beat at which it leaves an earlier one, and the x of every beat. */
+function layOut(branches, width) {
+  const rows = branches.map((branch, row) => {
+    const path = pathOf(branch.beats);
+    const forks = branches.slice(0, row).map(({ beats }) => forkOf(path, pathOf(beats)));
+    const fork = Math.max(0, ...forks);
+    const labels = branch.beats.map((beat) => (beat.move ? deedOf(beat) : ""));
+    const end = branch.seen >= path.length ? (branch.beats.at(-1).end ?? "") : "";
+    return { branch, row, fork, parent: forks.indexOf(fork), path, labels, end };
+  });
+  const half = (label) => (label ? widthOf(label, FONT) / 2 + 4 : 0);
+  const xsOf = ({ labels }, beat) =>
+    labels.reduce((xs, label, index) => {
+      const before = labels.findLastIndex((other, place) => other && place < index);
+      const clear = half(label) + (before < 0 ? 2 : xs[before] + half(labels[before]));
+      return [...xs, index === 0 ? LEFT : Math.max(xs.at(-1) + (label ? Math.max(beat, 22) : beat), label ? clear : 0)];
+    }, []);
+  const rightOf = (row, beat) =>
+    xsOf(row, beat).at(-1) + Math.max(90, widthOf(row.branch.beats.at(-1).end ?? "", 14) + 20);
+  let beat = BEAT.most;
+  while (beat > BEAT.least && rows.some((row) => rightOf(row, beat) > width)) beat -= 2;
+  return {
+    rows: rows.map((row) => ({ ...row, y: TOP + ROW * row.row, xs: xsOf(row, beat) })),
+    width: Math.max(width, ...rows.map((row) => rightOf(row, beat))),
+  };
+}
+
+/** The line of a row from its fork up to its beat `last`. */
+function lineOf({ xs, y, fork, parent }, rows, last) {
+  const [from, to] = [xs[fork], xs[last]];
+  if (parent < 0) return `M${round(from)} ${y}H${round(to)}`;
+  const bend = Math.min(xs[fork + 1] ?? from, from + 34);
+  return `M${round(from)} ${rows[parent].y}C${round((from + bend) / 2)} ${rows[parent].y} ${round(from + 4)} ${y} ${round(bend)} ${y}H${round(Math.max(bend, to))}`;
+}
+
+export class TimeLine {
+  /** @param {(branch: object, index: number) => void} onPick */
+  constructor(root, onPick) {
+    this.root = root;
+    this.svg = root.appendChild(svg("svg", { role: "group", "aria-label": "Your moves, and where they lead" }));
+    const pickStop = ({ row, index }) => onPick(this.rows[row].branch, Number(index));
+    this.svg.addEventListener("click", (event) =>
+      pickStop(event.target.closest("[data-stop]")?.dataset ?? this.#nearest(event)),
+    );
+    this.svg.addEventListener("keydown", ({ key, target }) => key === "Enter" && pickStop(target.dataset));
+    new ResizeObserver(() => this.branches && this.show(this.branches, this.index)).observe(root);
+  }
+
+  #nearest({ clientX, clientY }) {
+    const { x, y } = new DOMPoint(clientX, clientY).matrixTransform(this.svg.getScreenCTM().inverse());
+    const stops = this.rows.flatMap((row) =>
+      row.xs
+        .map((its, index) => ({ row: row.row, index, distance: Math.hypot(its - x, 2 * (row.y + 6 - y)) }))
+        .slice(row.parent < 0 ? 0 : row.fork + 1),
+    );
+    return stops.reduce((best, stop) => (stop.distance < best.distance ? stop : best));
+  }
+
+  show(branches, index) {
+    Object.assign(this, { branches, index });
+    const scale = parseFloat(getComputedStyle(this.root).fontSize) / 15;
+    const { rows, width } = layOut(branches.all, Math.floor(this.root.clientWidth / scale));
+    this.rows = rows;
+    const height = rows.length * ROW + 4;
+    for (const [name, value] of Object.entries({
+      viewBox: `0 0 ${round(width)} ${height}`,
+      width: Math.floor(width * scale),
+      height: Math.floor(height * scale),
+    }))
+      attribute(this.svg, name, value);
+    const current = rows.find(({ branch }) => branch === branches.current);
+    // How far the way to this beat runs along each row.
+    const reached = rows.map((row) => Math.min(index, forkOf(row.path, current.path)));
+    const holder = rows.find((row) => reached[row.row] === index);
+    const here = { x: holder.xs[index], y: holder.y };
+    patch(this.svg, [
+      ...rows
+        .toReversed()
+        .map((row) => mark("path", `line ${row.row}`, { class: "line", d: lineOf(row, rows, row.xs.length - 1) })),
+      ...rows
+        .filter((row) => reached[row.row] > row.fork)
+        .map((row) =>
+          mark("path", `past ${row.row}`, { class: "line is-past", d: lineOf(row, rows, reached[row.row]) }),
+        ),
+      ...rows.flatMap((row) => stopsOf(row, reached[row.row])),
+      group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 })),
+    ]);
+    this.root.scrollTo(here.x * scale - this.root.clientWidth / 2, (here.y + 6) * scale - this.root.clientHeight / 2);
+  }
+}
+
+function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
+  const stop = (index, name, states, ...parts) =>
+    group(
+      `stop ${row} ${index} ${name}`,
+      { x: xs[index], y },
+      {
+        class: classes("stop", { ...states, "is-past": index <= reached }),
+        role: "button",
+        tabindex: 0,
+        "data-stop": "",
+        "data-row": row,
+        "data-index": index,
+        "aria-label": name,
+      },
+      mark("circle", "dot", { r: 5.5 }),
+      ...parts,
+    );
+  const deeds = path.map(
+    (move, index) =>
+      index >= fork &&
+      move !== PASS &&
+      stop(
+        index + 1,
+        labels[index + 1],
+        { "is-harmful": HARMFUL.test(move) },
+        words("label", 0, 19, labels[index + 1], "centred", FONT),
+      ),
+  );
+  const ending =
+    end &&
+    path.length > 0 &&
+    stop(
+      path.length,
+      `End: ${end}`,
+      { "is-end": true, "is-harmful": end === "broken" },
+      words("label", 14, 5, end, "", 14),
+    );
+  return [...deeds, ending].filter(Boolean);
+}

@@ -1,0 +1,162 @@
+/** The cards of accounts, with their locks and those who wait for them, and the cards of requests. */
+
+import { count } from "../../format.js";
+import { CARD } from "../layout.js";
+import { badge, box, classes, curve, flag, group, mark, shortened, sizeFor, tintOf, widthOf, words } from "../marks.js";
+import { wayOf } from "../ways.js";
+
+const WAITERS_MAX = 3;
+const LOCK_WIDTH = 30;
+
+export const accountsOf = ({ accounts = [] }, { cards = [] }, { pick, layout }) =>
+  accounts
+    .slice(0, cards.length)
+    .map((account, index) => (layout.isMiniature ? emblemOf : accountOf)(account, cards[index], pick));
+
+/** In a miniature, an account is only its lock and its first waiter, or its tag. */
+const emblemOf = ({ locked, holder, tag, waiters = [] }, place) =>
+  group(
+    "emblem",
+    place,
+    { "data-tint": tintOf(holder) },
+    locked ? lockOf(holder, { x: 0, y: 0 }) : words("tag", 0, -12, tag, "centred strong", 15),
+    waiters.slice(0, 1).map(({ tx }) => badge("waiter", { x: 0, y: 38 }, tx, 13)),
+  );
+
+function amountOf({ text, balance, was }) {
+  if (text) return text;
+  if (balance === undefined) return "?";
+  return was === undefined ? count(balance) : `${count(was)} → ${count(balance)}`;
+}
+
+function titleOf({ id, name, locked, tag, holder, balance, text, was }) {
+  const what = name ?? `Account ${id}`;
+  if (tag) return `${what}: ${tag}`;
+  if (locked)
+    return `${what}, locked${holder ? ` by ${holder}` : ""} until the decision. An abort takes it back to ${was === undefined ? "its undo record" : count(was)}.`;
+  return balance === undefined && !text
+    ? `${what}. Its balance was not recorded.`
+    : `${what}: ${text ?? count(balance)}`;
+}
+
+function accountOf(account, place, pick) {
+  const { id, name, locked, holder, tone, tag, isAbsent, isNew, waiters = [] } = account;
+  const amount = amountOf(account);
+  const states = { "is-locked": locked, "is-bad": tone, "is-absent": isAbsent, "is-batch": tag, "is-new": isNew };
+  const attributes = {
+    class: classes("card", states),
+    "data-account": id,
+    "data-locked": flag(locked),
+    "data-tint": tintOf(holder),
+  };
+  return group(
+    `account ${id}`,
+    place,
+    { ...attributes, ...pick(isAbsent ? "" : "account", id, titleOf(account)) },
+    waiters.length > 0 && queueOf(waiters.slice(0, WAITERS_MAX)),
+    box("box", 0, 0, CARD.width, CARD.height, 10),
+    words("name", 11, 20, name ?? `account ${id}`, "note", 13),
+    words("amount", 11, 48, amount, "amount", sizeFor(amount, CARD.width - 18 - (locked ? LOCK_WIDTH - 8 : 0), 23)),
+    tag && tagOf(tag, amount),
+    locked && lockOf(holder, { x: CARD.width - 6, y: 12 }),
+  );
+}
+
+function tagOf(tag, amount) {
+  const width = widthOf(tag, 14);
+  const isCrowded = widthOf(amount, 23) + width > CARD.width - 28;
+  return group(
+    "tag",
+    { x: CARD.width - width - 10, y: CARD.height - (isCrowded ? 8 : 16) },
+    { class: "card-tag" },
+    box("box", 0, 0, width + 16, 23, 4),
+    words("text", 8, 16.5, tag, "", 14),
+  );
+}
+
+/** The holder's letter is written on the lock. */
+const lockOf = (holder, place) =>
+  group(
+    "lock",
+    place,
+    { class: "padlock" },
+    mark("path", "bow", { d: "M-7.500 -3v-5a7.500 7.500 0 0 1 15 0v5" }),
+    box("body", -13, -4, 26, 23, 4),
+    words("holder", 0, 13.5, holder, "centred", 16),
+  );
+
+function queueOf(waiters) {
+  const y = CARD.height + 23;
+  const givesWay = waiters.at(-1).does === "gives way";
+  return mark(
+    "g",
+    "queue",
+    { class: classes("queue", { "gives-way": givesWay }), "data-waiters": waiters.map(({ tx }) => tx).join("") },
+    mark("path", "string", { d: `M24 ${CARD.height}V${y}H${24 + 30 * (waiters.length - 1)}` }),
+    waiters.map(({ tx }, index) => badge(tx, { x: 24 + 30 * index, y }, tx, 13)),
+    words(
+      "does",
+      13 + 30 * waiters.length,
+      y + 5.5,
+      waiters.length > 1 && !givesWay ? "wait" : waiters.at(-1).does,
+      classes("strong halo", { "is-bad": givesWay }),
+      16,
+    ),
+  );
+}
+
+export function requestsOf({ scene, layout, pick }) {
+  const shown = (scene.requests ?? []).filter(({ tx }) => layout.requests.has(tx));
+  return [
+    ...shown
+      .filter(({ node }) => node && !layout.isPhone)
+      .map(({ tx, node }) =>
+        mark("path", `line ${tx}`, { class: "client-line", d: curve(wayOf(layout, "client", node, tx)) }),
+      ),
+    ...shown.map((request) => requestOf(request, layout.requests.get(request.tx))),
+    layout.adder && adderOf(layout.adder, pick),
+  ];
+}
+
+function requestOf({ tx, text, state, outcome, tone }, place) {
+  const { width, height } = place;
+  const left = width < 170 ? 36 : 46;
+  const room = width - left - 8;
+  const size = sizeFor(text, room, 19);
+  const attributes = {
+    class: classes("card request", { "is-bad": tone }),
+    "data-tint": tintOf(tx),
+    "data-request": tx,
+    "data-outcome-shown": outcome,
+  };
+  return group(
+    tx,
+    place,
+    { ...attributes, title: [`${tx}: ${text}`, state].filter(Boolean).join(", ") },
+    box("box", 1, 0, width - 2, height, 12),
+    badge("badge", { x: left / 2 + 1, y: height / 2 }, tx, width < 170 ? 11 : 14),
+    words("text", left, state ? 24 : 34, shortened(text, room + 12, size), "amount", size),
+    state &&
+      words(
+        "state",
+        left,
+        44,
+        shortened(state, room + 14, sizeFor(state, room, 15)),
+        "outcome",
+        sizeFor(state, room, 15),
+      ),
+  );
+}
+
+function adderOf(place, pick) {
+  const { width, height } = place;
+  const isFirst = width > 2 * height;
+  return group(
+    "adder",
+    place,
+    { class: "card adder", ...pick("adder", "", "Send a transfer") },
+    box("box", 1, 0, width - 2, height, 12),
+    mark("path", "plus", { d: `M${isFirst ? 18 : width / 2 - 8} ${height / 2}h16m-8 -8v16` }),
+    isFirst && words("text", 48, height / 2 + 6.5, "Send a transfer", "strong", 19),
+  );
+}

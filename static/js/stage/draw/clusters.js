@@ -1,0 +1,55 @@
+/** A cluster's ground, with its name and its logs. */
+
+import { count } from "../../format.js";
+import { box, classes, group, words } from "../marks.js";
+import { logOf } from "./logs.js";
+
+export function panelOf(cluster, panel, context) {
+  const { layout, pick } = context;
+  const name = cluster.name ?? `Cluster ${cluster.id}`;
+  const opens = openerOf(cluster.id, name, panel, context);
+  return [
+    group(
+      "ground",
+      panel,
+      { ...opens, class: classes("ground", { "is-active": isActive(cluster, panel, context) }) },
+      box("box", 0, 0, panel.width, panel.height, panel.isOpen ? 16 : 12),
+      !layout.isMiniature && (panel.isOpen ? headOf(name, cluster, layout) : foldedName(name, cluster, panel)),
+    ),
+    panel.isRow && layout.lane > 0 && accountLine(cluster.accounts?.[0], panel),
+    panel.isOpen && panel.log.slots.length > 0 && logOf(cluster, panel.log, pick),
+  ];
+}
+
+/** In the sandbox, a click beside a node must not change the picture, unless clusters are folded. */
+function openerOf(id, name, { isOpen }, { scene, layout, pick }) {
+  if (scene.clusters.length === 1 || (scene.isByHand && layout.isAllOpen)) return {};
+  return pick("cluster", id, `${name}: ${isOpen && !layout.isAllOpen ? "back to all" : "open"}`);
+}
+
+const isActive = ({ id }, { isOpen }, { scene, layout }) =>
+  isOpen && scene.open?.length > 1 && scene.active === id && !layout.isPhone;
+
+const headOf = (name, { id, note, tone }, { chosen }) => [
+  words("name", 16, 30, name, "cluster-name", 19),
+  words("note", 16, 49, note || (chosen === id && "‹ all clusters"), classes("note", { "is-bad": tone }), 14),
+];
+
+const foldedName = (name, { id }, { isRow, width, height }) =>
+  isRow
+    ? words("name", 16, height / 2 + 6, name, "cluster-name", 16)
+    : words("name", width / 2, 32, id, "cluster-name centred", 19);
+
+/** A folded cluster's account, in two lines at the end of its row. */
+function accountLine(account, { x, y, width, height }) {
+  if (!account) return null;
+  const { id, name, tag, text, balance, locked, tone } = account;
+  const amount = tag ?? text ?? `${balance === undefined ? "?" : count(balance)}${locked ? ", locked" : ""}`;
+  return group(
+    "account",
+    { x: x + width - 8, y: y + height / 2 },
+    {},
+    words("name", 0, -4, (!tone && name?.split(":")[0]) || `account ${id}`, "ended note", 13),
+    words("amount", 0, 14, amount, classes("ended strong", { "arc-label": locked, "is-bad": tone }), 15),
+  );
+}

@@ -1,0 +1,146 @@
+/**
+ * Where messages rest on their ways: halfway if there is room, and one above the other if they share a link. A message
+ * that is quiet, or a copy for which there is no room, is only a dot.
+ */
+
+import { overlap } from "../layout.js";
+import { widthOf } from "../marks.js";
+import { pointOn, wayOf } from "../ways.js";
+import { linkNoteOf, pairsOf } from "./links.js";
+import { noteOf } from "./nodes.js";
+
+export const PILL_HEIGHT = 27;
+export const CARGO_HEIGHT = 25;
+export const BADGE_WIDTH = 22;
+const DOT = 15;
+const QUIET_DOT = 10;
+const STACK_MAX = 4;
+/** The area of other things that a pill may cover. */
+const COVERED_MAX = 90;
+
+const linkOf = ({ from, to, tx, look }) => [...[from, to].sort(), look === "client" ? tx : ""].join();
+const heightOf = ({ cargo }) => PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5);
+const total = (stack) => stack.reduce((sum, message) => sum + heightOf(message), 0);
+export const cargoWidth = ({ text, tx }, font) => widthOf(text, font) + 18 + (tx ? BADGE_WIDTH : 0);
+
+/** The messages of a scene, each with its `way`, its `share` of that way, its `place` and its size. */
+export function restingMessages(scene, layout) {
+  const messages = (scene.messages ?? [])
+    .filter((message) => isInSight(message, layout))
+    .map((message) => sized(message, scene, layout));
+  const taken = [
+    ...obstaclesOf(scene, layout),
+    ...messages.filter(({ isDot }) => !isDot).map(({ way }) => ({ ...pointOn(way, 0.97), width: 18, height: 18 })),
+  ];
+  const lengthOf = ({ way, cargo }) =>
+    Math.hypot(way[3].x - way[0].x, way[3].y - way[0].y) + (cargo.length > 0 ? 1e4 : 0);
+  const written = new Set();
+  // Of several copies between clusters, the one that will arrive gets the words.
+  for (const message of messages.toSorted(
+    (a, b) => (a.look === "twopc" ? a.lost - b.lost : 0) || lengthOf(b) - lengthOf(a),
+  )) {
+    if (message.place || message.isDot) continue;
+    const stack = messages.filter((other) => linkOf(other) === linkOf(message) && !other.isDot);
+    for (const surplus of stack.splice(0, stack.length - STACK_MAX)) surplus.isDot = true;
+    placeStack(stack, { taken, written, layout });
+  }
+  for (const message of messages.filter(({ isDot }) => isDot)) placeDot(message, taken);
+  return messages;
+}
+
+function isInSight({ from, to, look, tx }, { nodes, requests }) {
+  if (look === "client") return requests.has(tx);
+  return look === "twopc" || nodes.get(from).panel.isOpen || nodes.get(to).panel.isOpen;
+}
+
+function obstaclesOf(scene, layout) {
+  const open = scene.clusters.filter(({ id }) => layout.panels.get(id).isOpen);
+  return [
+    ...layout.obstacles,
+    ...open.flatMap(({ nodes }) => nodes.map((node) => noteOf(node, layout))),
+    ...open.flatMap(({ nodes }) => pairsOf(nodes).map(([a, b]) => linkNoteOf(a, b, scene, layout))),
+  ].filter(Boolean);
+}
+
+function sized(message, scene, layout) {
+  const { from, to, look = "ask", cargo = [], tx } = message;
+  const home = layout.nodes.get(from === "client" ? to : from);
+  const isLocal = look !== "twopc" && look !== "client";
+  const isCrowded = isLocal && home.cluster.nodes.length > 3;
+  const label = (isLocal && home.panel.width < (isCrowded ? 700 : 480) && message.short) || message.label;
+  const font = home.r > 40 || look === "twopc" ? 16 : 14;
+  const hasBadge = Boolean(tx) && look !== "client";
+  const width = widthOf(label, font) + 22 + (hasBadge ? BADGE_WIDTH - 3 : 0);
+  const resting = {
+    ...message,
+    look,
+    cargo,
+    home,
+    isLocal,
+    isCrowded,
+    label,
+    font,
+    width,
+    hasBadge,
+    lost: Boolean(message.lost),
+  };
+  return { ...resting, isDot: isDot(resting, scene, layout), way: wayOf(layout, from, to, tx) };
+}
+
+function isDot({ isQuiet, isOld, isHeld, isCrowded, home, to }, { isByHand }, layout) {
+  if (isQuiet || isHeld) return !isHeld;
+  if (isOld) return isCrowded || (home.panel.width < 440 && !isByHand);
+  return isCrowded && layout.nodes.get(to).cluster.nodes.some(({ id, state }) => id === to && state === "down");
+}
+
+/** Where a way crosses the lane above a phone's open cluster; otherwise its middle. */
+function shareInLane(way, { lane, panels }) {
+  if (!lane) return 0.5;
+  const y = [...panels.values()].find(({ isOpen }) => isOpen).y - lane / 2 - 3;
+  const distance = (share) => Math.abs(pointOn(way, share).y - y);
+  return Array.from({ length: 49 }, (_, index) => (index + 1) / 50).reduce((best, share) =>
+    distance(share) < distance(best) ? share : best,
+  );
+}
+
+/** The place on a way, near `wanted`, at which a box of this size covers the least of what is `taken`, and how much. */
+function freeShare(way, wanted, size, taken) {
+  const places = [wanted, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8].map((share) => ({
+    share,
+    covered: overlap({ ...pointOn(way, share), ...size }, taken),
+  }));
+  const cost = ({ share, covered }) => covered + 300 * Math.abs(share - wanted);
+  return places.reduce((best, place) => (cost(place) < cost(best) ? place : best));
+}
+
+function placeStack(stack, { taken, written, layout }) {
+  const [first] = stack;
+  const widths = stack.flatMap(({ width, cargo, font }) => [width, ...cargo.map((value) => cargoWidth(value, font))]);
+  const size = { width: Math.max(...widths) + 6, height: total(stack) };
+  // What hangs on a single pill is above the link.
+  const rise = stack.length === 1 ? (size.height - PILL_HEIGHT - 3) / 2 : 0;
+  const raised = first.way.map(({ x, y }) => ({ x, y: y - rise }));
+  const { share, covered } = freeShare(raised, first.isLocal ? 0.5 : shareInLane(first.way, layout), size, taken);
+  const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
+    JSON.stringify([home.cluster.id, label, cargo, tx, isLocal && lost]);
+  const isCopy = stack.every((message) => written.has(wordsOf(message)) && !message.isHeld);
+  if (isCopy && (first.look === "twopc" || (first.isCrowded && covered > COVERED_MAX))) {
+    for (const message of stack) message.isDot = true;
+    return;
+  }
+  const middle = pointOn(raised, share);
+  const x = Math.max(size.width / 2, Math.min(layout.width - size.width / 2, middle.x));
+  for (const [index, message] of stack.entries()) {
+    message.share = message.from === first.from ? share : 1 - share;
+    message.place = { x, y: middle.y - size.height / 2 + total(stack.slice(0, index + 1)) - (PILL_HEIGHT + 3) / 2 };
+    written.add(wordsOf(message));
+  }
+  taken.push({ x, y: middle.y, ...size });
+}
+
+function placeDot(message, taken) {
+  const width = message.isQuiet ? QUIET_DOT : DOT;
+  const { share } = freeShare(message.way, message.isOld ? 0.7 : 0.5, { width: width + 4, height: width + 4 }, taken);
+  Object.assign(message, { share, place: pointOn(message.way, share), cargo: [], width });
+  taken.push({ ...message.place, width, height: width });
+}

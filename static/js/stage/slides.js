@@ -1,0 +1,162 @@
+/** Beats for a lecture: as a PDF with a page for each, through the browser's print; one beat as SVG or PNG; or all as a web page. */
+
+import { attribute, find, findAll, make, svg } from "../dom.js";
+import { toast } from "../parts/toasts.js";
+import { drawingOf } from "./drawing.js";
+import { downloadImage } from "./image.js";
+import { box, group, mark, widthOf, words } from "./marks.js";
+import { patch } from "./patch.js";
+import { fileNameOf, save, titleOf } from "./save.js";
+
+const SLIDE = { width: 1280, height: 720, margin: 24, caption: 124, font: 28 };
+
+let styled = null;
+
+const loadStyles = () =>
+  new Promise((resolve, reject) => {
+    const link = make("link", { rel: "stylesheet", href: new URL("../../css/slides.css", import.meta.url) });
+    link.addEventListener("load", resolve);
+    link.addEventListener("error", () => {
+      styled = null;
+      reject(new Error("the site cannot be reached"));
+    });
+    document.head.append(link);
+  });
+
+function linesOf(text) {
+  const lines = [];
+  for (const word of text.split(" ")) {
+    if (lines.length > 0 && widthOf(`${lines.at(-1)} ${word}`, SLIDE.font) < SLIDE.width + SLIDE.margin)
+      lines.push(`${lines.pop()} ${word}`);
+    else lines.push(word);
+  }
+  return lines;
+}
+
+/** The same picture as on the stage, above its sentence. */
+function slideOf({ scene, caption, note }, title) {
+  const { width, height, margin, font } = SLIDE;
+  const top = height - SLIDE.caption;
+  const lines = linesOf(caption);
+  const slide = svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": caption });
+  patch(
+    slide,
+    [
+      box("page", 0, 0, width, height, 0, "slide-page"),
+      box("foot", 0, top, width, SLIDE.caption, 0, "slide-foot"),
+      group(
+        "picture",
+        { x: margin, y: margin },
+        {},
+        drawingOf({ ...scene, canAdd: false }, width - 2 * margin, top - 1.6 * margin),
+      ),
+      words("title", width - margin, margin + 24, title, "ended strong note", 20),
+      mark(
+        "g",
+        "caption",
+        { class: "slide-caption" },
+        lines.map((line, index) =>
+          words(index, margin + 4, top + 72 + (index - (lines.length - 1) / 2) * 36, line, "", font),
+        ),
+      ),
+      words("note", width - margin, height - 10, note, "ended note", 14),
+    ].filter(Boolean),
+  );
+  return make("div", { class: "stage-picture slide" }, slide);
+}
+
+function button(label, onClick, attributes = {}) {
+  const element = make("button", { type: "button", class: "button", ...attributes }, label);
+  element.addEventListener("click", async () => {
+    try {
+      await onClick();
+    } catch (error) {
+      toast(`Not saved: ${error.message}`, "bad");
+    }
+  });
+  return element;
+}
+
+function itemOf(beat, index, title) {
+  const slide = slideOf(beat, title);
+  const name = `${fileNameOf(title)}-${index + 1}`;
+  const image = (format) =>
+    button(format.toUpperCase(), () => downloadImage(find("svg", slide), name, format), {
+      class: "button button-s button-quiet",
+      "aria-label": `Beat ${index + 1} as ${format.toUpperCase()}`,
+    });
+  return make(
+    "li",
+    {},
+    make("label", {}, slide, make("input", { type: "checkbox", checked: "", "aria-label": `Beat ${index + 1}` })),
+    make("span", {}, index + 1),
+    image("svg"),
+    image("png"),
+  );
+}
+
+/** Offer the beats of a stage's `player`. Without a `given` title, they are named after what they follow. */
+export async function openSlides(root, { beats, index }, given = "") {
+  await (styled ??= loadStyles());
+  const title = given || titleOf(beats);
+  const list = make("ol", { class: "slides-list" }, ...beats.map((beat, place) => itemOf(beat, place, title)));
+  const boxes = findAll("input", list);
+  const chosen = () => beats.filter((_, place) => boxes[place].checked);
+  const savers = [
+    button("Web page", () => save(root, chosen(), "./standalone.js", [], title)),
+    button("PDF", () => print(), { class: "button button-main", autofocus: "" }),
+  ];
+  const all = make("input", { type: "checkbox", checked: "" });
+  const dialog = make(
+    "dialog",
+    { class: "slides", "aria-label": "Save as slides" },
+    make(
+      "header",
+      {},
+      make("h2", {}, "Save as slides"),
+      make("label", {}, all, " All"),
+      ...savers,
+      button("Close", () => dialog.close()),
+    ),
+    list,
+  );
+  dialog.addEventListener("change", ({ target }) => {
+    for (const other of target === all ? boxes : []) other.checked = all.checked;
+    all.checked = chosen().length === beats.length;
+    for (const saver of savers) saver.disabled = chosen().length === 0;
+  });
+  const listening = new AbortController();
+  printWith(() => chosen().map((beat) => slideOf(beat, title)), title, listening.signal);
+  dialog.addEventListener("close", () => {
+    listening.abort();
+    dialog.remove();
+  });
+  document.body.append(dialog);
+  dialog.showModal();
+  list.children[index].scrollIntoView({ block: "nearest" });
+}
+
+/** Until `signal`, printing prints these slides in place of the page. The browser names the PDF after the page's title. */
+function printWith(slides, title, signal) {
+  const deck = make("div", { class: "slide-deck" });
+  const pageTitle = document.title;
+  addEventListener(
+    "beforeprint",
+    () => {
+      deck.replaceChildren(...slides());
+      document.body.append(deck);
+      document.title = title;
+      attribute(document.documentElement, "data-printing", "");
+    },
+    { signal },
+  );
+  addEventListener(
+    "afterprint",
+    () => {
+      deck.remove();
+      document.title = pageTitle;
+      attribute(document.documentElement, "data-printing", null);
+    },
+    { signal },
+  );
+}

@@ -1,0 +1,172 @@
+/**
+ * The cards in a beat of a real bank: the request that is followed, its rivals for a lock, and their accounts. The one
+ * that is followed is A.
+ */
+
+import { count } from "../format.js";
+import { inWords } from "../words.js";
+
+export const SUBJECT = "A";
+/** How a batch's card looks in each state: the word on it, and whether the cluster owns the accounts. */
+const BATCH_LOOKS = {
+  frozen: ["frozen", true],
+  "rolled back": ["kept", true],
+  flipped: ["given up", false],
+  reserved: ["reserved", false],
+  copied: ["copy", false],
+  active: ["owner", true],
+  dropped: ["dropped", false],
+};
+
+export const accountsText = ({ accounts }) =>
+  accounts.length > 3
+    ? `${accounts.length} accounts`
+    : `account${accounts.length === 1 ? "" : "s"} ${accounts.join(", ")}`.trim();
+
+/** Undefined for a stranger. */
+export function letterOf({ request, rivals }, tx) {
+  if (tx && tx === request?.tx) return SUBJECT;
+  const index = rivals.findIndex((rival) => rival.tx === tx);
+  return index < 0 ? undefined : String.fromCharCode(SUBJECT.charCodeAt(0) + 1 + index);
+}
+
+function requestText(request) {
+  const { from, to, amt, legs, bulk, read } = request;
+  if (bulk) return `${count(bulk)} transfer${bulk > 1 ? "s" : ""}`;
+  if (read) return accountsText(request);
+  return legs?.length > 4 ? `${count(amt)} among ${legs.length / 2} accounts` : `${from} pays ${count(amt)} to ${to}`;
+}
+
+/** A bulk that has run may hold transfers that aborted. */
+const outcomeOf = (event, { request }) =>
+  request.bulk && event?.outcome === "committed" ? "answered" : event?.outcome;
+
+export function requestsOf(past, { story, world, done }) {
+  const { request, rivals, batch } = story;
+  const latest = past.findLast(({ k }) => /^(tx|read)\.(submit|ask|reply)$/.test(k));
+  if (!request || (batch && !latest)) return [];
+  const outcome = outcomeOf(latest, story);
+  const why = outcome && latest.why ? `: ${inWords(latest.why)}` : "";
+  const state = outcome ? outcome + why : request.read ? `${request.level} read` : "no answer yet";
+  const own = {
+    tx: SUBJECT,
+    text: requestText(request),
+    state,
+    outcome,
+    node: world.nodes[latest?.n]?.up === "up" ? latest.n : undefined,
+  };
+  return [own, ...rivals.filter(({ events }) => done.has(events[0])).map((rival) => rivalCard(rival, story, done))];
+}
+
+function rivalCard({ tx, events }, story, done) {
+  const request = events.find(({ k }) => k === "tx.submit");
+  const outcome = events.findLast((event) => event.k === "tx.apply" && done.has(event))?.outcome;
+  return {
+    tx: letterOf(story, tx),
+    text: request ? requestText(request) : "another transfer",
+    state: outcome,
+    outcome,
+  };
+}
+
+export function clientMessages({ kind, head, story }) {
+  const trip = { id: `m${head.q}`, type: kind, look: "client", tx: SUBJECT };
+  if (kind === "request")
+    return [{ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" }];
+  return kind === "reply"
+    ? [{ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcomeOf(head, story) }]
+    : [];
+}
+
+/** @param {object[]} past the events of the subject that have happened in this cluster */
+export function accountsOf(cluster, past, moment) {
+  const { story, kind, head } = moment;
+  if (story.batch) return batchCards(cluster, moment);
+  if (story.request?.bulk) return bulkCards(past, story);
+  const isApplying = cluster.id === moment.cluster && kind === "applied";
+  return story.accounts
+    .filter((account) => account.cluster === cluster.id)
+    .map((account) => accountOf(account, cluster, moment))
+    .map((card) => ({ ...card, ...lockOf(card, cluster, moment), isNew: isApplying && card.slot >= head.s }));
+}
+
+/** What the replica that is furthest ahead has under `id` in its `accounts` or `batches`. */
+const newestOf = (cluster, world, things, id) =>
+  cluster.nodes
+    .map((node) => ({ at: node.id, ...world.nodes[node.id][things][id] }))
+    .filter(({ slot }) => slot)
+    .sort((a, b) => a.slot - b.slot)
+    .at(-1);
+
+function batchCards(cluster, { world, story }) {
+  const { at, slot, state } = newestOf(cluster, world, "batches", story.batch.id) ?? {};
+  if (!state && (story.roles[cluster.id] !== "source" || !story.isWhole)) return [];
+  const [tag, isOwned] = BATCH_LOOKS[state] ?? ["owner", true];
+  const { number, accounts } = story.batch;
+  const listed = accounts.join(", ");
+  const words =
+    listed && listed.length < 11
+      ? { name: `batch ${number}: accounts`, text: listed }
+      : { name: `batch ${number}`, text: `${accounts.length || "its"} accounts` };
+  return [{ id: "batch", ...words, tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
+}
+
+/** A bulk has too many accounts for cards. One card says what the cluster's leader has done with it. */
+function bulkCards(events, { led }) {
+  const last = events.findLast((event) => led.has(event) && (event.k === "tx.lock" || event.k === "tx.apply"));
+  if (!last) return [];
+  const card = { id: "bulk", name: "the bulk" };
+  if (last.k === "tx.lock") return [{ ...card, text: "locked", locked: true, holder: SUBJECT }];
+  if (last.outcome !== "committed") return [{ ...card, text: "not run" }];
+  return [{ ...card, text: "bulk" in last ? `${count(last.bulk)} paid` : "credited" }];
+}
+
+/** An account at the replica that is furthest ahead. Before the first slot that names it, it has the balance before that slot. */
+function accountOf({ id, balance }, cluster, { world, story, done }) {
+  const happened = [...story.own].filter((event) => done.has(event));
+  if (story.subject.read)
+    return {
+      id,
+      balance: happened.find(({ k }) => k === "read.reply")?.balances?.[story.request.accounts.indexOf(id)],
+    };
+  const newest = newestOf(cluster, world, "accounts", id);
+  if (!newest) return { id, balance };
+  const { at, slot, locked, was } = newest;
+  const isOurs = story.slots[cluster.id].includes(slot) && was !== newest.balance;
+  const card = { id, at, slot, balance: newest.balance, locked, was: isOurs || locked ? was : undefined };
+  if (id === story.request?.from && happened.some(({ why }) => why === "insufficient_funds"))
+    return { ...card, tone: "bad", name: `${id} has too little` };
+  const isUndone =
+    isOurs &&
+    !locked &&
+    happened.some(({ k, n, s, outcome }) => k === "tx.apply" && n === at && s === slot && outcome === "aborted");
+  return isUndone ? { ...card, tone: "bad", name: `${id} is undone` } : card;
+}
+
+/**
+ * Who holds an account's lock, and who waits. A leader's queues are not recorded. But whoever has reached it, and gets
+ * neither a slot nor a vote while another holds the lock, is waiting.
+ */
+function lockOf({ id, locked, slot, at }, cluster, { story, world, done, events }) {
+  if (!locked || !story.request) return {};
+  const isHere = (event) => world.nodes[event.k === "msg.recv" ? event.to : event.n]?.cluster === cluster.id;
+  const parties = [{ tx: story.request.tx, events: story.events }, ...story.rivals].map((party) => ({
+    ...party,
+    events: party.events.filter(isHere),
+  }));
+  const holder = parties.find((party) =>
+    party.events.some(({ k, n, s, accounts }) => k === "tx.lock" && n === at && s === slot && accounts.includes(id)),
+  );
+  const waiters = parties
+    .filter((party) => party !== holder)
+    .flatMap(({ tx, events: its }) => {
+      if (its.some((event) => event.why === "lock_conflict" && event.k === "tx.vote" && events.includes(event)))
+        return [{ tx: letterOf(story, tx), does: "gives way" }];
+      const hasArrived = its.some(
+        (event) => done.has(event) && (event.k === "tx.submit" || (event.k === "msg.recv" && event.m === "tx.prepare")),
+      );
+      const next = its.find(({ k }) => k === "paxos.accepted" || k === "tx.vote");
+      return hasArrived && next && !done.has(next) ? [{ tx: letterOf(story, tx), does: "waits" }] : [];
+    });
+  return { holder: holder && letterOf(story, holder.tx), waiters };
+}
