@@ -128,6 +128,13 @@ def shoot_stage(site: Site, folder: Path) -> list[bytes]:
     return [transfer, election]
 
 
+def shoot_sandbox(site: Site) -> None:
+    page, moves = site.page, "pay+1+1-6+5,pay+1+1-2+3"
+    page.goto(f"/lab/step/#moves={moves}&tried={moves},5,kill+1,kill+2&at=7")
+    stage.settled(page)
+    site.shoot("sandbox")
+
+
 def present(browser: Browser, saved: bytes, folder: Path, size: ViewportSize) -> Page:
     """Open a saved file on a clock that moves frame by frame, so that a slow machine makes the same film."""
     (folder / "film.html").write_bytes(saved)
@@ -236,6 +243,7 @@ def main() -> None:
         ) as url:
             site = Site(browser, url)
             saved_files = shoot_stage(site, folder)
+            shoot_sandbox(site)
             shoot_other_pages(site)
             saved_map = shoot_map(site, folder)
             site.page.context.close()

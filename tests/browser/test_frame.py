@@ -18,7 +18,7 @@ CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 PAGES_BY_SECTION = {
     "Bank": ("Stage", "Consensus", "Transactions", "Recordings"),
     "Shards": ("Map", "My graph", "Partitioner by hand"),
-    "Learn": ("Lab", "Break Paxos", "Help"),
+    "Learn": ("Stories", "Sandbox", "Help"),
     "Measure": ("Benchmarks", "Compare", "Verify"),
     "Course": ("Test sets", "Report"),
 }

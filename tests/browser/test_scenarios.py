@@ -191,7 +191,7 @@ def test_a_batch_plays_as_four_paxos_rounds(visit: Visit) -> None:
     kinds, tags = [], []
     for kind in beats(page):
         kinds.append(kind)
-        tags += page.locator("[data-account=batch] .undo").all_text_contents()
+        tags += page.locator("[data-account=batch] .card-tag").all_text_contents()
     assert kinds.count("chosen") == 4
     assert list(dict.fromkeys(tags)) == ["owner", "frozen", "copy", "given up"]
     page.get_by_role("button", name="Cancel").click()

@@ -111,8 +111,8 @@ def test_beats_play_pause_and_step_and_are_saved_as_a_file(visit: Visit, axe: st
     expect(page.locator("#stage[data-playing]")).to_have_count(0)
     step_to(page, "propose")
     expect(page.locator(".pill[data-message=accept]")).to_have_count(2)
-    expect(page.locator("[data-cell=accepted]", has_text="851→852")).to_have_count(1)
-    expect(page.locator("[data-cell=chosen]", has_text="851→852")).to_have_count(0)
+    expect(page.locator("[data-cell=accepted] [data-tx=A]")).to_have_count(1)
+    expect(page.locator("[data-cell=chosen] [data-tx=A]")).to_have_count(0)
     page.get_by_role("button", name="One beat back").click()
     expect(stage).to_have_attribute("data-following", "request")
     page.get_by_role("button", name="One beat forward").click()
@@ -149,7 +149,7 @@ def test_abort_at_the_payer_shows_the_undo_at_the_payee(visit: Visit) -> None:
     start_transfer(page, "853", "3853", "500")
     card = page.locator("[data-account='3853']")
     amounts = [card.locator(".amount").text_content() for _ in beats(page)]
-    assert [amount for amount, _ in groupby(amounts)] == ["10", "510", "510 → 10"]
+    assert [amount for amount, _ in groupby(amounts)] == ["10", "10 → 510", "510 → 10"]
     expect(page.locator("[data-outcome-shown=aborted]")).to_be_visible()
     visitor.heal()
 
@@ -169,6 +169,11 @@ def test_kill_plays_the_election_and_restart_the_catching_up(visit: Visit) -> No
     expect(page.locator("[data-cluster='2'] [data-lead]")).to_have_count(1)
     expect(page.locator("[data-cell=chosen]", has_text="NEW-VIEW").first).to_be_visible()
 
+    # A replay has no button that reaches the live bank, and a click on a node only says so.
+    expect(page.get_by_role("button", name=re.compile("Kill|Restart|Send a|Redistribute"))).to_have_count(0)
+    dead.click()
+    expect(page.locator("#toasts")).to_contain_text("replay")
+    back_to_live(page)
     page.get_by_role("button", name=f"Restart n{old_leader}").click()
     step_to(page, "return")
     missing = page.locator("[data-cell=empty]").count()

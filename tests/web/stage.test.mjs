@@ -315,3 +315,24 @@ for (const name of names) {
     }
   });
 }
+
+test("a beat is re-enacted with its leader, its balances and its step, or says what it lacks", () => {
+  const accepted = play(ROUND).find(({ kind }) => kind === "accept").whatIf;
+  assert.match(accepted.bank, /^1:1\.2\.3:7-\d+\.12-\d+$/);
+  assert.deepEqual(accepted.moves, ["pay 1 7-12 2", "until 1 transfer proposed", "until 1 transfer accepted"]);
+  const thin = play(ROUND.map((event) => ({ ...event, before: undefined })));
+  assert.match(thin.at(-1).whatIf.lacks, /balances/);
+});
+
+test("a transfer that meets another's lock hangs below the account, and each wears its letter", () => {
+  const rival = [
+    { k: "tx.submit", n: 1, ts: -9, tx: "r", from: 7, to: 99, amt: 1 },
+    { k: "paxos.applied", n: 1, ts: -5, s: 1, value: "prepare", txs: ["r"], has: ["prepare"], accounts: [7], before: [11], after: [10], locked: [7] },
+    { k: "tx.lock", n: 1, ts: -5, tx: "r", s: 1, accounts: [7] },
+  ];
+  const later = ROUND.map((event) => ({ ...event, ...(event.s && { s: 2 }), ...(event.w && { w: 2 }) }));
+  const [{ scene }] = play(numbered([...rival, ...later]));
+  const { holder, waiters } = scene.clusters[0].accounts.find(({ id }) => id === 7);
+  assert.deepEqual([scene.requests.map(({ tx }) => tx), holder, waiters], [["A", "B"], "B", [{ tx: "A", does: "waits" }]]);
+  assert.deepEqual(scene.clusters[0].nodes[0].cells[1].txs, ["B"]);
+});
