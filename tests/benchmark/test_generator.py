@@ -147,7 +147,7 @@ def test_replay_reads_semicolons_and_decimal_commas(
 @pytest.mark.parametrize(
     ("text", "match"),
     [
-        ("time,from,to\n", "no column amount"),
+        ("time,from,to\n", "has 0 transfers"),
         ('time,from,to,amount\n"1,5",2,3,4\n', "line 2: could not convert"),
         ("time,from,to,amount\n", "has 0 transfers"),
         ("time,from,to,amount\n1,2,3,4\n1,2,x,4\n", "line 3"),

@@ -71,6 +71,8 @@ def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
         for name in reversed(names):
             pages.get_by_role("link", name=name).click()
             expect(current).to_have_text(name)
+            if name == "Sandbox":  # like the home page, it gives the second row's room to the stage
+                page.go_back()
     page.get_by_role("link", name="Paxos Bank").click()
     expect(current).to_have_text("Stage")
     for key, name in PAGE_BY_KEY.items():

@@ -43,6 +43,9 @@ async def test_new_client_resolves_outcomes_at_the_new_owner_of_the_payer(tmp_pa
         assert (committed.outcome, committed.stored) == ("committed", payment.stored)
         assert aborted.stored is not None and aborted.stored.status == Status.COORDINATOR_TIMEOUT
         assert aborted.clusters == (2,), "the new owner aborts the transaction, not the old one"
-        unknown = await new_client.resolve(TxId(bytes(16), 1), payer=PAYER)
+        # Without the payer, a missing session proves nothing. With it, the payer's owner can end the id.
+        unknown = await new_client.resolve(TxId(bytes(16), 1), cluster=2)
         assert (unknown.outcome, unknown.reason) == ("unknown", "session_expired")
+        never_ran = await new_client.resolve(TxId(bytes(16), 1), payer=PAYER)
+        assert (never_ran.outcome, never_ran.reason) == ("aborted", "coordinator_timeout")
     await bank.close()

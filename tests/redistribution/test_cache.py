@@ -13,7 +13,8 @@ import numpy as np
 import pytest
 
 from consensus.redistribution import plans
-from consensus.redistribution.partitioner import cache, planning
+from consensus.redistribution.partitioner import cache
+from consensus.redistribution.partitioner.request import request_of, sample_of
 from consensus.redistribution.partitioner.traffic import Sample
 from consensus.supervisor.temporary_bank import topology_of
 
@@ -106,4 +107,6 @@ async def test_plan_kills_background_compilation_instead_of_waiting(
 
 
 def test_request_arrays_are_writable_as_the_compiled_code_expects() -> None:
-    assert planning._array(b"\1\0\0\0", "<i4").flags.writeable
+    sent = Sample(2, np.array([0, 2]), np.array([0, 1], dtype=np.int32), np.zeros(2, dtype=np.int64))
+    sample, current = sample_of(request_of(sent, np.array([0, 1], dtype=np.int32), 2))
+    assert all(each.flags.writeable for each in (sample.start, sample.accounts, sample.reads, current))

@@ -30,7 +30,17 @@ def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> N
 
 def test_every_parameter_has_a_label() -> None:
     option_names = {field.name for field in msgspec.structs.fields(BenchOptions)}
-    assert option_names | {*DEFAULT_BANK_SIZES, "engine", "preset"} == LABELS.keys()
+    of_epochs = {
+        "epochs",
+        "placement",
+        "newcomers",
+        "max_moves",
+        "move_price",
+        "fade",
+        "balance",
+        "load_slack",
+    }
+    assert option_names | of_epochs | {*DEFAULT_BANK_SIZES, "engine", "preset"} == LABELS.keys()
 
 
 def test_differing_parameters_have_readable_labels_and_values() -> None:
