@@ -33,10 +33,11 @@ def send_community_transfers(bank: RunningBank, traffic: Traffic, count: int) ->
         for sender, receiver in pairs
         if sender != receiver
     ]
-    status, body = bank.rest("POST", "transactions/batch/", orders)
-    assert status == 200, body
-    outcomes = {result["outcome"] for result in body["results"]}
-    assert outcomes <= {"committed", "aborted"}
+    # In one batch, most would lose a lock to another, and such attempts do not count as traffic.
+    for start in range(0, len(orders), 40):
+        status, body = bank.rest("POST", "transactions/batch/", orders[start : start + 40])
+        assert status == 200, body
+        assert {result["outcome"] for result in body["results"]} <= {"committed", "aborted"}
 
 
 @pytest.mark.timeout(240)
@@ -162,7 +163,7 @@ def test_dots_follow_the_shard_map_through_kills_and_an_uploaded_partition(tmp_p
         assert (plan["status"], plan["own_traffic"]) == ("planned", True)
         key, url = plan["plan"], f"redistributions/{plan['plan']}/"
         redistribute(bank, "--export", str(tmp_path / "traffic.hgr"))
-        assert (tmp_path / "traffic.hgr").read_text().split()[1:3] == [str(accounts), "1"]
+        assert (tmp_path / "traffic.hgr").read_text().split()[1:3] == [str(accounts), "11"]
 
         def detail() -> Any:
             try:
