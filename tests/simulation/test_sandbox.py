@@ -167,6 +167,12 @@ def test_what_a_stalled_disk_has_not_written_dies_with_its_node():
     assert list(nodes_of(dead)[2]["cells"]) == [1]
 
 
+def test_dropped_message_is_drawn_as_lost_for_one_beat():
+    _, _, dropped, after, *_ = beats_of("1x3", "pay 1 1-2 5,drop 1-3 Accept")
+    lost = [[each["to"] for each in beat.scene["messages"] if each.get("lost")] for beat in (dropped, after)]
+    assert lost == [[3], []]
+
+
 def test_held_message_waits_with_its_repetitions_until_it_is_delivered():
     held = "kill 3,pay 1 1-2 5,hold 1-2 Accept"
     assert beats_of("1x3", held)[-1].end == "blocked"

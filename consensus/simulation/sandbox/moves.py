@@ -16,6 +16,7 @@ from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import PreVoteReply
 from consensus.protocol.types import AccountId, NodeId, majority
+from consensus.simulation.manual_cluster import Note
 from consensus.simulation.node import FAR_US
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
@@ -204,6 +205,7 @@ def _hold(bank: Bank, name: str) -> str:
 def _drop(bank: Bank, name: str) -> str:
     trip, words = _trip(bank, name)
     bank.network.trips.remove(trip)
+    bank.notes.append(Note("dropped", trip.source, trip))
     return f"{words} is lost."
 
 

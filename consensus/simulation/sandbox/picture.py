@@ -41,7 +41,7 @@ def scene_of(moment: Moment, news: list[News], first_trip: int, damage: Damage |
     clusters = [_cluster(moment, cluster, focus) for cluster in bank.topology.clusters]
     marks: Mark = {
         "clusters": clusters,
-        "messages": [*_messages(bank, news, first_trip), *_client_messages(moment)],
+        "messages": [*_messages(bank, news, first_trip), *_dropped(moment), *_client_messages(moment)],
         "requests": [_request(bank, request) for request in bank.client.requests],
         "faults": _faults(bank),
         "arcs": _arcs(bank),
@@ -196,6 +196,14 @@ def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
         mark["lost"] = not trip.is_held and not bank.reaches(trip.source, trip.target)
         marks.append(mark)
     return marks
+
+
+def _dropped(moment: Moment) -> list[Mark]:
+    """A dropped message is drawn once more, as lost. It has no name, since no move can reach it."""
+    return [
+        scene.message_of(trip.source, trip.target, trip.message) | {"id": f"m{trip.id}", "lost": True}
+        for _, trip in moment.noted("dropped")
+    ]
 
 
 def _serves_a_read(bank: Bank, trip: Trip) -> bool:

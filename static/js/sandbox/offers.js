@@ -135,7 +135,8 @@ export function offersOn(beat, kind, id, isPuzzle = false) {
       : (offers[`${kind} ${id}`.trim()] ?? []).map(([label, move]) => ({ label, move }));
   const finders = {
     node: () => nodeOffers(scene, ends[0], isPuzzle),
-    message: () => messageOffers(scene.messages.find((message) => message.id === id)),
+    // A message that was just dropped has no name.
+    message: () => scene.messages.filter((message) => message.id === id && message.name).flatMap(messageOffers),
     link: () => [...nodesLinkOffers(scene, ends), ...waitingOffers(beat, ends)],
     arc: () => [
       ...linkOffers(ends.join("-"), scene.arcs.find(({ from, to }) => from === ends[0] && to === ends[1]).fault),
