@@ -173,6 +173,12 @@ def test_dropped_message_is_drawn_as_lost_for_one_beat():
     assert lost == [[3], []]
 
 
+def test_account_that_moves_in_takes_no_other_accounts_place():
+    beats = beats_of("2x3", "move 1 2")
+    shown = {tuple(card["id"] for card in beat.scene["clusters"][1]["accounts"]) for beat in beats}
+    assert shown == {(6,), (6, 1)}
+
+
 def test_held_message_waits_with_its_repetitions_until_it_is_delivered():
     held = "kill 3,pay 1 1-2 5,hold 1-2 Accept"
     assert beats_of("1x3", held)[-1].end == "blocked"

@@ -139,10 +139,13 @@ def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
 def _accounts(moment: Moment, cluster: Cluster) -> list[Mark]:
     bank = moment.bank
     cards = {account: card for account in bank.named if (card := _account(moment, cluster, account))}
+    natives = [account for account in bank.shape.names if bank.topology.initial_owner(account) == cluster]
+    if natives and cards.keys().isdisjoint(natives) and (card := _account(moment, cluster, natives[0])):
+        cards[natives[0]] = card
     busy_last = sorted(cards, key=lambda account: bool(cards[account].keys() & {"holder", "tag"}))
-    shown = [cards[account] for account in sorted(busy_last[-CARDS_MAX:])]
-    unnamed = (_account(moment, cluster, account) for account in bank.shape.names)
-    return shown or [card for card in unnamed if card][:1]
+    # An account that moves in takes the next place, and not that of one that is there.
+    in_order = sorted(busy_last[-CARDS_MAX:], key=lambda account: (account not in natives, account))
+    return [cards[account] for account in in_order]
 
 
 def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
@@ -285,7 +288,7 @@ def _progress(bank: Bank, request: Request) -> str:
         if wait.letter == request.letter:
             return f"waits for {wait.holder}"
     if any(request.number in state.sessions[SESSION].outcomes for state in bank.ahead.values()):
-        return "decided; the client cannot know"
+        return "decided, not told"
     prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
     if prepared:
         return "holds a lock" if all(each.coordinates for each in prepared) else "voted yes"

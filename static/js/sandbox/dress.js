@@ -65,8 +65,11 @@ const lettersOf = (deeds) => [...new Set(deeds.map(({ tx }) => tx).filter(Boolea
 
 function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, hueOf) {
   const isMinor = isEarlier || isHousekeeping(deeds[0].word);
-  const words =
-    deeds.length > 1 ? [...new Set(deeds.map(({ word }) => deedText({ word })))].join(", ") : deedText(deeds[0]);
+  // Only the letters that share the first word stand before it: "A commit, B abort", never "A B commit".
+  const alike = deeds.filter(({ word }) => word === deeds[0].word);
+  const others = deeds.filter((deed) => !alike.includes(deed)).map(({ tx, word }) => `${tx} ${deedText({ word })}`);
+  const first = deedText(deeds.length > 1 ? { word: deeds[0].word } : deeds[0]);
+  const words = [...new Set([first, ...others.map((each) => each.trim())])].join(", ");
   return {
     ...cell,
     label: isEarlier && deeds[0].word === "transfer" ? "setup" : words,
@@ -74,7 +77,7 @@ function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, hueOf) {
       deeds.length > 1 && !isEarlier
         ? deeds.map((deed) => `${deed.tx} ${deedText(deed)}`.trim()).join("; ")
         : undefined,
-    txs: lettersOf(deeds),
+    txs: lettersOf(alike),
     note: isMinor ? "" : ballotText(ballot),
     hue: isMinor ? undefined : hueOf(ballot),
     isMinor,
