@@ -20,7 +20,7 @@ An election::
 The winner's recovery, which loses no chosen value::
 
     Paxos._count_promises     learn what they report as chosen, and find their highest watermark
-    Paxos._fetch              only if slots below it are missing       Fetch ->
+                              only if slots below it are missing       Fetch ->
     Paxos._recover            wait until this log has reached it       <- Chosen
     Paxos._safe_values        above it, the value of the highest ballot
     Paxos._become_leader      propose these values again, and no-ops for the gaps
