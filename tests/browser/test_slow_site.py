@@ -59,18 +59,18 @@ def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, 
     assert page.evaluate(PANEL_TOPS_JS) == tops_before_scripts
 
 
-@pytest.mark.parametrize("script", ["shell.js", "pages/shards.js"])
+@pytest.mark.parametrize("script", ["shell.js", "pages/consensus.js"])
 def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visit, script: str) -> None:
     page = visit().page
     delayed_requests: list[Route] = []
     page.route(re.compile(f"/js/{script}"), lambda route: delayed_requests.append(route))
-    page.goto("/shards/", wait_until="commit")
-    button = page.get_by_role("button", name="Pause")
+    page.goto("/consensus/1/", wait_until="commit")
+    button = page.get_by_role("button", name="Last messages")
     button.click()
     while not delayed_requests:
         page.wait_for_timeout(50)
     delayed_requests[0].continue_()
-    expect(page.locator("#held")).to_be_visible()
+    expect(button).to_have_attribute("aria-pressed", "true")
 
 
 def test_transfer_sent_before_the_scripts_arrive_is_played(visit: Visit) -> None:

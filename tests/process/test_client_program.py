@@ -146,7 +146,9 @@ async def test_client_survives_a_restart_of_the_bank(tmp_path: Path) -> None:
             ReadError, match=r"no node of the cluster answered; read again once its nodes run$"
         ):
             await client.balance(1, deadline_s=0.3)
-        with pytest.raises(RefusedError, match=r"nothing was done, call again once a majority of its nodes runs$"):
+        with pytest.raises(
+            RefusedError, match=r"nothing was done, call again once a majority of its nodes runs$"
+        ):
             await client.transfer(1, 2, amount=3, deadline_s=0.3)
         with pytest.raises(UnreachableError, match="no bank runs in"):
             await connect(tmp_path)
