@@ -65,11 +65,10 @@ const lettersOf = (deeds) => [...new Set(deeds.map(({ tx }) => tx).filter(Boolea
 
 function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, hueOf) {
   const isMinor = isEarlier || isHousekeeping(deeds[0].word);
-  // Only the letters that share the first word stand before it: "A commit, B abort", never "A B commit".
-  const alike = deeds.filter(({ word }) => word === deeds[0].word);
-  const others = deeds.filter((deed) => !alike.includes(deed)).map(({ tx, word }) => `${tx} ${deedText({ word })}`);
-  const first = deedText(deeds.length > 1 ? { word: deeds[0].word } : deeds[0]);
-  const words = [...new Set([first, ...others.map((each) => each.trim())])].join(", ");
+  // A word stands only behind the letters that it is true of. The title has the rest.
+  const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
+  const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
+  const words = deeds.length > 1 ? [...new Set(deeds.map(wordOf))].join(", ") : deedText(deeds[0]);
   return {
     ...cell,
     label: isEarlier && deeds[0].word === "transfer" ? "setup" : words,
@@ -77,7 +76,7 @@ function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, hueOf) {
       deeds.length > 1 && !isEarlier
         ? deeds.map((deed) => `${deed.tx} ${deedText(deed)}`.trim()).join("; ")
         : undefined,
-    txs: lettersOf(alike),
+    txs,
     note: isMinor ? "" : ballotText(ballot),
     hue: isMinor ? undefined : hueOf(ballot),
     isMinor,
