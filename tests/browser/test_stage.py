@@ -261,7 +261,8 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
     while not re.search(r"n[1-3] sent Accept\b", position := where.inner_text()):
         page.keyboard.press(",")
         expect(where).not_to_have_text(position)
-    number = str(page.locator(".pill[data-hue='1'][data-message=accept] text").last.text_content()).split()[1]
+    expect(page.locator(".pill[data-hue='1'][data-message=accept]").last).to_be_visible()
+    number = re.findall(r"slot (\d+)", position)[0]
     column = page.locator(f"[data-hue='1'] [data-slot='{number}']")
     expect(column.locator("[data-cell=accepted]").first).to_be_visible()
     expect(column.locator("[data-cell=chosen]")).to_have_count(0)
