@@ -9,6 +9,7 @@ from __future__ import annotations
 import csv
 import io
 import secrets
+from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Any
 
@@ -26,7 +27,7 @@ from tests.process.table.world import World
 PAID, UNPAID, UNKNOWN = "committed", "unpaid", "unknown"
 
 
-class Payer:
+class Payer(ABC):
     routes: tuple[tuple[int, int], ...] = ((1, 2),)
     """The clusters of each transfer. No two transfers share an account."""
 
@@ -47,8 +48,8 @@ class Payer:
         with suppress(requests.ConnectionError):  # the site was killed
             self.ask()
 
-    def ask(self) -> list[str]:
-        raise NotImplementedError
+    @abstractmethod
+    def ask(self) -> list[str]: ...
 
 
 def status_of(transaction: dict[str, Any]) -> str:
@@ -99,11 +100,11 @@ class OverRest(Payer):
 
     was_refused = False
 
-    def post(self) -> requests.Response:
-        raise NotImplementedError
+    @abstractmethod
+    def post(self) -> requests.Response: ...
 
-    def statuses(self, answer: requests.Response) -> list[str]:
-        raise NotImplementedError
+    @abstractmethod
+    def statuses(self, answer: requests.Response) -> list[str]: ...
 
     def send(self) -> None:
         with suppress(requests.ConnectionError):
