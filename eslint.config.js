@@ -1,6 +1,19 @@
 import js from "@eslint/js";
 import globals from "globals";
 
+/** The rooms of static/js, from the top floor down (docs/architecture.md). A room imports only from lower floors. */
+const FLOORS = [["pages"], ["panels"], ["sandbox", "partitioner"], ["map"], ["stage", "charts"], ["shell"], ["feed"], ["base"]];
+
+const roomRules = FLOORS.flatMap((floor, level) =>
+  floor.map((room) => {
+    const closed = ["main", ...FLOORS.slice(0, level + 1).flat()].filter((other) => other !== room);
+    const source = `/^(bank.|(\\.\\..)+)(${closed.join("|")})\\b/`;
+    const selector = `:matches(ImportDeclaration, ImportExpression, ExportNamedDeclaration, ExportAllDeclaration)[source.value=${source}]`;
+    const message = `${room}/ may import only from the floors below it.`;
+    return { files: [`static/js/${room}/**/*.js`], rules: { "no-restricted-syntax": ["error", { selector, message }] } };
+  }),
+);
+
 export default [
   js.configs.recommended,
   {
@@ -17,9 +30,10 @@ export default [
     },
   },
   {
-    files: ["static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{learn,sandbox}.js", "static/js/parts/replay.js"],
+    files: ["static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{learn,step}.js", "static/js/panels/replay.js"],
     ignores: ["static/js/stage/{address,awaited,beats,episodes,judged,subject,world}.js"],
     rules: { complexity: ["error", 14] },
   },
+  ...roomRules,
   { files: ["tests/web/**/*.mjs"], languageOptions: { ecmaVersion: 2024, globals: globals.node } },
 ];

@@ -1,4 +1,4 @@
-"""Generate static/js/glossary.json from docs/glossary.md.
+"""Generate static/js/shell/glossary.json from docs/glossary.md.
 
 The site's pages use the JSON file to show a term's definition in a tooltip, on hover and on focus.
 """
@@ -13,7 +13,7 @@ from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 SOURCE: Final = ROOT / "docs" / "glossary.md"
-TARGET: Final = ROOT / "static" / "js" / "glossary.json"
+TARGET: Final = ROOT / "static" / "js" / "shell" / "glossary.json"
 _TABLE_ROW: Final = re.compile(r"^\| \*\*(?P<terms>[^*]+)\*\* \| (?P<definition>.*) \|$")
 
 TOOLTIP_WORDS: Final = {

@@ -52,6 +52,6 @@ async def help_page(request: HttpRequest) -> HttpResponse:
     """
     await processes.refresh()
     problems = [{"code": code, **kind._asdict()} for code, kind in KINDS.items()]
-    terms = json.loads(Path(finders.find("js/glossary.json")).read_bytes())["terms"]
+    terms = json.loads(Path(finders.find("js/shell/glossary.json")).read_bytes())["terms"]
     glossary = sorted(terms.items(), key=lambda term: term[0].casefold())
     return render(request, "help.html", {"problems": problems, "glossary": glossary})

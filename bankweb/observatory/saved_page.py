@@ -1,7 +1,7 @@
 """A recording as one HTML file, which plays in any browser without a site or a network.
 
 The file is the site's page for the recording, with its styles, scripts, icons and events inlined. Within the
-file, ``static/js/saved.js`` answers the requests that the scripts would otherwise send to the site.
+file, ``static/js/feed/saved.js`` answers the requests that the scripts would otherwise send to the site.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT
 saving: Final = Signal()
 """Asks the apps above this one for what else the page fetches. Each receiver returns a name and its JSON."""
 EVENTS_MAX: Final = 200_000
-ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js", "parts/momentmap.js", "stage/beats.js")
+ENTRIES: Final = ("feed/saved.js", "main.js", "pages/recording.js", "panels/momentmap.js", "stage/beats.js")
 """The JavaScript modules that the page loads directly. All others are found by following their imports."""
-JSON_FILES: Final = ("sentences.json", "glossary.json")
+JSON_FILES: Final = ("base/sentences.json", "shell/glossary.json")
 _RELATIVE_IMPORT: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')
 _STYLESHEET_LINK: Final = re.compile(r'<link rel="stylesheet"\s+href="[^"]*/(css/\w+)[^"]*">')
 _SCRIPT: Final = re.compile(r"<script\b.*?</script>", re.DOTALL)
@@ -64,9 +64,9 @@ def saved_page(
     html = _CSRF_INPUT.sub("", html)
     html = _SITE_URL_ATTRIBUTE.sub("", html)
     icons = _MENU_ICON.sub("", _static_text("icons.svg")).replace("<svg", "<svg hidden", 1)
-    theme_script = f"<script>{_static_text('js/theme.js')}</script>"
+    theme_script = f"<script>{_static_text('js/shell/savedtheme.js')}</script>"
     import_map = f'<script type="importmap">{json.dumps({"imports": _module_data_urls()})}</script>'
-    main_script = '<script type="module">import "bank/saved.js"; import "bank/shell.js";</script>'
+    main_script = '<script type="module">import "bank/feed/saved.js"; import "bank/main.js";</script>'
     encoded_data = _encode_page_data(context, path, first, last)
     data_script = f'<script type="application/gzip" id="saved">{encoded_data}</script>'
     html = html.replace("</head>", f"{theme_script}{import_map}</head>", 1)
@@ -108,7 +108,7 @@ def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int
                 "conflict", f"This part has more than {EVENTS_MAX:,} events. Choose a shorter one.", "from"
             )
     summary = {**context["recording"], "start": first, "end": last}
-    files = {name: json.loads(_static_text(f"js/{name}")) for name in JSON_FILES}
+    files = {Path(name).name: json.loads(_static_text(f"js/{name}")) for name in JSON_FILES}
     files |= context.get("files", {"tales": []})
     payload = msgspec.json.encode(
         {"recording": summary, "state": state, "files": files, **in_columns(events)}
@@ -117,7 +117,7 @@ def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int
 
 
 def in_columns(events: list[TraceEvent]) -> dict[str, Any]:
-    """The events in a form that compresses better; ``static/js/columns.js`` restores them.
+    """The events in a form that compresses better; ``static/js/feed/columns.js`` restores them.
 
     Events with the same kind and fields share a table, which has a list of values per field. ``order`` holds
     the index of each event's table. The sequence number ``q`` and the timestamp ``ts`` are stored as

@@ -63,7 +63,7 @@ async def page(request: HttpRequest) -> HttpResponse:
 
 
 async def _lesson(query: QueryDict | dict[str, str]) -> dict[str, Any]:
-    """What ``static/js/hand/beats.js`` plays."""
+    """What ``static/js/partitioner/passes.js`` plays."""
     async with _stepping:
         steps = await asyncio.to_thread(_steps, query["nets"], query.get("sides", ""))
     count = len(steps.flat.members)

@@ -62,7 +62,7 @@ COMMANDS_BY_STATUS: Final = {
 
 
 class Button(NamedTuple):
-    """A button below the map. ``static/js/parts/livemap.js`` shows and hides it from then on."""
+    """A button below the map. ``static/js/panels/livemap.js`` shows and hides it from then on."""
 
     command: str
     label: str

@@ -31,5 +31,5 @@ class LimitedFileInput(forms.FileInput):
             hint_id,
             filesizeformat(file_bytes_max),
             super().render(name, value, attributes, renderer),
-            static("js/parts/filesize.js"),
+            static("js/shell/filesize.js"),
         )

@@ -3,7 +3,7 @@
 The heat map has one row per time window. A row counts the accesses to each range of accounts (``uses``), and
 the accesses to each of the busiest accounts (``top``).
 
-``static/js/fold/heat.js`` does the same in the browser.
+``static/js/feed/fold/heat.js`` does the same in the browser.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Describes trace events in sentences, using the templates in ``sentences.json``.
 
-``static/js/narrate.js`` uses the same templates. There are three levels of detail:
+``static/js/feed/narrate.js`` uses the same templates. There are three levels of detail:
 
 * ``plain`` says what happened.
 * ``course`` adds an explanation for students.

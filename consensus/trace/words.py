@@ -2,7 +2,7 @@
 
 The codes occur in the outcomes of transactions, in refusals of requests and in trace events.
 ``sentences.json`` has short phrases for them under the key ``words``, and full sentences under ``explained``.
-``static/js/words.js`` uses the same texts in the browser.
+``static/js/base/words.js`` uses the same texts in the browser.
 """
 
 from __future__ import annotations

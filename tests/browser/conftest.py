@@ -104,7 +104,7 @@ class Visitor:
         context.set_default_timeout(WAIT_MS)
         CONTROL_TRACKER.watch(context)
         # This tab stays open, so that later tabs find a running renderer process with warm caches.
-        context.new_page().goto("/static/js/theme.js")
+        context.new_page().goto("/static/js/shell/savedtheme.js")
         return context
 
     def _clear_cookies_and_storage(self) -> None:

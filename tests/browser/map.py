@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 
 WAIT_S = 60
 OWNERS_JS = """async () => {
-  const { colour } = await import("bank/dom.js").catch(() => import("saved/static/js/dom.js"));
+  const { colour } = await import("bank/base/dom.js").catch(() => import("saved/static/js/base/dom.js"));
   const root = [...document.querySelectorAll(".map-picture")].at(-1);
   if (!root?.map.layout) return [];
   const { marks, layout, paint: { canvases, ratio } } = root.map;

@@ -108,7 +108,7 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     assert colour_of(7) not in (c1_colour, c2_colour), "a moving account is hatched"
     page.get_by_role("button", name="Map of the accounts").click()
     expect_dots(page, [1] * 60 + [2] * 39 + [1] + [2] * 20)
-    page.evaluate("import('bank/parts/steps.js').then(() => {})")  # as when a transaction is opened too
+    page.evaluate("import('bank/panels/steps.js').then(() => {})")  # as when a transaction is opened too
     assert script_bytes(page) <= SCRIPT_BYTES_MAX
     step_forward.click()
     expect_dots(page, [1] * 6 + [2, 2] + [1] * 52 + [2] * 39 + [1] + [2] * 20)

@@ -45,7 +45,7 @@ def test_slow_request_shows_a_pending_notice(visit: Visit) -> None:
 def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, width: int) -> None:
     page = visit(width=width).page
     delayed_requests: list[Route] = []
-    page.route(re.compile("/js/shell.js"), lambda route: delayed_requests.append(route))
+    page.route(re.compile("/js/main.js"), lambda route: delayed_requests.append(route))
     page.goto(path, wait_until="commit")
     page.locator("#toasts").wait_for(state="attached")
     # Wait for the font, because its arrival shifts the text slightly, regardless of the scripts.
@@ -59,7 +59,7 @@ def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, 
     assert page.evaluate(PANEL_TOPS_JS) == tops_before_scripts
 
 
-@pytest.mark.parametrize("script", ["shell.js", "pages/consensus.js"])
+@pytest.mark.parametrize("script", ["main.js", "pages/consensus.js"])
 def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visit, script: str) -> None:
     page = visit().page
     delayed_requests: list[Route] = []

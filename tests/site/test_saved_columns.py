@@ -10,7 +10,7 @@ from consensus import project
 
 RESTORE_SCRIPT = """
 import { json } from "node:stream/consumers";
-import { fromColumns } from "./static/js/columns.js";
+import { fromColumns } from "./static/js/feed/columns.js";
 console.log(JSON.stringify(fromColumns(await json(process.stdin))));
 """
 

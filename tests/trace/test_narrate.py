@@ -158,5 +158,5 @@ def test_election_is_narrated_with_its_cause_quorum_and_reproposed_slots() -> No
 
 
 def test_browser_has_the_same_sentence_file() -> None:
-    browser_sentences = json.loads((ROOT / "static" / "js" / "sentences.json").read_text(encoding="utf-8"))
-    assert browser_sentences == SENTENCES, "copy consensus/trace/sentences.json to static/js/"
+    browser_sentences = json.loads((ROOT / "static/js/base/sentences.json").read_text(encoding="utf-8"))
+    assert browser_sentences == SENTENCES, "copy consensus/trace/sentences.json to static/js/base/"

@@ -7,12 +7,12 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { narrator } from "../../static/js/narrate.js";
-import { begin, foldAll } from "../../static/js/reducer.js";
-import { ballotStatus, eventsOf } from "../../static/js/views.js";
+import { narrator } from "../../static/js/feed/narrate.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
+import { ballotStatus, eventsOf } from "../../static/js/panels/views.js";
 import { load } from "./fixtures.mjs";
 
-const sentences = JSON.parse(readFileSync(new URL("../../static/js/sentences.json", import.meta.url), "utf8"));
+const sentences = JSON.parse(readFileSync(new URL("../../static/js/base/sentences.json", import.meta.url), "utf8"));
 const narrate = narrator(sentences);
 const { header, events } = load("consensus");
 const firstEventOfSlot9 = events.find(({ s }) => s === 9);

@@ -9,10 +9,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { heatAt, historyAt, hottestAt } from "../../static/js/busy.js";
-import { ROW_US } from "../../static/js/fold/heat.js";
-import { OwnersMap, ownersAt } from "../../static/js/owners.js";
-import { begin, fold, foldAll } from "../../static/js/reducer.js";
+import { heatAt, historyAt, hottestAt } from "../../static/js/map/busy.js";
+import { ROW_US } from "../../static/js/feed/fold/heat.js";
+import { OwnersMap, ownersAt } from "../../static/js/map/owners.js";
+import { begin, fold, foldAll } from "../../static/js/feed/reducer.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events: allEvents } = load("heat");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { pictureOf } from "../../static/js/parts/chartpicture.js";
+import { pictureOf } from "../../static/js/charts/chartpicture.js";
 
 /** A canvas that records what is drawn on it. Every character is 10 pixels wide. */
 function fakeCanvas(width, height) {

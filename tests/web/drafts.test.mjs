@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { restoreFields, changedFields } from "../../static/js/parts/drafts.js";
+import { restoreFields, changedFields } from "../../static/js/shell/drafts.js";
 
 globalThis.Event ??= class {};
 

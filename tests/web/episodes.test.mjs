@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { begin, foldAll } from "../../static/js/reducer.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
 import { cardsOf, slice, stepBeats, stillBeat, subjectBeats } from "../../static/js/stage/episodes.js";
 
 const b = [1, 1];

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
@@ -54,17 +54,22 @@ test("every imported file exists", () => {
   }
 });
 
+test("no two scripts have the same name", () => {
+  const names = filesUnder(join(root, "static/js")).map((path) => basename(path));
+  assert.deepEqual(names.filter((name, index) => names.indexOf(name) !== index), []);
+});
+
 for (const page of readdirSync(join(root, "static/js/pages"))) {
   test(`the scripts of ${page} and those shared by all pages together stay within the budget`, () => {
-    // shell.js runs on every page. It loads the page's module, and picture.js after a click, through the import map.
+    // main.js runs on every page. It loads the page's module, and screenshot.js after a click, through the import map.
     // transitiveImports() does not follow such imports, so both modules are listed here.
-    const entryPoints = ["shell.js", `pages/${page}`, "parts/picture.js"].map((name) => join(root, "static/js", name));
+    const entryPoints = ["main.js", `pages/${page}`, "base/screenshot.js"].map((name) => join(root, "static/js", name));
     const modules = new Set(entryPoints.flatMap((path) => [...transitiveImports(path)]));
     const libraries = [join(vendorDir, "htmx.org/htmx.min.js")];
     if ([...modules].some((path) => readFileSync(path, "utf8").includes("globalThis.uPlot"))) {
       libraries.push(join(vendorDir, "uplot/uPlot.iife.min.js"));
     }
-    const dataFiles = ["sentences.json", "glossary.json"].map((name) => join(root, "static/js", name));
+    const dataFiles = ["base/sentences.json", "shell/glossary.json"].map((name) => join(root, "static/js", name));
     const bytes = [...modules, ...libraries, ...dataFiles].reduce((sum, path) => sum + gzipSync(readFileSync(path)).length, 0);
     assert.ok(modules.size > 20, "the shell's modules are found");
     assert.ok(bytes <= SCRIPT_BYTES_MAX, `${bytes} bytes of gzipped script`);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { fileSizeError } from "../../static/js/parts/filesize.js";
+import { fileSizeError } from "../../static/js/shell/filesize.js";
 
 const MIB = 2 ** 20;
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { age, ago } from "../../static/js/format.js";
+import { age, ago } from "../../static/js/base/format.js";
 
 test("a duration in seconds is formatted with one suitable unit", () => {
   assert.deepEqual([0.04, 12.2, 180, 4 * 3_600].map(age), ["0.0 s", "12 s", "3 min", "4 h"]);

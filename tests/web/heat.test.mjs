@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { cividis, gridShape, logScale, tinted } from "../../static/js/parts/heat.js";
+import { cividis, gridShape, logScale, tinted } from "../../static/js/map/shades.js";
 
 test("heat is scaled logarithmically and mapped to a colour", () => {
   assert.equal(logScale(0, 100), 0);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { areAllDown } from "../../static/js/parts/hosts.js";
+import { areAllDown } from "../../static/js/panels/hosts.js";
 
 test("a host is down only if all of its nodes are down; killed and unknown nodes do not count", () => {
   const view = { nodes: { 3: { up: "down" }, 5: { up: "down" }, 7: { up: "up" }, 8: { up: "killed" } } };

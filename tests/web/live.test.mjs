@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { Live, STALE_MS } from "../../static/js/live.js";
+import { Live, STALE_MS } from "../../static/js/feed/live.js";
 
 let sockets;
 let timers;

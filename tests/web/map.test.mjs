@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { OWNERS_MAX } from "../../static/js/fold/moves.js";
+import { OWNERS_MAX } from "../../static/js/feed/fold/moves.js";
 import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter, tiesAfter } from "../../static/js/map/dots.js";
-import { layoutOf, territories } from "../../static/js/map/layout.js";
-import { bestSearch, columnsOf } from "../../static/js/map/search.js";
+import { layoutOf, territories } from "../../static/js/map/territories.js";
+import { bestSearch, columnsOf } from "../../static/js/partitioner/search.js";
 import { Sightings } from "../../static/js/map/sightings.js";
 import { beatsOf, figuresOf, originalOf } from "../../static/js/map/story.js";
 

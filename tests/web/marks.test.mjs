@@ -9,9 +9,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { MARK_WORDS, MARKED_KINDS, Marks, markOf } from "../../static/js/marks.js";
-import { speedOf } from "../../static/js/player.js";
-import { NORMAL_POSITION } from "../../static/js/moves.js";
+import { MARK_WORDS, MARKED_KINDS, Marks, markOf } from "../../static/js/feed/landmarks.js";
+import { speedOf } from "../../static/js/feed/stretch.js";
+import { NORMAL_POSITION } from "../../static/js/feed/playback.js";
 
 const event = (k, q, ts = q) => ({ k, q, ts, n: 1, b: [2, 1], leader: 1 });
 

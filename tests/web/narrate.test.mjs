@@ -7,9 +7,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { narrator, notability } from "../../static/js/narrate.js";
+import { narrator, notability } from "../../static/js/feed/narrate.js";
 
-const sentences = JSON.parse(readFileSync(new URL("../../static/js/sentences.json", import.meta.url), "utf8"));
+const sentences = JSON.parse(readFileSync(new URL("../../static/js/base/sentences.json", import.meta.url), "utf8"));
 const narrate = narrator(sentences);
 
 test("an event's fields select the variant of its sentence", () => {

@@ -9,11 +9,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { OWNERS_MAX } from "../../static/js/fold/moves.js";
-import { OwnersMap, ownersAt } from "../../static/js/owners.js";
-import { describeMap } from "../../static/js/parts/recordedmap.js";
-import { Player } from "../../static/js/player.js";
-import { begin, empty, fold, foldAll } from "../../static/js/reducer.js";
+import { OWNERS_MAX } from "../../static/js/feed/fold/moves.js";
+import { OwnersMap, ownersAt } from "../../static/js/map/owners.js";
+import { describeMap } from "../../static/js/panels/recordedmap.js";
+import { Player } from "../../static/js/feed/stretch.js";
+import { begin, empty, fold, foldAll } from "../../static/js/feed/reducer.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events } = load("moves");

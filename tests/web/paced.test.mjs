@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { Paced } from "../../static/js/paced.js";
+import { Paced } from "../../static/js/base/paced.js";
 
 const INTERVAL_MS = 100;
 let nowMs = 0;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Past, progressOf } from "../../static/js/past.js";
+import { Past, progressOf } from "../../static/js/feed/past.js";
 
 /** Returns a function that provides an in-memory substitute for sessionStorage. */
 function fakeStorage() {

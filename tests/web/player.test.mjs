@@ -8,8 +8,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { KEYFRAME_EVENTS, Player, speedOf } from "../../static/js/player.js";
-import { begin, foldAll } from "../../static/js/reducer.js";
+import { KEYFRAME_EVENTS, Player, speedOf } from "../../static/js/feed/stretch.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events } = load("failover");

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { addressWith } from "../../static/js/address.js";
-import { queryOf, titleOf } from "../../static/js/parts/recordedlist.js";
+import { addressWith } from "../../static/js/base/query.js";
+import { queryOf, titleOf } from "../../static/js/panels/recordedlist.js";
 
 test("the filters in the page URL become a REST query", () => {
   assert.equal(String(queryOf({ outcome: "", account: "", ambient: "" })), "limit=50");

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { columns as courseColumns } from "../../static/js/parts/coursechart.js";
-import { columns, describeChart } from "../../static/js/parts/sharechart.js";
+import { columns as courseColumns } from "../../static/js/charts/coursechart.js";
+import { columns, describeChart } from "../../static/js/charts/sharechart.js";
 
 const METRICS_BEFORE = { cross_shard_pct: 66.7, throughput_tps: 1000 };
 const REDISTRIBUTION = {

@@ -8,8 +8,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { TRANSACTIONS_MAX } from "../../static/js/fold/tx.js";
-import { begin, empty, FEED_MAX, fold, foldAll, SERIES_MAX } from "../../static/js/reducer.js";
+import { TRANSACTIONS_MAX } from "../../static/js/feed/fold/tx.js";
+import { begin, empty, FEED_MAX, fold, foldAll, SERIES_MAX } from "../../static/js/feed/reducer.js";
 import { load, names as fixtureNames } from "./fixtures.mjs";
 
 function deepFreeze(value) {

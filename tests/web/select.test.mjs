@@ -9,14 +9,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { millis, rate } from "../../static/js/format.js";
-import { preview } from "../../static/js/parts/transfer.js";
-import { feedRows, toneOf } from "../../static/js/parts/feed.js";
-import { foldAll } from "../../static/js/reducer.js";
+import { millis, rate } from "../../static/js/base/format.js";
+import { preview } from "../../static/js/panels/transfer.js";
+import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
+import { foldAll } from "../../static/js/feed/reducer.js";
 import {
   actionsFor, activeFaults, chartSeries, clusterOf, faultOf, figures, hasMajority, isElecting, lagOf, leaderNews,
   leaderOf, leaderSentence, linkRates, percentile, rangeWords, sampling, stateWord,
-} from "../../static/js/select.js";
+} from "../../static/js/feed/select.js";
 import { load } from "./fixtures.mjs";
 
 const NO_LEADER = 0;

@@ -9,12 +9,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { PACE_MAX, PACE_US } from "../../static/js/fold/paxos.js";
-import { begin, foldAll } from "../../static/js/reducer.js";
+import { PACE_MAX, PACE_US } from "../../static/js/feed/fold/paxos.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
 import {
   ballotAges, cellInWords, cellOf, contents, contentsInWords, GLYPHS, groupOf, missingSlotCount, paceStrip,
   slotGrid, slotRate, STAGES, wantsStrip,
-} from "../../static/js/slotgrid.js";
+} from "../../static/js/panels/slotgrid.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events } = load("consensus");

@@ -9,8 +9,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { begin, foldAll } from "../../static/js/reducer.js";
-import { axis, cone, isIn, newestCompleteSlot, spaceTime } from "../../static/js/spacetime.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
+import { axis, cone, isIn, newestCompleteSlot, spaceTime } from "../../static/js/panels/spacetime.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events } = load("consensus");

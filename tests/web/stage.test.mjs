@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { begin, foldAll } from "../../static/js/reducer.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
 import { Awaited } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 import { layOut, overlap } from "../../static/js/stage/layout.js";
 import { marksOf } from "../../static/js/stage/drawing.js";
 import { instantScene, restScene } from "../../static/js/stage/scene.js";
-import { Store } from "../../static/js/store.js";
+import { Store } from "../../static/js/feed/store.js";
 import { load, names } from "./fixtures.mjs";
 
 function bank(clusterCount = 1, size = 3) {

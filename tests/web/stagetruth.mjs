@@ -6,7 +6,7 @@
 
 import { readFileSync, readdirSync } from "node:fs";
 
-import { begin, foldAll } from "../../static/js/reducer.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 import { layOut } from "../../static/js/stage/layout.js";

@@ -8,8 +8,8 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { begin, foldAll } from "../../static/js/reducer.js";
-import { AHEAD_EVENTS_MAX, Store } from "../../static/js/store.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
+import { AHEAD_EVENTS_MAX, Store } from "../../static/js/feed/store.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events } = load("failover");

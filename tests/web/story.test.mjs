@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { stepAt, stepsOf } from "../../static/js/recordedstory.js";
+import { stepAt, stepsOf } from "../../static/js/feed/recordedstory.js";
 
 const MARKS = [
   { ts: 1_000_000, text: "The leader is killed." }, { ts: 1_100_000, text: "→ n1 was killed" },

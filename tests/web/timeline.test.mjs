@@ -8,10 +8,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Player } from "../../static/js/player.js";
-import { begin, foldAll } from "../../static/js/reducer.js";
-import { Store } from "../../static/js/store.js";
-import { Timeline } from "../../static/js/timeline.js";
+import { Player } from "../../static/js/feed/stretch.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
+import { Store } from "../../static/js/feed/store.js";
+import { Timeline } from "../../static/js/feed/position.js";
 import { load } from "./fixtures.mjs";
 
 const { header } = load("failover");

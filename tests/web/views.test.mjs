@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { groupsOf } from "../../static/js/views.js";
+import { groupsOf } from "../../static/js/panels/views.js";
 
 /** An election with the ballot [round, 1] and the candidate n1. `wonAt` is 0 if the candidate has not won. */
 const election = (round, wonAt = 0) => ({ b: [round, 1], n: 1, led: wonAt });

@@ -9,13 +9,13 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { narrator } from "../../static/js/narrate.js";
-import { ticks, waterfall } from "../../static/js/waterfall.js";
+import { narrator } from "../../static/js/feed/narrate.js";
+import { ticks, waterfall } from "../../static/js/charts/lanes.js";
 
 const readJson = (path) => JSON.parse(readFileSync(new URL(path, import.meta.url), "utf8"));
 /** `steps` holds the trace events that a bank of nine nodes recorded for one transfer from cluster 1 to cluster 2. */
 const { clusters, steps } = readJson("../data/cross-transfer.json");
-const narrate = narrator(readJson("../../static/js/sentences.json"));
+const narrate = narrator(readJson("../../static/js/base/sentences.json"));
 const chart = waterfall(steps, clusters);
 const txEvent = (k, n, ts, fields = {}) => ({ k, n, ts, tx: "a-1", ...fields });
 /** A node's bars, keyed by phase. By default they come from `chart`. */

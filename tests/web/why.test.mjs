@@ -10,15 +10,15 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { termFinder } from "../../static/js/glossary.js";
-import { narrator } from "../../static/js/narrate.js";
-import { begin, foldAll } from "../../static/js/reducer.js";
-import { lockWords, whyNode, whySlot, whyTransaction } from "../../static/js/why.js";
-import { useSentences } from "../../static/js/words.js";
+import { termFinder } from "../../static/js/shell/glossary.js";
+import { narrator } from "../../static/js/feed/narrate.js";
+import { begin, foldAll } from "../../static/js/feed/reducer.js";
+import { lockWords, whyNode, whySlot, whyTransaction } from "../../static/js/feed/causes.js";
+import { useSentences } from "../../static/js/base/words.js";
 import { load } from "./fixtures.mjs";
 
 const readJson = (path) => JSON.parse(readFileSync(new URL(path, import.meta.url), "utf8"));
-const sentences = readJson("../../static/js/sentences.json");
+const sentences = readJson("../../static/js/base/sentences.json");
 const narrate = narrator(sentences);
 useSentences(sentences);
 const sentencesOf = (chain) => chain.links.map((link) => (link.event ? narrate(link.event) : link.words));
@@ -144,7 +144,7 @@ test("after a recorded failover, every link of every node's chain is a complete 
 });
 
 test("glossary terms match whole words only, and the longest term wins", () => {
-  const findTerms = termFinder(readJson("../../static/js/glossary.json"));
+  const findTerms = termFinder(readJson("../../static/js/shell/glossary.json"));
   assert.deepEqual(findTerms("Ballots of a two-phase commit; slots-per"), [
     { text: "Ballots", term: "ballot" }, { text: " of a " }, { text: "two-phase commit", term: "2PC" }, { text: "; slots-per" },
   ]);

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { explain, inWords, useSentences } from "../../static/js/words.js";
+import { explain, inWords, useSentences } from "../../static/js/base/words.js";
 
 test("a known code becomes a phrase, and any other text stays unchanged and has no explanation", () => {
-  useSentences(JSON.parse(readFileSync(new URL("../../static/js/sentences.json", import.meta.url), "utf8")));
+  useSentences(JSON.parse(readFileSync(new URL("../../static/js/base/sentences.json", import.meta.url), "utf8")));
   assert.equal(inWords("insufficient_funds"), "the sender has too little money");
   assert.equal(inWords("n3 does not answer"), "n3 does not answer");
   // Every object inherits a "constructor" property, which must not be mistaken for a known code.

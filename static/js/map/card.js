@@ -1,7 +1,7 @@
 /** Choosing an account on the map, by pointer or keys, and the card that tells of it and its partners. */
 
-import { make, show, text } from "../dom.js";
-import { count } from "../format.js";
+import { make, show, text } from "../base/dom.js";
+import { count } from "../base/format.js";
 import { dotNear, shortName } from "./dots.js";
 import { hueOf } from "./paint.js";
 
@@ -21,7 +21,7 @@ function whereabouts(picture, dot, owner) {
 
 export class AccountCard {
   /**
-   * @param {import("./picture.js").MapPicture} picture
+   * @param {import("./motion.js").MapPicture} picture
    * @param {object} [sources]
    * @param {(account: number) => Promise<object>} [sources.partners] all of them, as from /api/map/accounts/N/
    * @param {(account: number) => Element[]} [sources.links]

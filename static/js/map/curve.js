@@ -1,6 +1,6 @@
 /** The share across clusters, epoch by epoch: the bank's as a line that grows, and the baselines dashed. */
 
-import { attribute, svg } from "../dom.js";
+import { attribute, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];

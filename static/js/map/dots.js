@@ -3,7 +3,7 @@
  * an entry for each dot. An `owners` array holds the id of each dot's cluster.
  */
 
-import { OWNERS_MAX } from "../fold/moves.js";
+import { OWNERS_MAX } from "../feed/fold/moves.js";
 
 const DOTS_MAX = 20_000;
 const SAMPLED_DOTS = 12_000;

@@ -1,8 +1,8 @@
 /** A file of transfers that is dropped on the map, or chosen, is replayed (templates/partials/map_drop.html). */
 
-import { attribute, find, text } from "../dom.js";
-import { fileSizeError } from "../parts/filesize.js";
-import { toast } from "../parts/toasts.js";
+import { attribute, find, text } from "../base/dom.js";
+import { fileSizeError } from "../shell/filesize.js";
+import { toast } from "../shell/toasts.js";
 
 export function startDrop(root) {
   const field = find("#map-drop [type=file]", root);

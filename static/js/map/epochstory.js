@@ -3,7 +3,7 @@
  * frames so far.
  */
 
-import { count } from "../format.js";
+import { count } from "../base/format.js";
 import { percent } from "./story.js";
 
 export const RUN_MS = 2_300;

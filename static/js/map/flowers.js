@@ -2,11 +2,11 @@
  * Where the dots of a replay stand: each hub in a flower of its followers, and the other accounts around the flowers.
  * An epoch's seating grows out of the one before, so that little moves but the accounts that really do. Pure.
  *
- * Lengths are in pitches (layout.js), from the centre of a cluster's territory.
+ * Lengths are in pitches (territories.js), from the centre of a cluster's territory.
  */
 
 import { packEnclose } from "../../vendor/d3-hierarchy/d3-hierarchy.min.js";
-import { GOLDEN_ANGLE, landsOf, pitchMaxOf, polar, radiusAt } from "./layout.js";
+import { GOLDEN_ANGLE, landsOf, pitchMaxOf, polar, radiusAt } from "./territories.js";
 
 const ORIGIN = { x: 0, y: 0 };
 const GAP = 1.5;
@@ -121,7 +121,7 @@ export class Seating {
   }
 
   /**
-   * The `Layout` (layout.js) in which the dots with an owner in `owners` are seen.
+   * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
    * @param {number} spanMs within this time all newcomers open, and all moves begin
    */
   layout(picture, box, owners, spanMs) {

@@ -3,13 +3,13 @@
  * (story.js), and needs no site and no store. Its markup is templates/partials/stage.html.
  */
 
-import { attribute, find, make, show, text } from "../dom.js";
-import { count } from "../format.js";
+import { attribute, find, make, show, text } from "../base/dom.js";
+import { count } from "../base/format.js";
 import { BeatPlayer } from "../stage/player.js";
 import { AccountCard } from "./card.js";
 import { crossing, flippedAt, flippedBy, ownersAfter, sizesAfter, tiesAfter } from "./dots.js";
 import { hueOf } from "./paint.js";
-import { MapPicture } from "./picture.js";
+import { MapPicture } from "./motion.js";
 import { beatsOf, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
 
 const REPLAY_TICK_MS = 50;
@@ -31,7 +31,7 @@ export class MapView {
     root.map = this.picture;
   }
 
-  /** @param {import("./picture.js").Scene & {state: string, sizes: number[]}} scene `sizes` count if dots are a sample */
+  /** @param {import("./motion.js").Scene & {state: string, sizes: number[]}} scene `sizes` count if dots are a sample */
   show(scene, { share = null, rate = null, meters = [] } = {}) {
     const { picture, owners, ties = picture.ties } = scene;
     attribute(this.root, "data-state", scene.state);

@@ -1,7 +1,7 @@
 /** Paints the map's marks on three canvases, so that what stands still is not painted again. All sizes are CSS pixels. */
 
-import { colour, make } from "../dom.js";
-import { channels } from "../parts/heat.js";
+import { colour, make } from "../base/dom.js";
+import { channels } from "./shades.js";
 
 const HUE_COUNT = 12;
 export const hueOf = (cluster) => ((cluster - 1) % HUE_COUNT) + 1;

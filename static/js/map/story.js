@@ -9,7 +9,7 @@
  * @property {object | null} [now] the body of /api/map/now/, while the tale is of the present
  */
 
-import { count } from "../format.js";
+import { count } from "../base/format.js";
 import { crossing, flippedAt, flippedBy, ownersAfter } from "./dots.js";
 
 export const PHASES = { traffic: "Traffic", groups: "Groups", plan: "Plan", move: "Move", result: "Result" };

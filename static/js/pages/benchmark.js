@@ -4,10 +4,10 @@
  * A replay in epochs has charts by epoch instead.
  */
 
-import { find, findAll } from "../dom.js";
-import { count, millis } from "../format.js";
-import { TimeChart, fillTable } from "../parts/timechart.js";
-import { read, repeat } from "../rest.js";
+import { find, findAll } from "../base/dom.js";
+import { count, millis } from "../base/format.js";
+import { TimeChart, fillTable } from "../charts/timechart.js";
+import { read, repeat } from "../base/rest.js";
 
 const POLL_MS = 1_000;
 const BY_EPOCH = {

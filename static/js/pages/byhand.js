@@ -1,9 +1,9 @@
 /** The partitioner by hand: its beats, and a visitor's own moves, from which FM can go on. */
 
-import { attribute, find, text } from "../dom.js";
-import { beatsOf, ownBeats, recount } from "../hand/beats.js";
-import { start as play } from "../hand/picture.js";
-import { toast } from "../parts/toasts.js";
+import { attribute, find, text } from "../base/dom.js";
+import { beatsOf, ownBeats, recount } from "../partitioner/passes.js";
+import { start as play } from "../partitioner/board.js";
+import { toast } from "../shell/toasts.js";
 
 const DRAG_PX = 6;
 
@@ -107,7 +107,7 @@ class ByHand {
   async save() {
     try {
       const { save } = await import("../stage/save.js");
-      await save(this.root, this.player.beats, "../hand/picture.js", ["hand"]);
+      await save(this.root, this.player.beats, "../partitioner/board.js", ["hand"]);
     } catch (error) {
       toast(`Not saved: ${error.message}`, "bad");
     }

@@ -1,18 +1,18 @@
 /** The home page: the stage, and the charts and tables below it. */
 
-import { find, text } from "../dom.js";
-import { Paced } from "../paced.js";
-import { showAmbient } from "../parts/ambient.js";
-import { BankStage } from "../parts/bankstage.js";
-import { showMetrics, startCharts } from "../parts/charts.js";
-import { startDrawers } from "../parts/drawer.js";
-import { Feed } from "../parts/feed.js";
-import { startHosts } from "../parts/hosts.js";
-import { LinkPicker } from "../parts/links.js";
-import { startNodes } from "../parts/nodes.js";
-import { startRates } from "../parts/rates.js";
-import { startStageActions } from "../parts/stageactions.js";
-import { figures, sampling } from "../select.js";
+import { find, text } from "../base/dom.js";
+import { Paced } from "../base/paced.js";
+import { showAmbient } from "../panels/ambient.js";
+import { BankStage } from "../panels/bankstage.js";
+import { showMetrics, startCharts } from "../charts/livecharts.js";
+import { startDrawers } from "../shell/drawer.js";
+import { Feed } from "../panels/eventlist.js";
+import { startHosts } from "../panels/hosts.js";
+import { LinkPicker } from "../panels/linkpicker.js";
+import { startNodes } from "../panels/nodetable.js";
+import { startRates } from "../panels/rates.js";
+import { startStageActions } from "../panels/stageactions.js";
+import { figures, sampling } from "../feed/select.js";
 
 /** Minimum redraw intervals that keep the metrics and the table of nodes readable. */
 const METRICS_MS = 500;
@@ -21,7 +21,7 @@ const NODES_MS = 200;
 /** How many recent events are used to estimate what share of the transactions is traced. */
 const SAMPLE_EVENTS = 3_000;
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls,
+/** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls,
  *   onTheme: Function, onLevel: Function}} shell */
 export function start(shell) {
   const { store, narrate, onTheme, onLevel } = shell;
@@ -46,7 +46,7 @@ export function start(shell) {
     showSampling(store.recent(SAMPLE_EVENTS));
   }, METRICS_MS);
   startDrawers();
-  if (find("[data-story-recorded]")) import("bank/parts/story.js").then(({ startStory }) => startStory(stage));
+  if (find("[data-story-recorded]")) import("bank/panels/scenariosteps.js").then(({ startStory }) => startStory(stage));
   onTheme(() => charts.recolour());
   store.subscribe((view) => {
     if (!view.run) return;

@@ -1,7 +1,7 @@
 /** The page that compares benchmarks. It draws their latency curves with Plotly, which is loaded only if needed. */
 
-import { colour, find, make, show } from "../dom.js";
-import { read } from "../rest.js";
+import { colour, find, make, show } from "../base/dom.js";
+import { read } from "../base/rest.js";
 
 const HUES = ["--c1", "--c2", "--c3", "--c4", "--c5", "--c6"];
 const DASHES = ["solid", "dash", "dot", "dashdot"];

@@ -1,15 +1,15 @@
 /** The Consensus page of one cluster: slots by replica, slot details, a space-time diagram, ballots. */
 
-import { attribute, find, findAll, text } from "../dom.js";
-import { ballot, count, rate } from "../format.js";
-import { Ballots } from "../parts/ballots.js";
-import { SlotDetail } from "../parts/slotdetail.js";
-import { SlotGrid } from "../parts/slotgrid.js";
-import { SpaceTime } from "../parts/spacetime.js";
-import { ViewLog } from "../parts/viewlog.js";
-import { leaderSentence } from "../select.js";
-import { groupOf, replicasOf, slotRate } from "../slotgrid.js";
-import { newestCompleteSlot } from "../spacetime.js";
+import { attribute, find, findAll, text } from "../base/dom.js";
+import { ballot, count, rate } from "../base/format.js";
+import { Ballots } from "../panels/ballotlist.js";
+import { SlotDetail } from "../panels/slotdetail.js";
+import { SlotGrid } from "../panels/slotcanvas.js";
+import { SpaceTime } from "../panels/lanecanvas.js";
+import { ViewLog } from "../panels/viewlog.js";
+import { leaderSentence } from "../feed/select.js";
+import { groupOf, replicasOf, slotRate } from "../panels/slotgrid.js";
+import { newestCompleteSlot } from "../panels/spacetime.js";
 
 /** The diagram moves on to a newer slot at most this often, so that it can be read. */
 const FOLLOW_MS = 1_500;
@@ -42,7 +42,7 @@ class UrlSelection {
   }
 }
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls, onTheme: Function,
+/** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls, onTheme: Function,
  *   onLevel: Function}} shell */
 export function start({ store, narrate, moves, onTheme, onLevel }) {
   const page = new ConsensusPage(find("[data-consensus]"), { store, narrate, moves });

@@ -1,14 +1,14 @@
 /** A replay in epochs: the map above, the curve below. It follows the run, and never gets ahead of it. */
 
-import { queryParameter, writeToUrl } from "../address.js";
-import { attribute, find, findAll, make, show, text } from "../dom.js";
-import { count } from "../format.js";
+import { queryParameter, writeToUrl } from "../base/query.js";
+import { attribute, find, findAll, make, show, text } from "../base/dom.js";
+import { count } from "../base/format.js";
 import { drawCurve } from "../map/curve.js";
 import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, isOver, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
-import { read, repeat } from "../rest.js";
+import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";
 
 const POLL_MS = 600;

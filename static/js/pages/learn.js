@@ -1,7 +1,7 @@
 /** Learn: each story's card shows its telling beat, and whether this browser has seen the story. */
 
-import { attribute, find, findAll, svg, text } from "../dom.js";
-import { toast } from "../parts/toasts.js";
+import { attribute, find, findAll, svg, text } from "../base/dom.js";
+import { toast } from "../shell/toasts.js";
 import { miniatureOf } from "../sandbox/dress.js";
 import { engineAt } from "../sandbox/engine.js";
 import { seenNames } from "../sandbox/progress.js";

@@ -1,16 +1,16 @@
 /** The page of a recording. It shows the nodes and events as they were at the playback position. */
 
-import { attribute, find, make, text } from "../dom.js";
-import { count, moment } from "../format.js";
-import { MARK_WORDS } from "../marks.js";
-import { BankStage } from "../parts/bankstage.js";
-import { startDrawers } from "../parts/drawer.js";
-import { feedRows, playButton } from "../parts/feed.js";
-import { fallbackText } from "../parts/frame.js";
-import { startNodes } from "../parts/nodes.js";
-import { RecordedList } from "../parts/recordedlist.js";
-import { RecordedMap, startMomentMap } from "../parts/recordedmap.js";
-import { toast } from "../parts/toasts.js";
+import { attribute, find, make, text } from "../base/dom.js";
+import { count, moment } from "../base/format.js";
+import { MARK_WORDS } from "../feed/landmarks.js";
+import { BankStage } from "../panels/bankstage.js";
+import { startDrawers } from "../shell/drawer.js";
+import { feedRows, playButton } from "../panels/eventlist.js";
+import { fallbackText } from "../shell/frame.js";
+import { startNodes } from "../panels/nodetable.js";
+import { RecordedList } from "../panels/recordedlist.js";
+import { RecordedMap, startMomentMap } from "../panels/recordedmap.js";
+import { toast } from "../shell/toasts.js";
 
 const FEED_ROWS = 40;
 
@@ -40,7 +40,7 @@ function showTally(marks) {
   find("[data-tally]").replaceChildren(...entries);
 }
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls, onLevel: Function, onTheme: Function}} shell */
+/** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls, onLevel: Function, onTheme: Function}} shell */
 export function start(shell) {
   const { store, narrate, moves, onLevel, onTheme } = shell;
   const lastDrawn = { state: null, marksVersion: -1 };
@@ -51,7 +51,7 @@ export function start(shell) {
   // Only recordings of other programs load the diagram and the judge's beats.
   let messages = null;
   if (diagramPanel) {
-    import("../parts/recordedmessages.js").then(({ RecordedMessages }) => {
+    import("../panels/recordedmessages.js").then(({ RecordedMessages }) => {
       messages = new RecordedMessages(diagramPanel);
       lastDrawn.state = null;
       store.wake();
@@ -78,7 +78,7 @@ export function start(shell) {
     }
     if (isJudgedSetDue && "replayReady" in document.body.dataset) {
       isJudgedSetDue = false;
-      import("../parts/judgedset.js").then(({ showJudgedSet }) => showJudgedSet(shell)).catch(showError);
+      import("../panels/judgedset.js").then(({ showJudgedSet }) => showJudgedSet(shell)).catch(showError);
     }
     if (momentLink) attribute(momentLink, "href", moves.link());
     if (moves.marks.version !== lastDrawn.marksVersion) showTally(moves.marks);

@@ -3,7 +3,7 @@
  * background, even if the visitor leaves the page.
  */
 
-import { find, show, text } from "../dom.js";
+import { find, show, text } from "../base/dom.js";
 
 /** Upload a file. Resolves with the site's JSON response. */
 function uploadFile(form, file, onProgress) {

@@ -1,12 +1,12 @@
 /** The page of one redistribution: the map, the partitioner's search as another view, and two charts below. */
 
-import { find, show, text } from "../dom.js";
-import { bestSearch, drawSearch } from "../map/search.js";
-import { CourseChart } from "../parts/coursechart.js";
-import { LiveMap } from "../parts/livemap.js";
-import { startViews } from "../parts/mapviews.js";
-import { ShareChart } from "../parts/sharechart.js";
-import { read, repeat } from "../rest.js";
+import { find, show, text } from "../base/dom.js";
+import { bestSearch, drawSearch } from "../partitioner/search.js";
+import { CourseChart } from "../charts/coursechart.js";
+import { LiveMap } from "../panels/livemap.js";
+import { startViews } from "../panels/mapviews.js";
+import { ShareChart } from "../charts/sharechart.js";
+import { read, repeat } from "../base/rest.js";
 
 const CHARTS_MS = 2_000;
 
@@ -55,7 +55,7 @@ function startCharts(live, onTheme) {
   repeat(draw, CHARTS_MS, showError);
 }
 
-/** @param {{store: import("../store.js").Store, actions: object, onTheme: (listener: () => void) => void}} shell */
+/** @param {{store: import("../feed/store.js").Store, actions: object, onTheme: (listener: () => void) => void}} shell */
 export function start(shell) {
   const live = new LiveMap(shell);
   live.addEventListener("step", () => document.body.dispatchEvent(new Event("redistribution-step")));

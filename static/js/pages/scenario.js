@@ -4,13 +4,13 @@
  * A round's answer and explanation appear with its last beat.
  */
 
-import { attribute, find, findAll, text } from "../dom.js";
-import { jsonOf, parseJson } from "../json.js";
-import { mapBeats } from "../parts/storymap.js";
-import { StoryStage } from "../parts/storystage.js";
-import { Recorded } from "../recorded.js";
-import { stepsOf } from "../recordedstory.js";
-import { begin } from "../reducer.js";
+import { attribute, find, findAll, text } from "../base/dom.js";
+import { jsonOf, parseJson } from "../base/json.js";
+import { mapBeats } from "../map/storymap.js";
+import { StoryStage } from "../panels/storystage.js";
+import { Recorded } from "../feed/recorded.js";
+import { stepsOf } from "../feed/recordedstory.js";
+import { begin } from "../feed/reducer.js";
 import { CONCURRENT_US } from "../stage/beats.js";
 import { AFTERMATH_US, cardsOf, sentenceOf, slice, stepBeats, stillBeat } from "../stage/episodes.js";
 

@@ -3,11 +3,11 @@
  * command. Their `data-set` and `data-command` come from bankweb/testsets/pages.py.
  */
 
-import { attribute, find, findAll } from "../dom.js";
-import { parseJson } from "../json.js";
-import { StoryStage } from "../parts/storystage.js";
-import { Recorded } from "../recorded.js";
-import { clusterOf } from "../select.js";
+import { attribute, find, findAll } from "../base/dom.js";
+import { parseJson } from "../base/json.js";
+import { StoryStage } from "../panels/storystage.js";
+import { Recorded } from "../feed/recorded.js";
+import { clusterOf } from "../feed/select.js";
 import { AFTERMATH_US, slice, stillBeat, subjectBeats } from "../stage/episodes.js";
 
 /** The live bank's events reach its recording up to this much later than the report of their set. */

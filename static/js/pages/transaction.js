@@ -1,10 +1,10 @@
 /** The page of one transaction. It polls the transaction's traced steps until all nodes have reported them. */
 
-import { find, show } from "../dom.js";
-import { jsonOf } from "../json.js";
-import { BankStage } from "../parts/bankstage.js";
-import { Steps } from "../parts/steps.js";
-import { begin } from "../reducer.js";
+import { find, show } from "../base/dom.js";
+import { jsonOf } from "../base/json.js";
+import { BankStage } from "../panels/bankstage.js";
+import { Steps } from "../panels/steps.js";
+import { begin } from "../feed/reducer.js";
 import { beatsOf } from "../stage/beats.js";
 
 const POLL_MS = 500;
@@ -12,7 +12,7 @@ const ATTEMPTS_MAX = 40;
 const NOT_RECORDED =
   "Its steps were not recorded. That happens in a batch, above 50 single calls per second, or if no node could report them.";
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls}} shell */
+/** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls}} shell */
 export function start(shell) {
   const root = find("[data-steps]");
   if (!root) return;

@@ -1,8 +1,8 @@
 /** The Transactions page. This starts the preview under the transfer form; the rest of the page needs only htmx. */
 
-import { startTransfer } from "../parts/transfer.js";
+import { startTransfer } from "../panels/transfer.js";
 
-/** @param {{store: import("../store.js").Store}} shell */
+/** @param {{store: import("../feed/store.js").Store}} shell */
 export function start({ store }) {
   const updatePreview = startTransfer();
   store.subscribe((view) => {

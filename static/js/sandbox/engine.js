@@ -1,6 +1,6 @@
 /** Asks for the beats that follow from moves (consensus/simulation/sandbox/play.py has the request and the answer). */
 
-import { jsonOf } from "../json.js";
+import { jsonOf } from "../base/json.js";
 
 /** @param {string} address of the site's route */
 export const engineAt = (address) => async (request) => {

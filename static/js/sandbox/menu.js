@@ -1,7 +1,7 @@
 /** The menu beside a thing in the sandbox, and the form for a transfer. */
 
-import { attribute, find, findAll, make } from "../dom.js";
-import { placeBeside } from "../parts/drawer.js";
+import { attribute, find, findAll, make } from "../base/dom.js";
+import { placeBeside } from "../shell/drawer.js";
 import { amountFor, leaderOf, ownerOf } from "./offers.js";
 
 export class Menu {

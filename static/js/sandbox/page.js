@@ -3,9 +3,9 @@
  * board, which replays a search, a failed simulation or a link of an earlier release. And it keeps the link up to date.
  */
 
-import { attribute, find, findAll, show, text } from "../dom.js";
-import { count } from "../format.js";
-import { toast } from "../parts/toasts.js";
+import { attribute, find, findAll, show, text } from "../base/dom.js";
+import { count } from "../base/format.js";
+import { toast } from "../shell/toasts.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { linkText, parseLink } from "./link.js";
 import { noteSeen } from "./progress.js";

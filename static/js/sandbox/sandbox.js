@@ -1,6 +1,6 @@
 /** The sandbox: the stage with the visitor's hand on it. It keeps the branches, and asks the engine for their beats. */
 
-import { attribute, find } from "../dom.js";
+import { attribute, find } from "../base/dom.js";
 import { Stage } from "../stage/stage.js";
 import { Branches, movesOf, pathOf } from "./branches.js";
 import { dressed } from "./dress.js";

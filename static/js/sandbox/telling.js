@@ -1,6 +1,6 @@
 /** A story: a title, and captions and questions on the beats of one branch. It asks the questions, and lets a teacher write all of it. */
 
-import { attribute, find, make, show, text } from "../dom.js";
+import { attribute, find, make, show, text } from "../base/dom.js";
 import { forkOf, pathOf } from "./branches.js";
 import { parseQuestion } from "./link.js";
 

@@ -1,6 +1,6 @@
 /** The time line of a sandbox: the visitor's deeds, a fork wherever they went back and did otherwise, and how each branch ends. */
 
-import { attribute, svg } from "../dom.js";
+import { attribute, svg } from "../base/dom.js";
 import { classes, group, mark, round, widthOf, words } from "../stage/marks.js";
 import { patch } from "../stage/patch.js";
 import { PASS, forkOf, pathOf } from "./branches.js";

@@ -1,4 +1,4 @@
-/** A subject and its time as one word, for URLs and attributes; parts/bankstage.js lists the forms. */
+/** A subject and its time as one word, for URLs and attributes; panels/bankstage.js lists the forms. */
 
 import { FAULTS, RETURNS } from "./world.js";
 

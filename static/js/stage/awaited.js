@@ -1,10 +1,10 @@
 /**
- * Finds the beats of a subject in a store (../store.js): one of the past, or one that is about to happen on the live
+ * Finds the beats of a subject in a store (../feed/store.js): one of the past, or one that is about to happen on the live
  * bank. A browser that falls behind is not sent all events, but the recording has them. The caller passes `beatsOf`
  * (beats.js), which a page loads only when it first follows something.
  */
 
-import { foldAll } from "../reducer.js";
+import { foldAll } from "../feed/reducer.js";
 import { followWordOf, parseFollowWord } from "./address.js";
 
 /** The parts of a recording that are tried for a subject, in microseconds around its time. */

@@ -1,7 +1,7 @@
 /** The sentence of a beat. It takes a moment of beats.js; `head` is the event that the beat is about. */
 
-import { count } from "../format.js";
-import { inWords } from "../words.js";
+import { count } from "../base/format.js";
+import { inWords } from "../base/words.js";
 import { ballotText, isBetweenClusters, writeValue } from "./notation.js";
 import { accountsText } from "./storycards.js";
 import { entryOf, messageLabel } from "./storyscene.js";

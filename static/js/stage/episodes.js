@@ -3,9 +3,9 @@
  * `{state, events}`: the state when the episode began, and the events that belong to it.
  */
 
-import { isAmbient } from "../fold/tx.js";
-import { count } from "../format.js";
-import { begin, foldAll } from "../reducer.js";
+import { isAmbient } from "../feed/fold/tx.js";
+import { count } from "../base/format.js";
+import { begin, foldAll } from "../feed/reducer.js";
 import { beatsOf } from "./beats.js";
 import { restScene } from "./scene.js";
 import { select } from "./subject.js";

@@ -1,7 +1,7 @@
 /** Downloads an SVG of the page as a file that stands alone, with its styles written out, or as a PNG of that. */
 
-import { findAll, make, svg } from "../dom.js";
-import { inlineFonts } from "../parts/picture.js";
+import { findAll, make, svg } from "../base/dom.js";
+import { inlineFonts } from "../base/screenshot.js";
 import { download } from "./save.js";
 
 const PAINTS = ["fill", "stroke"];

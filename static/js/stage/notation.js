@@ -3,7 +3,7 @@
  * capital. Two-phase commit's do not, and its prepare is named after what it does: it asks "can commit?", and locks.
  */
 
-import { count } from "../format.js";
+import { count } from "../base/format.js";
 
 export const ballotText = ([round, node]) => `(${round}, n${node})`;
 

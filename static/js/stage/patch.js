@@ -1,6 +1,6 @@
 /** Keeps elements equal to marks (marks.js). */
 
-import { attribute, svg } from "../dom.js";
+import { attribute, svg } from "../base/dom.js";
 
 const drawn = new WeakMap();
 

@@ -3,7 +3,7 @@
  * and new messages leave. Everything but the messages' trips is a CSS transition (css/stage.css).
  */
 
-import { attribute, findAll, svg } from "../dom.js";
+import { attribute, findAll, svg } from "../base/dom.js";
 import { drawingOf } from "./drawing.js";
 import { scaleOf } from "./layout.js";
 import { markOf, patch } from "./patch.js";

@@ -3,8 +3,8 @@
  * `{caption, phase?, note?, ms?, lasts?}` and whatever else `draw` needs. The markup is templates/partials/stage.html.
  */
 
-import { attribute, find, findAll, iconAddress, make, show, text } from "../dom.js";
-import { count } from "../format.js";
+import { attribute, find, findAll, iconAddress, make, show, text } from "../base/dom.js";
+import { count } from "../base/format.js";
 
 /** A beat lasts as long as its sentence takes to read, within these bounds. */
 const BEAT_MS = { least: 1_300, most: 3_600, perLetter: 27 };

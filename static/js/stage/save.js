@@ -1,7 +1,7 @@
 /** Saves beats as one HTML file that plays them offline, in a window or an iframe of any size. */
 
-import { find, findAll, make } from "../dom.js";
-import { inlineFonts } from "../parts/picture.js";
+import { find, findAll, make } from "../base/dom.js";
+import { inlineFonts } from "../base/screenshot.js";
 
 const STYLES = ["tokens", "base", "stage"];
 const IMPORT = /from "(\.{1,2}\/[^"]+)"/g;
@@ -63,7 +63,7 @@ export async function save(root, beats, entry = "./standalone.js", ownStyles = [
     "body{height:100dvh;min-height:0}",
   ].join("\n");
   const json = (value) => JSON.stringify(value).replaceAll("<", "\\u003c");
-  const parser = await inlineModule(new URL("../json.js", import.meta.url), imports);
+  const parser = await inlineModule(new URL("../base/json.js", import.meta.url), imports);
   const played = beats.map((beat) => ({
     ...beat,
     whatIf: undefined,

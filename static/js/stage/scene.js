@@ -1,6 +1,6 @@
 /** Scenes of a real bank, from its trace: at rest, and at one instant. storyscene.js has those of beats. */
 
-import { CLASSES, faultOf, hasMajority, leaderOf, linkRates } from "../select.js";
+import { CLASSES, faultOf, hasMajority, leaderOf, linkRates } from "../feed/select.js";
 import { ballotText, isBetweenClusters, isHousekeeping, writeMessage, writeValue } from "./notation.js";
 import { UNKNOWN, advance, inTimeOrder, worldOf } from "./world.js";
 

@@ -1,7 +1,7 @@
 /** Beats for a lecture: as a PDF with a page for each, through the browser's print; one beat as SVG or PNG; or all as a web page. */
 
-import { attribute, find, findAll, make, svg } from "../dom.js";
-import { toast } from "../parts/toasts.js";
+import { attribute, find, findAll, make, svg } from "../base/dom.js";
+import { toast } from "../shell/toasts.js";
 import { drawingOf } from "./drawing.js";
 import { downloadImage } from "./image.js";
 import { box, group, mark, widthOf, words } from "./marks.js";

@@ -48,7 +48,7 @@
  * @property {boolean} [isAbsent] the cluster does not own it; `isNew` if it has just changed
  */
 
-import { find } from "../dom.js";
+import { find } from "../base/dom.js";
 import { Picture } from "./picture.js";
 import { BeatPlayer } from "./player.js";
 

@@ -1,6 +1,6 @@
 /** The script of a file that save.js has made. */
 
-import { find, make, text } from "../dom.js";
+import { find, make, text } from "../base/dom.js";
 import { clockOf } from "./player.js";
 import { Stage } from "./stage.js";
 

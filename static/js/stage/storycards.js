@@ -3,8 +3,8 @@
  * that is followed is A.
  */
 
-import { count } from "../format.js";
-import { inWords } from "../words.js";
+import { count } from "../base/format.js";
+import { inWords } from "../base/words.js";
 
 export const SUBJECT = "A";
 /** How a batch's card looks in each state: the word on it, and whether the cluster owns the accounts. */

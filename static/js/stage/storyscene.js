@@ -1,7 +1,7 @@
 /** The scene of a beat of a real bank. It takes a moment of beats.js; storycards.js makes its cards. */
 
-import { count } from "../format.js";
-import { faultOf } from "../select.js";
+import { count } from "../base/format.js";
+import { faultOf } from "../feed/select.js";
 import { ballotText, deedText, isBetweenClusters, writeMessage, writeValue } from "./notation.js";
 import { annotate, clustersOf, faultsOf, messagesOf, newestSlots } from "./scene.js";
 import { SUBJECT, accountsOf, clientMessages, letterOf, requestsOf } from "./storycards.js";

@@ -12,8 +12,8 @@
  * Faults and elections that happen meanwhile in the subject's clusters belong to it too.
  */
 
-import { compareBallots } from "../fold/ballots.js";
-import { clusterOf } from "../select.js";
+import { compareBallots } from "../feed/fold/ballots.js";
+import { clusterOf } from "../feed/select.js";
 import { rivalsOf } from "./rivals.js";
 import { FAULTS, RETURNS, advance, reporterOf, worldOf } from "./world.js";
 

@@ -3,7 +3,7 @@
  * which beats.js needs to show events in causal order.
  */
 
-import { compareBallots } from "../fold/ballots.js";
+import { compareBallots } from "../feed/fold/ballots.js";
 
 export const FAULTS = { "node.down": "down", "node.fail": "failed", "node.pause": "paused" };
 export const RETURNS = new Set(["node.up", "node.recover"]);

@@ -1,6 +1,6 @@
 /** The cards of accounts, with their locks and those who wait for them, and the cards of requests. */
 
-import { count } from "../../format.js";
+import { count } from "../../base/format.js";
 import { CARD } from "../layout.js";
 import { badge, box, classes, curve, flag, group, mark, shortened, sizeFor, tintOf, widthOf, words } from "../marks.js";
 import { wayOf } from "../ways.js";

@@ -1,6 +1,6 @@
 /** A cluster's ground, with its name and its logs. */
 
-import { count } from "../../format.js";
+import { count } from "../../base/format.js";
 import { box, classes, group, words } from "../marks.js";
 import { logOf } from "./logs.js";
 

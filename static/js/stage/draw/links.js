@@ -1,6 +1,6 @@
 /** The links inside a cluster and the arcs between clusters, with their traffic and their faults. */
 
-import { count } from "../../format.js";
+import { count } from "../../base/format.js";
 import { classes, curve, flag, mark, nameOf, widthOf, words } from "../marks.js";
 import { pointOn, wayOf } from "../ways.js";
 

@@ -1,6 +1,6 @@
 /** The logs of a cluster: a row for each node, and a column for each slot. */
 
-import { count } from "../../format.js";
+import { count } from "../../base/format.js";
 import { badge, box, classes, group, mark, nameOf, round, shortened, widthOf, words } from "../marks.js";
 import { CELL_MEANINGS } from "../notation.js";
 

@@ -1,0 +1,129 @@
+/** Throughput and latency over the last minutes, drawn with uPlot once a second. */
+
+import { attribute, colour, find, make, text } from "../base/dom.js";
+import { millis, rate } from "../base/format.js";
+import { chartSeries } from "../feed/select.js";
+
+export const CHART_SECONDS = 180;
+/** How many seconds the table next to a chart lists. */
+const TABLE_SECONDS = 10;
+/** The y axis reaches at least this value, so that a quiet bank does not look busy. */
+const Y_AXIS_MIN = 4;
+
+const CHARTS = {
+  throughput: {
+    label: "Throughput", unit: "per second", format: rate,
+    lines: [
+      { key: "committed", label: "committed", colour: "--c1" },
+      { key: "aborted", label: "aborted", colour: "--c2", dash: [5, 4] },
+    ],
+  },
+  latency: {
+    label: "Latency", unit: "ms", format: millis,
+    lines: [
+      { key: "p50", label: "p50", colour: "--c3" },
+      { key: "p99", label: "p99", colour: "--c4", dash: [5, 4] },
+    ],
+  },
+};
+
+const compactNumber = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+
+class Chart {
+  constructor(root, spec) {
+    this.root = root;
+    this.spec = spec;
+    this.shownSecond = 0;
+    root.setAttribute("role", "img");
+    new ResizeObserver(() => this.#resize()).observe(root);
+  }
+
+  update(view) {
+    const second = Math.floor(view.ts / 1_000_000);
+    if (second === this.shownSecond || second === 0) return;
+    this.shownSecond = second;
+    this.series = chartSeries(view, CHART_SECONDS);
+    this.data = [this.series.time, ...this.spec.lines.map((line) => this.series[line.key])];
+    if (this.plot) this.plot.setData(this.data);
+    else this.draw();
+    this.#showLatestInLegend();
+    this.#describe();
+  }
+
+  /** Rebuild the plot with the current theme's colours. */
+  draw() {
+    if (!this.data) return;
+    this.plot?.destroy();
+    const axis = {
+      stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
+      grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
+    };
+    const { format } = this.spec;
+    this.plot = new globalThis.uPlot({
+      ...this.#size(),
+      padding: [8, 22, 0, 0],
+      cursor: { points: { size: 6 }, drag: { x: false, y: false } },
+      legend: { live: true },
+      scales: { y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
+      axes: [
+        { ...axis, space: 70, values: "{HH}:{mm}:{ss}", size: 30 },
+        { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
+      ],
+      series: [
+        { label: "time", value: "{HH}:{mm}:{ss}" },
+        ...this.spec.lines.map((line) => ({
+          label: line.label, stroke: colour(line.colour), width: 1.6, dash: line.dash, spanGaps: false,
+          points: { show: false }, value: (_, value) => (value === null ? "–" : format(value)),
+        })),
+      ],
+    }, this.data, this.root);
+  }
+
+  #size() {
+    const legendHeight = 26;
+    return { width: Math.max(160, this.root.clientWidth - 16), height: Math.max(90, this.root.clientHeight - legendHeight - 12) };
+  }
+
+  /** While the pointer is off the plot, show the newest values in the legend. */
+  #showLatestInLegend() {
+    if ((this.plot.cursor.left ?? -1) < 0) this.plot.setLegend({ idx: this.series.time.length - 1 });
+  }
+
+  #resize() {
+    this.plot?.setSize(this.#size());
+  }
+
+  /** Describe the chart in words and as a table. */
+  #describe() {
+    const { label, unit, format, lines } = this.spec;
+    const latestValues = lines.map((line) => `${line.label} ${format(this.series[line.key].at(-1) ?? null)}`);
+    attribute(this.root, "aria-label", `${label}, ${unit}, last second: ${latestValues.join(", ")}`);
+    const details = this.root.parentElement.querySelector("details");
+    if (!details?.open) return;
+    const firstIndex = this.series.time.length - TABLE_SECONDS;
+    find("tbody", details).replaceChildren(...this.series.time.slice(firstIndex).map((time, index) => make("tr", {},
+      make("td", {}, new Date(time * 1000).toLocaleTimeString("en-GB")),
+      ...lines.map((line) => make("td", { class: "num" }, format(this.series[line.key][firstIndex + index]))))));
+  }
+}
+
+/** @returns {{update: (view: object) => void, recolour: () => void}} */
+export function startCharts() {
+  const charts = Object.entries(CHARTS)
+    .map(([name, spec]) => [find(`[data-chart=${name}]`), spec])
+    .filter(([root]) => root)
+    .map(([root, spec]) => new Chart(root, spec));
+  return {
+    update: (view) => charts.forEach((chart) => chart.update(view)),
+    recolour: () => charts.forEach((chart) => chart.draw()),
+  };
+}
+
+/** Write each metric into the element whose `data-kpi` attribute names it. */
+export function showMetrics(values) {
+  const formatted = {
+    committed: rate(values.committed), aborted: rate(values.aborted), p50: millis(values.p50),
+    p99: millis(values.p99), messages: rate(values.messages), elections: String(values.elections),
+  };
+  for (const [name, value] of Object.entries(formatted)) text(find(`[data-kpi=${name}]`), value);
+}

@@ -1,0 +1,137 @@
+/** Charts a benchmark's metrics over time with uPlot. The chart has a cursor, and can be saved as an image. */
+
+import { attribute, colour, make } from "../base/dom.js";
+import { count } from "../base/format.js";
+import { pictureOf } from "./chartpicture.js";
+
+const PLOT_HEIGHT = 200;
+const OFF_PLOT_PX = -10;
+const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
+const SECONDS = { label: "time", caption: "seconds since measuring began", format: (value) => `${value} s` };
+
+export class TimeChart {
+  /**
+   * @param {HTMLElement} root a focusable element with `role=img`
+   * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec
+   *   `label` is for screen readers. `title` is for the saved image, and includes the unit. Each entry of `lines` is
+   *   [label, CSS colour variable, column in the data rows, optional dashes]. Column 0 is the time in seconds, unless `spec.x`
+   *   describes it as `SECONDS` does.
+   */
+  constructor(root, spec) {
+    this.root = root;
+    this.spec = { x: SECONDS, ...spec };
+    this.rows = [];
+    this.cursorRow = null;
+    new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
+    root.addEventListener("keydown", (event) => this.#onKey(event));
+    root.addEventListener("blur", () => this.#moveCursor(null));
+    this.draw();
+  }
+
+  /** Show new rows, which extend or replace the old ones. */
+  show(rows) {
+    const hadRows = this.rows.length > 0;
+    this.rows = rows;
+    if (hadRows) this.plot.setData(this.#columns());
+    else this.draw();
+    this.#updateLabel();
+  }
+
+  /** Rebuild the plot with the current theme's colours. */
+  draw() {
+    this.plot?.destroy();
+    const { lines, format, x } = this.spec;
+    const axis = {
+      stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
+      grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
+    };
+    this.plot = new globalThis.uPlot({
+      ...this.#size(),
+      padding: [8, 16, 0, 0],
+      cursor: { points: { size: 6 }, drag: { x: false, y: false } },
+      hooks: { setCursor: [(plot) => this.#showLatestInLegend(plot)] },
+      scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
+      axes: [
+        { ...axis, size: 30, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
+        { ...axis, size: 54, values: (_, ticks) => ticks.map((tick) => count(tick)) },
+      ],
+      series: [
+        { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
+        ...lines.map(([label, colourName, , dash]) => ({
+          label, dash, stroke: colour(colourName), width: 1.8, points: { show: false },
+          value: (_, value) => (value === null || value === undefined ? "–" : format(value)),
+        })),
+      ],
+    }, this.#columns(), this.root);
+    this.#updateLabel();
+  }
+
+  /** Download the chart as an image; `note` describes what was measured. */
+  save(fileName, note) {
+    const { title, lines } = this.spec;
+    const captions = { title, note, x: this.spec.x.caption, lines: lines.map(([label, colourName]) => [label, colour(colourName)]) };
+    const style = {
+      ground: colour("--surface"), text: colour("--text"), muted: colour("--muted"),
+      font: getComputedStyle(document.body).fontFamily, ratio: globalThis.devicePixelRatio || 1,
+    };
+    const createCanvas = (width, height) => make("canvas", { width, height });
+    pictureOf(createCanvas, this.plot.ctx.canvas, captions, style).toBlob((blob) => {
+      const link = make("a", { href: URL.createObjectURL(blob), download: fileName });
+      link.click();
+      URL.revokeObjectURL(link.href);
+    });
+  }
+
+  /** While the cursor is off the plot, show the newest values in the legend. */
+  #showLatestInLegend(plot) {
+    if (this.rows.length && plot.cursor.left < 0) plot.setLegend({ idx: this.rows.length - 1 });
+  }
+
+  #columns() {
+    if (!this.rows.length) return [[0, 1], ...this.spec.lines.map(() => [null, null])];
+    return [this.rows.map(([second]) => second), ...this.spec.lines.map(([, , column]) => this.rows.map((row) => row[column]))];
+  }
+
+  #onKey(event) {
+    const lastRow = this.rows.length - 1;
+    if (lastRow < 0 || event.ctrlKey || event.altKey || event.metaKey) return;
+    if (event.key === "Home") this.#moveCursor(0);
+    else if (event.key === "End") this.#moveCursor(lastRow);
+    else if (event.key in KEY_STEPS) this.#moveCursor(Math.min(lastRow, Math.max(0, (this.cursorRow ?? lastRow) + KEY_STEPS[event.key])));
+    else return;
+    event.preventDefault();
+  }
+
+  #moveCursor(rowIndex) {
+    this.cursorRow = rowIndex;
+    const left = rowIndex === null ? OFF_PLOT_PX : this.plot.valToPos(this.rows[rowIndex][0], "x");
+    this.plot.setCursor({ left, top: rowIndex === null ? OFF_PLOT_PX : PLOT_HEIGHT / 4 });
+    this.#updateLabel();
+  }
+
+  #updateLabel() {
+    const { label, lines, format } = this.spec;
+    const row = this.cursorRow === null ? this.rows.at(-1) : this.rows[this.cursorRow];
+    const when = this.cursorRow === null ? "latest values" : `at ${this.spec.x.format(row[0])}`;
+    const values = lines.map(([name, , column]) => `${name} ${row && row[column] !== null ? format(row[column]) : "–"}`);
+    attribute(this.root, "aria-label", `${label}, ${when}: ${values.join(", ")}. Arrow keys move along it.`);
+  }
+
+  #size() {
+    return { width: Math.max(160, this.root.clientWidth - 16), height: PLOT_HEIGHT };
+  }
+}
+
+/** Append the `rows` that the table lacks. A table with other data is cleared first. */
+export function fillTable(body, rows, formats) {
+  const isStale = body.rows.length > rows.length
+    || (body.rows.length && body.rows[0].dataset.at !== String(rows[0][0]));
+  if (isStale) body.replaceChildren();
+  for (const row of rows.slice(body.rows.length)) {
+    const cells = row.map((value, column) => {
+      const formatted = value === null ? "–" : formats[column](value);
+      return column ? make("td", { class: "num" }, formatted) : make("th", { scope: "row" }, formatted);
+    });
+    body.append(make("tr", { "data-at": row[0] }, ...cells));
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * The websocket over which the site streams trace events to a page. It reconnects with backoff.
+ *
+ * The site first sends a keyframe, which is a snapshot of the whole displayed state. Frames of events follow, and the
+ * page acknowledges each one. A gap message means that events were skipped and that a new keyframe follows.
+ */
+
+import { parseJson } from "../base/json.js";
+
+const RETRY_MS_MIN = 500;
+const RETRY_MS_MAX = 8_000;
+/** Close code for an expired session; retrying would not help. */
+const CLOSE_SIGNED_OUT = 4401;
+/** Data older than this is stale. The site sends something every second. */
+export const STALE_MS = 2_500;
+
+/**
+ * @typedef {object} Handlers
+ * @property {(frame: object) => void} key a keyframe
+ * @property {(frame: object) => void} frame
+ * @property {(frame: object) => void} gap
+ * @property {(frame: object) => void} [history] called if the bank's history differs from what this tab saw before,
+ *   for example after a backup was restored
+ */
+
+export class Live {
+  /**
+   * @param {string} url of the websocket
+   * @param {Handlers} handlers
+   * @param {{Socket?: typeof WebSocket, now?: () => number, later?: typeof setTimeout}} [testDoubles]
+   */
+  constructor(url, handlers, testDoubles = {}) {
+    this.url = url;
+    this.handlers = handlers;
+    this.Socket = testDoubles.Socket ?? globalThis.WebSocket;
+    this.now = testDoubles.now ?? (() => performance.now());
+    this.schedule = testDoubles.later ?? ((callback, ms) => setTimeout(callback, ms));
+    /** "waiting" (for a keyframe), "live" or "signed-out". */
+    this.phase = "waiting";
+    this.lastMessageAt = null;
+    this.retryMs = RETRY_MS_MIN;
+  }
+
+  /** Seconds since the last message arrived, or null before the first one. */
+  ageSeconds() {
+    return this.lastMessageAt === null ? null : (this.now() - this.lastMessageAt) / 1000;
+  }
+
+  /** "live", "stale", "waiting" or "signed-out". */
+  status() {
+    if (this.phase !== "live") return this.phase;
+    return this.now() - this.lastMessageAt > STALE_MS ? "stale" : "live";
+  }
+
+  connect() {
+    const socket = new this.Socket(this.url);
+    this.socket = socket;
+    socket.onmessage = (message) => {
+      if (socket === this.socket) this.#onMessage(message.data);
+    };
+    socket.onclose = (event) => {
+      if (socket === this.socket) this.#onClose(event.code);
+    };
+  }
+
+  /** Drop the connection and ask for a fresh keyframe. */
+  restart() {
+    const socket = this.socket;
+    this.socket = null;
+    this.phase = "waiting";
+    socket?.close();
+    this.connect();
+  }
+
+  #onMessage(data) {
+    let frame;
+    try {
+      frame = parseJson(data);
+    } catch {
+      console.warn("live: a frame was not JSON; asking for a new key frame");
+      this.restart();
+      return;
+    }
+    this.lastMessageAt = this.now();
+    if (frame.type === "key") {
+      this.phase = "live";
+      this.retryMs = RETRY_MS_MIN;
+      this.handlers.key(frame);
+    } else if (frame.type === "frame" && this.phase === "live") {
+      this.handlers.frame(frame);
+      this.send({ type: "ack", f: frame.f });
+    } else if (frame.type === "gap") {
+      // No frame can be applied until the next keyframe.
+      this.phase = "waiting";
+      this.handlers.gap(frame);
+    } else if (frame.type === "history") this.handlers.history?.(frame);
+  }
+
+  /** Send a message to the site. */
+  send(message) {
+    this.socket.send(JSON.stringify(message));
+  }
+
+  #onClose(code) {
+    this.socket = null;
+    if (code === CLOSE_SIGNED_OUT) {
+      this.phase = "signed-out";
+      return;
+    }
+    this.phase = "waiting";
+    const delayMs = this.retryMs;
+    this.retryMs = Math.min(2 * this.retryMs, RETRY_MS_MAX);
+    this.schedule(() => {
+      if (this.socket === null && this.phase === "waiting") this.connect();
+    }, delayMs);
+  }
+}

@@ -1,0 +1,263 @@
+/**
+ * Pure functions that derive what pages display from a state of reducer.js.
+ *
+ * A node's `up` field is "up", "unknown" or a fault such as "failed". A watermark is the slot up to which the log is
+ * chosen. A state whose `src` is "judged" shows a test of an external program.
+ */
+
+import { ballot, count } from "../base/format.js";
+
+/** Bucket `i` of a latency histogram stands for HIST_BASE_US * 2 ** (i / HIST_STEPS) microseconds. */
+const HIST_BASE_US = 100;
+const HIST_STEPS = 4;
+const SECOND_US = 1_000_000;
+/** A link counts as idle if its last message counts are older than this. */
+const IDLE_LINK_US = 1_500_000;
+/** How long a candidacy counts as an election in progress. */
+const CANDIDACY_US = 3 * SECOND_US;
+/** Seconds that the current metrics are averaged over. */
+const AVERAGE_SECONDS = 5;
+
+const FAULT_WORDS = {
+  failed: "failed", paused: "paused", down: "down", killed: "killed",
+};
+
+/** The class of each message type. A type not listed here is "twopc" if it starts with "tx.", and otherwise "repair". */
+const CLASS_OF = {
+  accept: "accept", accepted: "accepted", heartbeat: "heartbeat",
+  prepare: "election", promise: "election", prevote: "election", newview: "election", nack: "election",
+};
+export const CLASSES = ["accept", "accepted", "repair", "election", "twopc", "heartbeat"];
+
+export const classOf = (name) => CLASS_OF[name] ?? (name.startsWith("tx.") ? "twopc" : "repair");
+
+/** The id of a cluster's leader if it is up and can reach a majority. Otherwise 0. */
+export function leaderOf(state, clusterId) {
+  const leader = state.nodes[state.clusters[clusterId]?.leader ?? 0];
+  return leader?.up === "up" && reachesMajority(state, leader) ? leader.id : 0;
+}
+
+/** One word for a node's current state. */
+export function stateWord(state, node) {
+  if (node.up !== "up") return node.up;
+  if (node.id === leaderOf(state, node.cluster)) return "leader";
+  // A deposed leader may still report the role "leader", so that role is ignored here.
+  if (node.role !== "leader" && node.role !== "") return node.role;
+  return state.src === "judged" ? "up" : "follower";
+}
+
+/**
+ * How many chosen slots a node has not applied. The node may not know the cluster's watermark yet. That watermark is
+ * used anyway, so that the lag matches the other numbers on the page.
+ */
+export function lagOf(state, node) {
+  return Math.max(node.lag, (state.clusters[node.cluster]?.watermark ?? 0) - node.applied);
+}
+
+/** Whether a node is up and, judging by the known faults, can reach a majority of its cluster (itself included). */
+function reachesMajority(state, node) {
+  const members = Object.values(state.nodes).filter(({ cluster }) => cluster === node.cluster);
+  const isCut = ({ id }) => [faultOf(state, node.id, id), faultOf(state, id, node.id)].includes("cut");
+  const reachable = members.filter((other) => !(other.up in FAULT_WORDS) && !isCut(other));
+  return !(node.up in FAULT_WORDS) && 2 * reachable.length > members.length;
+}
+
+/** Whether any node of a cluster can reach a majority. If none can, the cluster decides nothing. */
+export function hasMajority(state, clusterId) {
+  return Object.values(state.nodes).some((node) => node.cluster === clusterId && reachesMajority(state, node));
+}
+
+/** The sentence under a cluster's name. */
+export function leaderSentence(state, cluster) {
+  if (!hasMajority(state, cluster.id)) return "no majority: it decides nothing";
+  if (state.src === "judged") return "has a majority";
+  const leader = leaderOf(state, cluster.id);
+  if (isElecting(state, cluster)) {
+    return `n${cluster.election.n} stands for election with ballot ${ballot(cluster.election.b)}`;
+  }
+  if (leader) return `n${leader} leads, ballot ${ballot(cluster.ballot)}`;
+  if (!cluster.leader) return "no node is known to lead";
+  const fate = state.nodes[cluster.leader].up === "up" ? "is cut off" : "is gone";
+  return `n${cluster.leader} led and ${fate}; no new leader yet`;
+}
+
+/** Whether a cluster is electing a leader. An unsuccessful candidacy expires. */
+export function isElecting(state, cluster) {
+  return cluster.election !== null && state.ts - cluster.election.ts < CANDIDACY_US;
+}
+
+/** Sentences for the active faults. */
+export function activeFaults(state) {
+  const nodes = Object.values(state.nodes)
+    .filter((node) => node.up in FAULT_WORDS)
+    .map((node) => `n${node.id} ${FAULT_WORDS[node.up]}`);
+  const links = Object.values(state.cuts).map(({ a, b }) => `n${a} → n${b} ${faultOf(state, a, b)}`);
+  return [...nodes, ...links];
+}
+
+/** The fault on the link from node `a` to node `b`, such as "cut" or "delayed by 200 ms". Returns "" if it has none. */
+export function faultOf(state, a, b) {
+  const fault = state.cuts[`${a}>${b}`];
+  if (!fault) return "";
+  if (fault.what) return fault.what;
+  if (fault.loss >= 1 || (!fault.delay && !fault.loss)) return "cut";
+  const parts = fault.delay ? [`delayed by ${fault.delay} ms`] : [];
+  if (fault.loss) parts.push(`loses ${Number((fault.loss * 100).toFixed(1))} %`);
+  return parts.join(", ");
+}
+
+/** The actions that the site offers for a node in its current state. */
+export function actionsFor(node) {
+  switch (node.up) {
+    case "up": return ["fail", "kill", "restart", "pause"];
+    case "failed": return ["recover", "kill", "restart"];
+    case "paused": return ["kill", "restart", "resume"];
+    case "down": return ["kill", "restart"];
+    case "killed": return ["restart"];
+    default: return [];
+  }
+}
+
+/** Messages per second by link and class: {"1>2": {accept: 12, …}}. Idle links are left out. */
+export function linkRates(state) {
+  const rates = {};
+  for (const [key, link] of Object.entries(state.links)) {
+    if (state.ts - link.ts > IDLE_LINK_US) continue;
+    const row = Object.fromEntries(CLASSES.map((name) => [name, 0]));
+    for (const [type, messageCount] of Object.entries(link.m)) {
+      row[classOf(type)] += (messageCount * 1000) / link.window; // `window` is in ms
+    }
+    rates[key] = row;
+  }
+  return rates;
+}
+
+/** A latency percentile in ms, with `share` from 0 to 1. Returns null for an empty histogram. */
+export function percentile(hist, share) {
+  const buckets = Object.entries(hist).map(([key, samples]) => [Number(key), samples]);
+  buckets.sort((a, b) => a[0] - b[0]);
+  const total = buckets.reduce((sum, [, samples]) => sum + samples, 0);
+  let remaining = share * total;
+  for (const [index, samples] of buckets) {
+    remaining -= samples;
+    if (remaining <= 1e-9) return (HIST_BASE_US * 2 ** (index / HIST_STEPS)) / 1000;
+  }
+  return null;
+}
+
+/** Committed transactions plus reads. It is clamped because earlier releases recorded negative counts after a reset. */
+const committedIn = (bucket) => Math.max(0, bucket.committed + bucket.reads);
+
+/**
+ * Chart data for each second up to the last complete one. An idle second is zero. Nothing is measured while no page is
+ * open; such a second is null, which leaves a gap in the line.
+ */
+export function chartSeries(state, seconds) {
+  const end = Math.floor(state.ts / SECOND_US) - 1;
+  const bucketsBySecond = new Map(state.series.map((bucket) => [bucket.ts / SECOND_US, bucket]));
+  const rows = { time: [], committed: [], aborted: [], p50: [], p99: [] };
+  for (let second = end - seconds + 1; second <= end; second += 1) {
+    const bucket = bucketsBySecond.get(second);
+    rows.time.push(second);
+    rows.committed.push(bucket ? committedIn(bucket) : null);
+    rows.aborted.push(bucket ? Math.max(0, bucket.aborted) : null);
+    rows.p50.push(bucket ? percentile(bucket.hist, 0.5) : null);
+    rows.p99.push(bucket ? percentile(bucket.hist, 0.99) : null);
+  }
+  return rows;
+}
+
+/** The current metrics. Transaction rates and latencies cover the last `AVERAGE_SECONDS`, and are null without data. */
+export function figures(state) {
+  const end = Math.floor(state.ts / SECOND_US) * SECOND_US;
+  const recent = state.series.filter((bucket) => bucket.ts < end && bucket.ts >= end - AVERAGE_SECONDS * SECOND_US);
+  const hist = {};
+  let committed = 0;
+  let aborted = 0;
+  for (const bucket of recent) {
+    committed += committedIn(bucket);
+    aborted += Math.max(0, bucket.aborted);
+    for (const [key, value] of Object.entries(bucket.hist)) hist[key] = (hist[key] ?? 0) + value;
+  }
+  const messages = Object.values(linkRates(state))
+    .reduce((sum, row) => sum + CLASSES.reduce((part, name) => part + row[name], 0), 0);
+  return {
+    committed: recent.length ? committed / recent.length : null,
+    aborted: recent.length ? aborted / recent.length : null,
+    p50: percentile(hist, 0.5),
+    p99: percentile(hist, 0.99),
+    messages,
+    elections: Object.values(state.clusters).reduce((sum, cluster) => sum + cluster.elections, 0),
+  };
+}
+
+/** The cluster that owns an account; undefined when there is no such account. */
+export function clusterOf(state, account) {
+  // `state.owners` has [cluster id, epoch] for each account that has moved.
+  const newOwner = state.clusters[state.owners?.[account]?.[0]];
+  return newOwner ?? Object.values(state.clusters).find((cluster) => cluster.first <= account && account <= cluster.last);
+}
+
+/** A cluster's initial range of accounts and the changes since: "accounts 1–3000, 40 moved out, 12 moved in". */
+export function rangeWords(state, { id, first, last }) {
+  const isInRange = (account) => first <= account && account <= last;
+  const moved = Object.entries(state.owners ?? {}).map(([account, [owner]]) => [Number(account), owner]);
+  const movedOut = moved.filter(([account, owner]) => isInRange(account) && owner !== id).length;
+  const movedIn = moved.filter(([account, owner]) => !isInRange(account) && owner === id).length;
+  const range = first <= last ? `accounts ${first}–${last}` : "began without accounts";
+  return [range, movedOut && `${count(movedOut)} moved out`, movedIn && `${count(movedIn)} moved in`]
+    .filter(Boolean).join(", ");
+}
+
+/** How long a new leader is announced, in microseconds. */
+const NEWS_US = 30_000_000;
+
+/**
+ * The id of the leader whose missing heartbeats caused an election. Returns 0 if the candidate blamed no node, or
+ * blamed one that was not the most recent leader.
+ *
+ * `views` has an entry for each of the cluster's ballots, and `view` is the entry of this election. In an entry, `n` is
+ * the candidate, `silent` is the node that it blamed, and `led` is when it became leader (0 if it has not).
+ */
+export function silentLeaderId(views, view) {
+  const previousLeader = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
+  return previousLeader && previousLeader.n !== view.silent ? 0 : (view.silent ?? 0);
+}
+
+/** Why a cluster has a new leader, in a few words; "" unless the change is recent. */
+export function leaderNews(state, cluster) {
+  const views = state.paxos?.[cluster.id]?.views ?? [];
+  const view = views.at(-1);
+  if (!view?.led || state.ts - view.led > NEWS_US || leaderOf(state, cluster.id) !== view.n) return "";
+  const silentId = silentLeaderId(views, view);
+  if (!silentId) return "";
+  const silence = `silent for ${count(view.since_ms)} ms`;
+  const silentSince = view.led - view.since_ms * 1_000;
+  if (hadFault(state, silentId, silentSince)) return `n${view.n} leads now, because n${silentId} was ${silence}`;
+  return `n${view.n} leads now: n${silentId} was too slow, ${silence}`;
+}
+
+/** Whether a node or one of its links has a fault, or had one that ended after the time `since`. */
+function hadFault(state, id, since) {
+  const touchesNode = ({ a, b }) => a === id || b === id;
+  const endsFault = (event) =>
+    event.k === "link.heal" ? touchesNode(event) : ["node.up", "node.recover"].includes(event.k) && event.n === id;
+  return state.nodes[id].up !== "up" || Object.values(state.cuts).some(touchesNode) ||
+    state.feed.some((event) => event.ts >= since && endsFault(event));
+}
+
+/**
+ * Estimate from `events` what share of the answered transactions is traced individually. In the result, `share` is
+ * "all", "some" (about one in every `of`), or "none" if no transaction was answered or traced.
+ */
+export function sampling(events) {
+  const tracedIds = new Set();
+  let answeredCount = 0;
+  for (const event of events) {
+    if (event.k === "tx.reply") tracedIds.add(event.tx);
+    else if (event.k === "agg" && event.tx) answeredCount += (event.tx.committed ?? 0) + (event.tx.aborted ?? 0);
+  }
+  if (answeredCount === 0 || tracedIds.size === 0) return { share: "none", of: 0 };
+  const of = Math.round(answeredCount / tracedIds.size);
+  return of <= 1 ? { share: "all", of: 1 } : { share: "some", of };
+}

@@ -1,0 +1,400 @@
+/**
+ * The moving picture of the map. It is told what is true, and lets the dots travel there.
+ *
+ * @typedef {object} Scene
+ * @property {object} picture see dots.js
+ * @property {"traffic" | "groups" | "plan" | "result" | "epoch"} layout
+ * @property {(box: object) => object} [arrange] makes a layout that territories.js does not have
+ * @property {number[]} owners
+ * @property {number[]} [frozen] the dots of batches that are under way
+ * @property {number[][]} [ties] in place of the picture's
+ * @property {object} [seating] the picture to lay out, if it is another: a take-back leaves the homes of its original
+ */
+
+import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
+import { make } from "../base/dom.js";
+import { dotNear, hubsOf, shortName } from "./dots.js";
+import { layoutOf } from "./territories.js";
+import { along, Paint } from "./paint.js";
+
+const REGROUP_MS = 1_200;
+const FLIGHT_MS = 1_100;
+/** The dots of a batch start within this time, so that they are seen one by one. */
+const STAGGER_MS = 260;
+const ZOOM_MS = 600;
+const ZOOM_MAX = 14;
+const GROW_MS = 800;
+/** Dots that have come to the layout "traffic" get proper seats once nothing has moved for this long. */
+const SETTLE_MS = 2_500;
+const TIES_MAX = 420;
+const TRAILS_MAX = 160;
+/** A dot of this radius shows its number. */
+const NUMBERED_PX = 9;
+/** So many accounts of a few transfers keep their numbers even where there is little room. */
+const NUMBERED_MAX = 24;
+const DIMMED = 0.45;
+/** So many of an account's partners are drawn large, and tied to it. */
+const PARTNERS_MAX = 60;
+/** Each named hub needs so many squares of the labels' size. */
+const ROOM_PER_NAME = 270;
+/** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
+const TIES_FRAME_MS = 30;
+/** While batches fly, the dots that stand are painted only this often. */
+const DOTS_FRAME_MS = 140;
+const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
+
+const clamp = (share) => Math.max(0, Math.min(1, share));
+const mix = (a, b, t) => ({ x: a.x + (b.x - a.x) * t, y: a.y + (b.y - a.y) * t, r: a.r + (b.r - a.r) * t });
+const reaches = (a, b) => a.left < b.left + b.width && a.top < b.top + b.height;
+const overlap = (a, b) => reaches(a, b) && reaches(b, a);
+const duration = (ms) => (reducedMotion.matches ? 1e-6 : ms);
+
+export class MapPicture extends EventTarget {
+  /** Dispatches "layout" when the territories have moved. */
+  constructor(root) {
+    super();
+    this.root = root;
+    this.paint = new Paint(root);
+    /** For each dot: where it is drawn (`x`, `y`, `r`, `alpha`), its `owner`, its `seat`, and its `trip` there. */
+    this.marks = [];
+    /** `{ends: [dot, dot], born}`, oldest first. */
+    this.ties = [];
+    this.airborne = [];
+    /** `{dot, partners}`: these stand out. */
+    this.focus = null;
+    this.surface = make("canvas", { class: "map-surface", "data-dots": "", role: "img", "aria-label": "Map", tabindex: "0", width: "1", height: "1" });
+    this.paint.canvases.at(-1).after(this.surface);
+    const refresh = () => this.#refresh();
+    new ResizeObserver(refresh).observe(root);
+    new MutationObserver(refresh).observe(document.documentElement, { attributeFilter: ["data-theme"] });
+    matchMedia("(prefers-color-scheme: dark)").addEventListener("change", refresh);
+    document.fonts.ready.then(() => this.#wake(true));
+  }
+
+  /** @param {Scene} scene */
+  show(scene) {
+    const before = this.scene;
+    this.scene = scene;
+    if (!this.box) return this.#refresh();
+    if (scene.picture !== before?.picture) this.#takePicture(before?.picture);
+    else if (scene.ties !== before.ties) this.resetTies();
+    if (scene.picture !== before?.picture || scene.layout !== before.layout) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
+    else if (scene.owners !== before.owners) this.#fly();
+    return this.#wake();
+  }
+
+  /** Draw `pairs` of dots as new ties, one after the other within `withinMs`. The oldest go. */
+  addTies(pairs, withinMs) {
+    const now = performance.now();
+    const born = (index) => (reducedMotion.matches ? -Infinity : now + (index * withinMs) / pairs.length);
+    this.ties = [...this.ties, ...pairs.map((ends, index) => ({ ends, born: born(index) }))].slice(-TIES_MAX);
+    this.#wake();
+  }
+
+  /** Go back to the scene's own ties. */
+  resetTies() {
+    this.ties = (this.scene.ties ?? this.scene.picture.ties).slice(0, TIES_MAX).map((ends) => ({ ends, born: -Infinity }));
+  }
+
+  /** Let a dot and its partners stand out; with `zooms`, fill the picture with its group. Null shows everything again. */
+  setFocus(focus, zooms = false) {
+    const tied = focus?.partners.filter((_, index) => index % Math.ceil(focus.partners.length / PARTNERS_MAX) === 0);
+    this.focus = focus && { ...focus, tied, zooms };
+    this.#aim();
+    this.#wake(true);
+  }
+
+  /** The visible dot that is nearest to a point of the picture; -1 if none is near. */
+  dotAt(x, y) {
+    let [nearest, least] = [-1, 1.5 * this.box.unit];
+    this.marks.forEach((mark, dot) => {
+      const at = this.onScreen(mark);
+      const distance = Math.hypot(at.x - x, at.y - y) - this.#radius(dot, at.r) + (1 - mark.alpha) * this.box.unit;
+      if (mark.r > 0 && distance < least) [nearest, least] = [dot, distance];
+    });
+    return nearest;
+  }
+
+  onScreen({ x, y, r = 0 }) {
+    const { camera, box } = this;
+    const scale = box.width / camera.r;
+    return { x: box.width / 2 + (x - camera.x) * scale, y: box.height / 2 + (y - camera.y) * scale, r: r * scale };
+  }
+
+  #refresh() {
+    const { clientWidth: width, clientHeight: height } = this.root;
+    if (!this.scene || !width || !height) return;
+    const isFirst = !this.box;
+    this.box = { width, height, unit: parseFloat(getComputedStyle(this.root).fontSize) };
+    this.paint.prepare(this.box);
+    if (isFirst) this.#takePicture();
+    this.camera = { x: width / 2, y: height / 2, r: width };
+    this.#lay(isFirst && Boolean(this.scene.arrange));
+    this.#draw(performance.now());
+  }
+
+  /** Dots and ties keep their identity from one picture to the next. */
+  #takePicture(before) {
+    const { picture } = this.scene;
+    const { marks } = this;
+    this.marks = picture.dots.map((account) => {
+      const dot = before && dotNear(before, account);
+      return before?.dots[dot] === account && marks[dot] ? marks[dot] : { x: 0.5, y: 0.5, r: 0.5, alpha: 0.5, owner: 0, seat: null, trip: null };
+    });
+    // A picture that lists its hubs has a layout that sizes them.
+    const hubs = picture.hubs ?? hubsOf(picture);
+    const sizeOf = (dot) => (picture.hubs ? 0 : Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]]));
+    this.hubSizes = new Map(hubs.map((dot) => [dot, sizeOf(dot)]));
+    const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : []);
+    this.numbered = trading.size <= NUMBERED_MAX ? trading : new Set();
+    if (picture.ties.length || picture.dots.length !== before?.dots.length || picture.per_dot > 1) this.resetTies();
+    this.focus = null;
+  }
+
+  #lay(isAnimated, keepsTies = false) {
+    const { picture, layout, owners, arrange, seating = picture } = this.scene;
+    const now = performance.now();
+    clearTimeout(this.settling);
+    const before = this.layout;
+    this.layout = arrange?.(this.box) ?? layoutOf(layout, seating, this.box, owners);
+    // From "plan" to "result" the same discs grow, and their dots must keep pace.
+    const isRescaled = before?.discs.length > 0 && before.discs.length === this.layout.discs.length && before.lands.size === this.layout.lands.size;
+    this.change = isAnimated ? { before, isRescaled, keepsTies: keepsTies || isRescaled, began: now } : null;
+    this.marks.forEach((mark, dot) => {
+      const seat = this.layout.seat(dot, owners[dot]);
+      if (isAnimated && (mark.seat || arrange)) this.#send(mark, dot, seat, { now, isRescaled });
+      else Object.assign(mark, seat, { alpha: seat.alpha ?? 1, trip: null });
+      Object.assign(mark, { seat, owner: owners[dot] });
+    });
+    this.#aim();
+    this.#wake(true);
+  }
+
+  #send(mark, dot, seat, { now, isRescaled }) {
+    const usual = { from: mark, delay: isRescaled ? 0 : (STAGGER_MS * ((dot * 37) % 101)) / 101, ms: REGROUP_MS };
+    const way = { ...usual, ...this.layout.tripOf?.(dot, mark, seat) };
+    const { from, via = mix(from, seat, 0.5), delay, ms, flies } = way;
+    const { x, y, r, alpha = 1 } = from;
+    const trip = { from: { x, y, r, alpha }, via, began: now + duration(delay), ms: duration(ms), flies };
+    Object.assign(mark, trip.from, { trip });
+  }
+
+  /** Send off the dots that have another owner. */
+  #fly() {
+    const { owners, layout } = this.scene;
+    const now = performance.now();
+    const flying = [...owners.keys()].filter((dot) => owners[dot] !== this.marks[dot].owner);
+    for (const [index, dot] of flying.entries()) {
+      const mark = this.marks[dot];
+      const seat = this.layout.seat(dot, owners[dot]);
+      const via = this.layout.bend(mark.owner, owners[dot], mark, seat);
+      const trip = { from: { ...mark, trip: null }, via, began: now + duration((STAGGER_MS * index) / flying.length), ms: duration(FLIGHT_MS), flies: true };
+      Object.assign(mark, { trip, seat, owner: owners[dot] });
+    }
+    if (flying.length === 0) return;
+    this.areDotsStale = true;
+    if (this.focus) this.#aim();
+    clearTimeout(this.settling);
+    if (layout === "traffic") this.settling = setTimeout(() => this.#lay(true), SETTLE_MS);
+  }
+
+  /** The camera's `r` is the width that it shows. */
+  #aim() {
+    const { box, focus } = this;
+    if (!box) return;
+    let to = { x: box.width / 2, y: box.height / 2, r: box.width };
+    if (focus?.zooms && this.marks[focus.dot].owner) {
+      const { seat } = this.marks[focus.dot];
+      const disc = this.layout.discs.find(({ dots, cluster }) => dots.includes(focus.dot) && (cluster ?? this.marks[focus.dot].owner) === this.marks[focus.dot].owner);
+      const { x, y, r } = disc ?? { ...seat, r: 0 };
+      const largest = (this.hubSizes.get(focus.dot) === 0 ? 3 : 1.15) * box.unit;
+      const width = box.width * Math.max((2.7 * r) / Math.min(box.width, box.height), seat.r / largest, 1 / ZOOM_MAX);
+      // The account's card takes the right side, or on a phone the bottom.
+      if (width < box.width) to = box.width > box.height ? { x: x + 0.08 * width, y, r: width } : { x, y: y + 0.25 * width, r: width };
+    }
+    this.zoom = { from: this.camera, to, began: performance.now() };
+    this.root.toggleAttribute("data-zoomed", to.r < box.width);
+  }
+
+  #wake(isEverythingStale = false) {
+    this.areDotsStale ||= isEverythingStale;
+    this.isGroundStale ||= isEverythingStale;
+    if (this.isScheduled || !this.layout) return;
+    this.isScheduled = true;
+    requestAnimationFrame((now) => {
+      this.isScheduled = false;
+      if (!this.areDotsStale && now - this.drawnAt < TIES_FRAME_MS) this.#wake();
+      else this.#draw(performance.now());
+    });
+  }
+
+  #draw(now) {
+    this.drawnAt = now;
+    const zoomed = this.zoom ? clamp((now - this.zoom.began) / duration(ZOOM_MS)) : 1;
+    if (this.zoom) this.camera = mix(this.zoom.from, this.zoom.to, easeCubicInOut(zoomed));
+    const changed = this.change ? clamp((now - this.change.began) / duration(REGROUP_MS)) : 1;
+    if (this.isGroundStale) this.#drawGround(easeCubicInOut(changed));
+    const { flies, regroups } = this.areDotsStale ? this.#travel(now) : {};
+    if (this.areDotsStale && (this.isGroundStale || regroups || !flies || now - this.dotsDrawnAt > DOTS_FRAME_MS)) this.#drawDots(now);
+    const isGrowing = this.#drawAir(now, changed);
+    const isCameraMoving = zoomed < 1 && (this.zoom.from.r !== this.zoom.to.r || this.zoom.from.x !== this.zoom.to.x);
+    this.isGroundStale = isCameraMoving || changed < 1;
+    this.areDotsStale = isCameraMoving || Boolean(flies || regroups);
+    if (changed === 1) this.change = null;
+    if (this.isGroundStale || this.areDotsStale || isGrowing) this.#wake();
+  }
+
+  #drawGround(changed) {
+    const { paint, layout } = this;
+    const { before = layout, isRescaled = false } = this.change ?? {};
+    const ground = paint.clear(paint.ground);
+    const landShare = (layout.lands.size ? changed : 0) + (before.lands.size ? 1 - changed : 0);
+    for (const [cluster, land] of layout.lands.size ? layout.lands : before.lands) {
+      paint.circle(ground, this.onScreen({ ...land, r: land.r + 3 }), { fill: paint.hue(cluster), alpha: 0.1 * landShare });
+    }
+    const drawDisc = (disc, cluster, alpha) => {
+      paint.circle(ground, this.onScreen(disc), { fill: paint.colours.surface, alpha });
+      paint.circle(ground, this.onScreen(disc), { stroke: cluster ? paint.hue(cluster) : paint.colours.line, alpha: 0.6 * alpha });
+    };
+    if (isRescaled) layout.discs.forEach((disc, index) => drawDisc(mix(before.discs[index], disc, changed), disc.cluster, 1));
+    else if (changed < 0.5) before.discs.forEach((disc) => drawDisc(disc, disc.cluster, 1 - 2 * changed));
+    else layout.discs.forEach((disc) => drawDisc(disc, disc.cluster, 2 * changed - 1));
+    if (changed === 1 && this.scene.layout === "plan") this.#drawFreeSeats(ground);
+    this.dispatchEvent(new Event("layout"));
+  }
+
+  /** Where dots are large, the seat that each is bound for is outlined. */
+  #drawFreeSeats(ground) {
+    const { owners, targets } = this.scene.seating ?? this.scene.picture;
+    ground.setLineDash([3, 4]);
+    targets.forEach((target, dot) => {
+      const seat = target !== owners[dot] && this.onScreen(this.layout.seat(dot, target));
+      if (seat.r >= NUMBERED_PX) this.paint.circle(ground, { ...seat, r: seat.r - 2 }, { stroke: this.paint.hue(target), width: 1.5 });
+    });
+  }
+
+  /** Move the dots along their trips. Returns whether any still flies, and whether any regroups. */
+  #travel(now) {
+    let [flies, regroups] = [false, false];
+    for (const mark of this.marks) {
+      const { trip, seat } = mark;
+      if (!trip) continue;
+      const share = clamp((now - trip.began) / trip.ms);
+      const t = (trip.flies ? easeSinInOut : easeCubicInOut)(share);
+      mark.x = along(trip.from.x, trip.via.x, seat.x, t);
+      mark.y = along(trip.from.y, trip.via.y, seat.y, t);
+      mark.r = trip.from.r + (seat.r - trip.from.r) * t + (trip.flies && share < 1 ? 1.4 * Math.sin(Math.PI * t) : 0);
+      mark.alpha = trip.from.alpha + ((seat.alpha ?? 1) - trip.from.alpha) * t;
+      trip.t = t;
+      if (share === 1) Object.assign(mark, seat, { trip: null });
+      flies ||= trip.flies && share < 1;
+      regroups ||= !trip.flies;
+    }
+    return { flies, regroups };
+  }
+
+  /** All dots but those in flight, which are drawn in the air until the next time. */
+  #drawDots(now) {
+    const { paint, box, camera, focus } = this;
+    const scale = box.width / camera.r;
+    const lit = focus && new Set([focus.dot, ...focus.partners]);
+    Object.assign(this, { airborne: [], dotsDrawnAt: now });
+    paint.beginDots();
+    this.marks.forEach((mark, dot) => {
+      const alpha = lit && !lit.has(dot) ? DIMMED * mark.alpha : mark.alpha;
+      if (mark.trip?.flies) this.airborne.push(mark);
+      else if (mark.r > 0) paint.dot(box.width / 2 + (mark.x - camera.x) * scale, box.height / 2 + (mark.y - camera.y) * scale, mark.r * scale, mark.owner, alpha);
+    });
+    paint.endDots();
+  }
+
+  #radius(dot, radius) {
+    if (this.numbered.has(dot)) return Math.max(radius, NUMBERED_PX + 1.5);
+    const size = this.hubSizes.get(dot);
+    return size ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * size)) : radius;
+  }
+
+  #emphasisOf(payer, payee, crosses) {
+    if (this.scene.arrange) return crosses ? 1.3 : 0.4;
+    const ofHubs = this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6;
+    return (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : ofHubs);
+  }
+
+  /** Red is for a transfer between clusters, and for nothing else. */
+  #drawTie([payer, payee], { alpha, width, end = 1 }) {
+    const { paint } = this;
+    const [a, b] = [this.marks[payer], this.marks[payee]];
+    const crosses = a.owner !== b.owner;
+    const stroke = crosses ? paint.colours.crosses : paint.hue(a.owner);
+    const from = this.onScreen(a);
+    const via = this.onScreen(this.layout.bend(a.owner, b.owner, a, b));
+    const to = this.onScreen(b);
+    const emphasis = this.#emphasisOf(payer, payee, crosses);
+    paint.way(from, via, to, { stroke, alpha: Math.min(1, emphasis * alpha), width, end });
+    if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
+  }
+
+  /** Returns whether a tie is still growing. */
+  #drawAir(now, changed) {
+    const { paint, marks, focus, ties, box } = this;
+    const air = paint.clear(paint.air);
+    const strength = clamp(Math.sqrt(40 / (ties.length + 1)));
+    // While the dots regroup, their ties would only blur the picture.
+    const visible = this.change && !this.change.keepsTies ? clamp(4 * changed - 3) : 1;
+    const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
+    if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
+    if (focus) for (const partner of focus.tied) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
+    else if (visible > 0) {
+      for (const { ends, born } of ties) if (born <= now) this.#drawTie(ends, { ...style, end: easeCubicOut(clamp((now - born) / GROW_MS)) });
+    }
+    const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
+    for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
+      const { trip, seat, owner } = flying[index];
+      const tail = { stroke: paint.hue(owner), alpha: 0.55, width: 1 / paint.ratio, start: Math.max(0, trip.t - 0.09 * Math.sin(Math.PI * trip.t)), end: trip.t };
+      paint.way(this.onScreen(trip.from), this.onScreen(trip.via), this.onScreen(seat), tail);
+    }
+    for (const cluster of this.scene.picture.clusters) paint.flock(this.airborne.filter(({ owner }) => owner === cluster).map((mark) => this.onScreen(mark)), cluster);
+    for (const dot of this.scene.frozen ?? []) {
+      const at = this.onScreen(marks[dot]);
+      paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
+    }
+    this.#drawLargeDots();
+    this.#drawNames();
+    return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
+  }
+
+  /** Hubs, the dots in focus and those with room for a number stand in front of the ties. */
+  #drawLargeDots() {
+    const { paint, focus, box } = this;
+    const least = (NUMBERED_PX * this.camera.r) / box.width;
+    const isLit = (dot) => dot === focus?.dot || focus?.tied.includes(dot);
+    const areAllAlike = !focus && this.hubSizes.size === 0 && this.numbered.size === 0;
+    this.marks.forEach((mark, dot) => {
+      if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
+      const at = this.onScreen(mark);
+      at.r = Math.max(this.#radius(dot, at.r), isLit(dot) ? 4.5 : 0);
+      if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
+      if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(mark.owner), stroke: paint.colours.surface, width: 1.5, alpha: mark.alpha });
+      if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });
+      if (at.r >= NUMBERED_PX && !this.scene.arrange) paint.number(this.scene.picture.dots[dot], at);
+    });
+  }
+
+  /** The busiest hubs first, as far as there is room. */
+  #drawNames() {
+    const { paint, box, marks, scene: { picture } } = this;
+    const most = (box.width * box.height) / (ROOM_PER_NAME * box.unit ** 2);
+    const taken = [];
+    for (const dot of this.hubSizes.keys()) {
+      const name = picture.names?.[picture.dots[dot]];
+      const at = this.onScreen(marks[dot]);
+      if (!name || at.r < 0.25 * box.unit * !this.hubSizes.get(dot) || at.x < 0 || at.x > box.width) continue;
+      const r = this.#radius(dot, at.r);
+      const place = paint.labelBox(shortName(name), { ...at, r }, 0.85 * box.unit);
+      const withDot = { ...place, top: at.y - r, height: place.top + place.height - at.y + r };
+      if (taken.some((other) => overlap(withDot, other))) continue;
+      paint.label(shortName(name), place);
+      if (taken.push(withDot) >= most) return;
+    }
+  }
+}

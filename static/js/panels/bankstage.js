@@ -1,0 +1,224 @@
+/**
+ * The stage on a page of the site. At rest it shows the store's view. It follows a subject (../stage/subject.js) in
+ * beats when asked to, by a click on an element with `data-follow`, or by the URL's parameter `follow`. Both hold the
+ * subject as a word: "tx:<id>", "slot:<cluster>.<slot>", "election:<cluster>.<round>.<node>", "node:<id>",
+ * "heal:<cluster>", "move:<source>.<batch>" or "read:<id>", then "@" and any time at which the subject is under way.
+ */
+
+import { queryParameter, writeToUrl } from "../base/query.js";
+import { attribute, find, show } from "../base/dom.js";
+import { count } from "../base/format.js";
+import { Paced } from "../base/paced.js";
+import { figures, hasMajority, leaderOf } from "../feed/select.js";
+import { Awaited, recordedBeats } from "../stage/awaited.js";
+import { clockOf } from "../stage/player.js";
+import { instantScene, restScene } from "../stage/scene.js";
+import { Stage } from "../stage/stage.js";
+import { followWordOf } from "../stage/address.js";
+import { placeBeside, toggleDrawer } from "../shell/drawer.js";
+import { fallbackText, markSlowMotion } from "../shell/frame.js";
+import { replayActions } from "./replay.js";
+import { toast } from "../shell/toasts.js";
+
+/** At rest the logs move on at most this often, so that they can be read. A change of a node is drawn sooner. */
+const REST_MS = 900;
+const CHANGE_MS = 200;
+/** Nodes report up to this much later than one another. */
+const REPORTS_MS = 450;
+/** A live subject that has not ended by then is shown as far as it has come, and is given up after the second time. */
+const PATIENCE_MS = [2_000, 30_000];
+/** How many events before and after a paused view are searched for the messages that are on their way. */
+const INSTANT_EVENTS = 600;
+
+const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
+
+export class BankStage {
+  /**
+   * @param {object} shell what main.js passes to a page's `start`
+   * @param {{onLink?: (a: string, b: string) => void, rests?: boolean}} [options] without `rests`, only beats are shown
+   */
+  constructor(shell, { onLink, rests = true } = {}) {
+    this.shell = shell;
+    this.store = shell.store;
+    this.root = find("#stage");
+    this.stage = new Stage(this.root, {
+      ...(find("[data-drawer]") && { node: (id) => this.#actOn(() => toggleDrawer(id)) }),
+      ...(onLink && { link: (ids) => this.#actOn(() => onLink(...ids.split(" "))) }),
+      ...(rests && { slot: (id, element) => this.#offerSlot(id, element) }),
+    });
+    this.player = this.stage.player;
+    /** Set while a subject is being waited for or fetched. Its `stop` ends that. */
+    this.pending = null;
+    this.player.addEventListener("beat", () => markSlowMotion(clockOf(this.player)));
+    Object.assign(shell.actions, replayActions(this.stage));
+    if (!rests) return;
+    this.paced = new Paced(() => this.#rest(), REST_MS);
+    this.changes = new Paced((view) => this.paced.update(view, true), CHANGE_MS);
+    this.player.addEventListener("close", () => this.close());
+    this.store.subscribe((view) => this.#onView(view));
+    document.addEventListener("click", ({ target }) => {
+      const word = target.closest("[data-follow]")?.dataset.follow;
+      if (!word) return;
+      target.closest("[popover]")?.hidePopover();
+      this.root.scrollIntoView({ block: "nearest" });
+      this.follow(word);
+    });
+    const goLive = shell.actions.live;
+    shell.actions.live = () => {
+      this.close();
+      goLive();
+    };
+    this.wordToOpen = queryParameter("follow");
+  }
+
+  /** Stop following, and show the view again. */
+  close() {
+    this.pending?.stop();
+    this.pending = null;
+    this.player.close();
+    markSlowMotion(null);
+    writeToUrl({ follow: "" });
+    this.#rest();
+  }
+
+  #onView(view) {
+    const { store } = this;
+    if (!view.run) return;
+    attribute(this.root, "data-held", store.held ? "" : null);
+    if (this.wordToOpen && store.source) {
+      this.follow(this.wordToOpen);
+      this.wordToOpen = "";
+    }
+    const { cuts, nodes } = view;
+    const key = JSON.stringify([cuts, Object.values(nodes).map(({ up, role }) => [up, role]), store.held, store.paused && view.q]);
+    if (key !== this.restKey) this.changes.update(view, store.paused);
+    else this.paced.update(view);
+    this.restKey = key;
+  }
+
+  #rest() {
+    const { store, player } = this;
+    const { view } = store;
+    if (player.isOpen || !view.run || !this.paced) return;
+    const event = store.paused ? store.currentEvent : null;
+    const around = event && view.src !== "judged" && store.timeline.player.around(INSTANT_EVENTS);
+    const scene = around ? instantScene(around.state, around.events, event) : restScene(view);
+    const told = event ?? (store.held && view.feed.at(-1));
+    const caption = told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(view);
+    this.stage.show({ ...scene, hasBand: Boolean(find("#transfer", this.root)) }, this.pending?.caption ?? caption);
+    attribute(this.root, "data-still", store.paused ? "" : null);
+    const button = find("[data-follow-current]", this.root);
+    attribute(button, "data-follow", event ? followWordOf(event, view) : "");
+    show(button, Boolean(button.dataset.follow));
+  }
+
+  #begin(caption, stop = () => {}) {
+    this.close();
+    this.pending = { caption, stop };
+    this.player.say(caption);
+    return this.pending;
+  }
+
+  /** Play a subject of the past. Resolves to whether it was recorded. */
+  async follow(word, missing = "That is not in the recording: under load, only a sample is recorded.") {
+    const pending = this.#begin("Reading the recording…");
+    if (!this.store.live) this.shell.moves.play(false);
+    let beats = [];
+    let problem = missing;
+    try {
+      ({ beats } = await recordedBeats(this.store, word, await loadBeats()));
+    } catch (error) {
+      problem = `The recording cannot be read: ${error.message}`;
+    }
+    if (this.pending !== pending) return true;
+    this.pending = null;
+    if (beats.length === 0) {
+      this.close();
+      if (problem) toast(problem, "warn");
+      return false;
+    }
+    if (this.paced) writeToUrl({ follow: word });
+    this.stage.play(beats);
+    return true;
+  }
+
+  /**
+   * Play what is about to happen on the live bank, or say why it cannot be played.
+   * @param {(event: object) => boolean} isFirst recognizes the subject's first event
+   */
+  async expect(caption, isFirst) {
+    const awaited = new Awaited(this.store, isFirst);
+    const pending = this.#begin(caption, awaited.stop);
+    const started = performance.now();
+    let [wasOver, isFinal, problem] = [false, false, ""];
+    while (!isFinal) {
+      await new Promise((resolve) => { setTimeout(resolve, REPORTS_MS); });
+      if (this.pending !== pending) return;
+      const waitedMs = performance.now() - started;
+      const { beats, isOver, mayGoOn, isBehind } = await loadBeats().then((beatsOf) => awaited.look(beatsOf)).catch((error) => {
+        problem = error.message;
+        return { beats: [] };
+      });
+      if (this.pending !== pending) return;
+      isFinal = wasOver || Boolean(problem) || (waitedMs > PATIENCE_MS[1] && !isBehind);
+      wasOver = isOver && !mayGoOn;
+      if (beats.length === 0 || (!isFinal && waitedMs < PATIENCE_MS[0])) continue;
+      if (isFinal && !isOver) beats.at(-1).note ||= `Its end had not reached the site after ${PATIENCE_MS[1] / 1e3} s.`;
+      if (this.player.isOpen) this.player.extend(beats, !isFinal);
+      else this.stage.play(beats, { grows: !isFinal });
+      writeToUrl({ follow: awaited.word });
+    }
+    awaited.stop();
+    if (this.player.isOpen) this.player.extend(this.player.beats, false);
+    else this.close();
+    if (problem || !this.player.isOpen) {
+      toast(`Nothing ${this.player.isOpen ? "more " : ""}is played: ${problem || `no event of it has reached the site in ${PATIENCE_MS[1] / 1e3} s`}.`, "bad");
+    }
+  }
+
+  #offerSlot(id, element) {
+    const [cluster, slot] = id.split(" ");
+    const { beats, index, isOpen } = this.player;
+    const entry = this.store.view.paxos[cluster]?.slots.find(({ s }) => s === Number(slot));
+    const menu = find("[data-slot-menu]", this.root);
+    attribute(find("[data-follow]", menu), "data-follow", `slot:${cluster}.${slot}@${entry?.ts ?? (isOpen ? beats[index].ts : this.store.view.ts)}`);
+    attribute(find("[data-why]", menu), "data-why", `slot ${id}`);
+    const link = find("a", menu);
+    if (link) {
+      const url = new URL(link.href);
+      url.pathname = `/consensus/${cluster}/`;
+      url.searchParams.set("slot", slot);
+      link.href = url;
+    }
+    menu.showPopover();
+    placeBeside(menu, element);
+    find("button", menu).focus();
+  }
+
+  /** What is seen in a replay is past, so a click on it must not reach the live bank. */
+  #actOn(act) {
+    if (!this.player.isOpen) return act();
+    this.player.play(false);
+    return toast("This is a replay. “What if?” lets you interfere with it; “Back to live” leads to the real bank.");
+  }
+}
+
+/** Traffic above this many transactions a second is a load, not the site's own background. */
+const LOAD_PER_S = 50;
+
+function restCaption(view) {
+  const clusters = Object.values(view.clusters);
+  if (view.src === "judged") return "The nodes of the program under test.";
+  const stalled = clusters.find(({ id }) => !hasMajority(view, id));
+  if (stalled) {
+    const isCut = 2 * stalled.nodes.filter((id) => view.nodes[id].up === "up").length > stalled.nodes.length;
+    return `Cluster ${stalled.id} has no majority. It decides nothing until ${isCut ? "its links work again" : "a node is back"}.`;
+  }
+  const leaderless = clusters.find(({ id }) => !leaderOf(view, id));
+  if (leaderless) return `Cluster ${leaderless.id} has no leader at the moment.`;
+  const absent = Object.values(view.nodes).find(({ up }) => up !== "up" && up !== "unknown");
+  if (absent) return `n${absent.id} is ${absent.up}. Cluster ${absent.cluster} carries on with a majority, led by n${leaderOf(view, absent.cluster)}.`;
+  const { committed } = figures(view);
+  if (committed > LOAD_PER_S) return `About ${count(Number(committed.toPrecision(2)))} transactions a second. The logs show a sample of the slots.`;
+  return `${clusters.length > 1 ? "Each cluster agrees" : "The cluster agrees"} on one log. Send a transfer and watch it in slow motion.`;
+}

@@ -1,0 +1,141 @@
+/**
+ * The event feed: one sentence (from narrate.js) for each notable trace event, newest first. An event's `k` is its
+ * kind, `q` its sequence number, and `n` its node.
+ */
+
+import { find, findAll, icon, make, show } from "../base/dom.js";
+import { timeOfDay } from "../base/format.js";
+import { Paced } from "../base/paced.js";
+import { followWordOf } from "../stage/address.js";
+import { markTerms } from "../shell/terms.js";
+import { whyButton } from "../shell/why.js";
+import { isAmbient } from "../feed/fold/tx.js";
+
+const ROWS_MAX = 60;
+/** The minimum time between redraws. The longer one applies while events arrive too fast to read. */
+const REDRAW_MS = 300;
+const FLOOD_REDRAW_MS = 1_000;
+
+const ICONS = {
+  "paxos.ballot": "candidate", "paxos.leader": "leader", "node.up": "check", "node.down": "down",
+  "node.fail": "failed", "node.recover": "check", "node.pause": "paused", "link.cut": "failed",
+  "link.heal": "check", "tx.submit": "arrow", "tx.reply": "arrow", check: "warn", ctl: "keys",
+  mark: "forward", gap: "warn", experiment: "play",
+};
+
+const iconOf = (event) => (event.k === "check" && event.ok ? "check" : (ICONS[event.k] ?? "forward"));
+
+/** The colour class of an event: "good", "warn", "bad", or "" for a neutral one. */
+export function toneOf(event) {
+  if (["node.fail", "node.down", "node.pause", "link.cut", "gap"].includes(event.k)) return "bad";
+  if (event.k === "check") return event.ok ? "good" : "bad";
+  if (event.k === "paxos.ballot") return "warn";
+  if (event.k === "tx.reply") return event.outcome === "committed" ? "good" : "warn";
+  return ["paxos.leader", "node.up", "node.recover", "link.heal"].includes(event.k) ? "good" : "";
+}
+
+/**
+ * The newest `limit` rows of the feed, newest first: system events and finished transactions. `filter` is "all",
+ * "system" or "tx". Ambient transactions (the site's background traffic) appear only under "tx", so that they do not
+ * drown out the rest.
+ */
+export function feedRows(view, filter, limit = ROWS_MAX) {
+  const systemEvents = filter === "tx" ? [] : view.feed;
+  const transactions = filter === "system" ? [] : view.tx.filter((tx) => tx.outcome && (filter === "tx" || !isAmbient(tx.id)));
+  const rows = [...systemEvents, ...transactions.map((tx) => ({ ...tx, k: "tx.reply", tx: tx.id }))];
+  // Nodes send their events in periodic batches, so events from different nodes can arrive out of order.
+  rows.sort((a, b) => b.ts - a.ts || b.q - a.q);
+  return rows.slice(0, limit);
+}
+
+/** Id prefix of transactions whose every step is recorded: KEPT_PREFIX of consensus/protocol/types.py, in hex. */
+const FULLY_TRACED_PREFIX = "6b656570";
+
+/** Whether a transaction has a details page. Recordings have no such pages, because they may be from another bank. */
+const hasPage = (txId) => typeof txId === "string" && txId.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
+
+/** The `data-why` value for an event's Why button (see why.js), or "" if the event has no such button. */
+export function whyQuestionOf(event) {
+  if (event.k === "tx.reply") return event.outcome === "committed" ? "" : `tx ${event.tx}`;
+  if (event.k === "paxos.leader") return `node ${event.leader}`;
+  return ["node.down", "node.fail", "node.pause", "paxos.ballot"].includes(event.k) ? `node ${event.n}` : "";
+}
+
+/** The button that plays an event's transaction, election or fault on the stage; none if it belongs to no such thing. */
+export function playButton(event, view) {
+  const word = followWordOf(event, view);
+  return word ? [make("button", { class: "why-button", type: "button", "data-follow": word, title: "Play it on the stage" }, "Play")] : [];
+}
+
+export class Feed {
+  /** @param {(event: object) => string | null} narrate */
+  constructor(narrate) {
+    this.narrate = narrate;
+    this.list = find("[data-feed-list]");
+    this.filter = "all";
+    this.rowByKey = new Map();
+    this.view = null;
+    this.redrawThrottle = new Paced((view) => this.#draw(view), REDRAW_MS);
+    for (const button of findAll("[data-feed]")) {
+      button.addEventListener("click", () => this.#setFilter(button));
+    }
+  }
+
+  #setFilter(pressedButton) {
+    this.filter = pressedButton.dataset.feed;
+    for (const button of findAll("[data-feed]")) button.setAttribute("aria-pressed", String(button === pressedButton));
+    if (this.view) this.update(this.view, true);
+  }
+
+  /** Redraw after the detail level has changed. */
+  redrawText() {
+    if (this.view) this.update(this.view, true);
+  }
+
+  update(view, force = false) {
+    const isUnchanged = this.view && this.view.feed === view.feed && this.view.tx === view.tx;
+    this.view = view;
+    if (!isUnchanged || force) this.redrawThrottle.update(view, force);
+  }
+
+  #draw(view) {
+    const events = feedRows(view, this.filter);
+    show(find("[data-feed-empty]"), events.length === 0);
+    const nextRowByKey = new Map();
+    let newRowCount = 0;
+    for (const event of events) {
+      // A transaction's fields are filled in over several events. Its row is reused until its sentence changes.
+      const sentence = this.narrate(event);
+      if (sentence === null) continue;
+      const key = `${event.tx ?? event.q}|${sentence}`;
+      const existingRow = this.rowByKey.get(key);
+      if (!existingRow) newRowCount += 1;
+      nextRowByKey.set(key, existingRow ?? this.#makeRow(event, sentence, view));
+    }
+    this.redrawThrottle.everyMs = newRowCount > ROWS_MAX / 2 ? FLOOD_REDRAW_MS : REDRAW_MS;
+    for (const [key, row] of this.rowByKey) if (!nextRowByKey.has(key)) row.remove();
+    this.rowByKey = nextRowByKey;
+    this.#orderRows([...nextRowByKey.values()]);
+  }
+
+  /** Put the rows in order, without touching those that are already in the right place. */
+  #orderRows(rows) {
+    rows.forEach((row, index) => {
+      const rowInPlace = this.list.children[index];
+      if (rowInPlace !== row) this.list.insertBefore(row, rowInPlace ?? null);
+    });
+  }
+
+  #makeRow(event, sentence, view) {
+    const time = make("time", { datetime: new Date(event.ts / 1000).toISOString() }, timeOfDay(event.ts));
+    const description = make("span", {}, sentence);
+    if (isAmbient(event.tx)) description.append(" ", make("span", { class: "tag" }, "ambient"));
+    markTerms(description, this.list);
+    const question = whyQuestionOf(event);
+    if (hasPage(event.tx)) {
+      description.append(" ", make("a", { href: `/transactions/${event.tx}/`, "aria-label": `Details of: ${sentence}` }, "Details"));
+    }
+    return make("li", { "data-tone": toneOf(event), "data-kind": event.k }, time, icon(iconOf(event)), description,
+      make("span", { class: "nowrap" }, ...playButton(event, view), " ", ...(question ? [whyButton(question, `Why? ${sentence}`)] : [])));
+  }
+}

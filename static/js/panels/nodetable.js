@@ -1,0 +1,38 @@
+/** Keeps the table of nodes and each node's panel up to date. The server renders both. */
+
+import { attribute, fields, findAll, show, text } from "../base/dom.js";
+import { ballot, count } from "../base/format.js";
+import { actionsFor, lagOf, leaderNews, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
+
+/** @returns {(view: object) => void} */
+export function startNodes() {
+  const clusters = findAll("[data-cluster-row]").map((element) => ({ id: element.dataset.clusterRow, parts: fields(element) }));
+  const nodes = findAll("[data-node-row], [data-drawer]").map((element) => ({
+    id: element.dataset.nodeRow ?? element.dataset.drawer, element, parts: fields(element), forms: findAll("[data-act]", element),
+  }));
+  let owners = null;
+  return (view) => {
+    for (const { id, parts } of clusters.filter((row) => row.id in view.clusters)) {
+      text(parts.leader, leaderSentence(view, view.clusters[id]));
+      text(parts.news, leaderNews(view, view.clusters[id]));
+      if (view.owners !== owners) text(parts.range, rangeWords(view, view.clusters[id]));
+    }
+    ({ owners } = view);
+    for (const row of nodes.filter(({ id }) => id in view.nodes)) showNode(view, view.nodes[row.id], row);
+  };
+}
+
+function showNode(view, node, { element, parts, forms }) {
+  const word = stateWord(view, node);
+  attribute(element, "data-state", node.up);
+  text(parts["state-tag"], word);
+  attribute(parts["state-tag"], "class", `tag${word === "leader" ? " tag-good" : ""}${["up", "unknown"].includes(node.up) ? "" : " tag-bad"}`);
+  text(parts.ballot, ballot(node.ballot));
+  text(parts.follows, node.leader ? `n${node.leader}` : "no node");
+  for (const name of ["watermark", "applied", "proposed", "checkpoint", "queue", "in_flight"]) text(parts[name], count(node[name]));
+  text(parts.lag, count(lagOf(view, node)));
+  const actions = actionsFor(node);
+  const losesFocus = forms.some((form) => !form.hidden && !actions.includes(form.dataset.act) && form.contains(document.activeElement));
+  for (const form of forms) show(form, actions.includes(form.dataset.act));
+  if (losesFocus) element.focus({ preventScroll: true });
+}

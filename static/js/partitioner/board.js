@@ -1,0 +1,291 @@
+/** The picture of the partitioner by hand: two territories with accounts and nets, the gain buckets, and the cut's curve. */
+
+import { attribute, find } from "../base/dom.js";
+import { box, group, mark, words } from "../stage/marks.js";
+import { Picture } from "../stage/picture.js";
+import { BeatPlayer } from "../stage/player.js";
+import { isCut, nameOf, signed } from "./passes.js";
+import { Seating } from "./seats.js";
+
+const GAP = 14;
+const mean = (points) => ({ x: points.reduce((sum, { x }) => sum + x, 0) / points.length, y: points.reduce((sum, { y }) => sum + y, 0) / points.length });
+const through = (points) => `M${points.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}`;
+const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
+/** Two clusters that are six apart would look alike. */
+const hue = (scene, side) => (side === undefined ? null : side && hueOf(scene, 0) === hueOf(scene, 1) ? (hueOf(scene, 0) % 6) + 1 : hueOf(scene, side));
+const tone = (gain) => (gain > 0 ? "is-gain" : "");
+
+function layOut({ names }, width, height) {
+  const isNarrow = width < 1.15 * height;
+  const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.69 : height };
+  const half = (board.width - GAP) / 2;
+  const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
+  const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
+  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x })) : [{ ...rest, y: 0, height: height * 0.53 }, { ...rest, y: height * 0.56, height: height * 0.44 }];
+  const spacing = Math.sqrt(board.width * board.height / names.length);
+  return { board, territories, panels, spacing, isNarrow, radius: Math.max(12, Math.min(24, spacing * 0.145)) };
+}
+
+/** The radius of the ring on which the members of a fused vertex sit, and that of the whole. */
+function radiiOf(members, radius) {
+  const ring = members.length > 1 ? 0.86 * radius / Math.sin(Math.PI / members.length) : 0;
+  return { ring, outer: ring ? ring + 0.82 * radius + 6 : radius };
+}
+
+export class HandPicture extends Picture {
+  constructor(root, onPick = {}) {
+    super(root, onPick);
+    attribute(this.svg, "aria-label", "Accounts in two clusters, and the nets between them. The arrow keys go from one account to the next.");
+    this.svg.classList.add("hand");
+    /** The vertex that is being dragged, and where it is. */
+    this.dragged = null;
+  }
+
+  describe(width, height) {
+    const { scene } = this;
+    const layout = layOut(scene, width, height);
+    const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
+    const context = { scene, layout, seats, canPick: "account" in this.onPick };
+    const [upper, lower] = layout.panels;
+    return {
+      width,
+      height,
+      marks: [
+        territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context),
+        scene.ladder && !scene.buckets ? ladder(context, upper) : buckets(context, upper),
+        scene.curve ? curve(context, lower) : records(context, lower),
+      ].filter(Boolean),
+    };
+  }
+
+  /** The same position always has the same seats, so winding back retraces the moves. */
+  #seats({ board, territories: sides, radius, spacing, isNarrow }) {
+    const { scene } = this;
+    const graph = JSON.stringify([board, scene.names.length, scene.accounts]);
+    if (graph !== this.graph) Object.assign(this, { graph, known: new Map(), last: null });
+    const key = JSON.stringify([scene.members, scene.sides, scene.depth]);
+    if (!this.known.has(key)) {
+      const [inset, top, bottom] = isNarrow ? [14, 62, 18] : [34, 74, 28];
+      const rooms = scene.members.map((_, vertex) => sides[scene.sides?.[vertex]] ?? board)
+        .map(({ x, width, height }) => ({ x: x + inset, y: top, width: width - 2 * inset, height: height - top - bottom }));
+      const seating = new Seating(scene.nets, scene.members.map((members) => radiiOf(members, radius).outer), rooms, spacing);
+      const { last } = this;
+      const before = last && scene.members.map((members) => mean(members.map((account) => last.places[account])));
+      const isSameLevel = last?.scene.depth === scene.depth && last?.scene.sides && scene.sides;
+      const movers = [...scene.members.keys()].filter((vertex) => !isSameLevel || last.scene.sides[vertex] !== scene.sides[vertex]);
+      this.known.set(key, last && (scene.sides || scene.depth) ? seating.reseat(before, movers) : seating.fresh());
+    }
+    const seats = this.known.get(key);
+    this.last = { scene, places: placesOf(scene, seats, radius) };
+    return seats;
+  }
+}
+
+/** The place of each account. */
+function placesOf({ members }, seats, radius) {
+  const places = [];
+  for (const [vertex, all] of members.entries()) {
+    const { ring } = radiiOf(all, radius);
+    for (const [index, account] of all.entries()) {
+      const angle = Math.PI * (1 + 2 * index / all.length);
+      places[account] = { x: seats[vertex].x + ring * Math.cos(angle), y: seats[vertex].y + ring * Math.sin(angle), scale: ring ? 0.82 : 1, vertex };
+    }
+  }
+  return places;
+}
+
+function territories({ scene, layout }) {
+  return mark("g", "territories", { class: scene.sides ? null : "is-forgotten" }, layout.territories.map(({ x, width, height }, side) => {
+    const held = scene.members.filter((_, vertex) => scene.sides?.[vertex] === side).flat().length;
+    const [edge, anchor] = side ? [x + width - 16, "ended"] : [x + 16, ""];
+    return mark("g", side, { class: "ground", "data-hue": hue(scene, side) },
+      box("ground", x, 0, width, height, 16),
+      words("name", edge, 28, `Cluster ${scene.clusters[side]}`, `cluster-name ${anchor}`, layout.isNarrow ? 16 : 19),
+      scene.sides && words("held", edge, 47, `${held} of ${scene.limit}${held >= scene.limit ? ": full" : ""}`, `${anchor} ${held >= scene.limit ? "strong" : "note"}`, 14));
+  }));
+}
+
+function cutSign({ scene, layout: { board, isNarrow } }) {
+  const size = isNarrow ? 19 : 26;
+  const width = size * (3.1 + 0.62 * String(scene.cut).length);
+  return scene.sides && group("cut", { x: board.width / 2, y: 10 }, { class: "cut-sign", title: "The cut: the weight of the nets that cross clusters." },
+    box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, `cut ${scene.cut}`, "centred", size));
+}
+
+/** Hulls below lines, and the weights on top. */
+function nets({ scene, layout: { radius }, seats }) {
+  const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
+  const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
+  /** The first of these places that is clear of accounts and other weights, or else the clearest. */
+  const claim = (places) => {
+    const room = ({ x, y }) => Math.min(16, ...taken.map((other) => Math.hypot(x - other.x, y - other.y) - other.radius));
+    const place = places.reduce((best, other) => (room(other) > room(best) ? other : best));
+    taken.push({ ...place, radius: 14 });
+    return place;
+  };
+  const drawn = scene.nets.map((net) => {
+    const corners = net.pins.map((pin) => seats[pin]);
+    const centre = mean(corners);
+    const angle = ({ x, y }) => Math.atan2(y - centre.y, x - centre.x);
+    const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
+    const key = net.pins.map((pin) => scene.members[pin][0]).join();
+    const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
+    return {
+      isHull,
+      shape: mark("path", key, {
+        class: `net ${isHull ? "is-hull" : ""} ${state}`,
+        d: isHull ? `${through(corners.sort((a, b) => angle(a) - angle(b)))}Z` : through(corners),
+        "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
+        title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
+      }),
+      label: (net.weight > 1 || isHull) && group(key, claim([centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]), { class: `weight ${state}` }, words("weight", 0, 5, `×${net.weight}`, "centred", 15)),
+    };
+  });
+  return [
+    mark("g", "hulls", {}, drawn.filter(({ isHull }) => isHull).map(({ shape }) => shape)),
+    mark("g", "lines", {}, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),
+    mark("g", "weights", {}, drawn.map(({ label }) => label)),
+  ];
+}
+
+function groups({ scene, layout: { radius }, seats }) {
+  return mark("g", "groups", {}, scene.members.map((members, vertex) => members.length > 1 && group(members[0], seats[vertex], {
+    class: `fused ${vertex === scene.chosen ? "is-chosen" : ""}`, "data-hue": hue(scene, scene.sides?.[vertex]),
+  }, mark("circle", "ring", { r: radiiOf(members, radius).outer }))));
+}
+
+function accounts({ scene, layout: { radius }, seats, canPick }) {
+  return mark("g", "accounts", {}, placesOf(scene, seats, radius).map((place, account) => {
+    const { vertex, scale } = place;
+    const side = scene.sides?.[vertex];
+    const facts = [
+      scene.accounts[account] && `account ${scene.accounts[account]}`, side !== undefined && `cluster ${scene.clusters[side]}`,
+      scene.locked?.includes(vertex) ? "locked" : scene.gains && `gain ${signed(scene.gains[vertex])}`,
+    ];
+    return group(account, place, {
+      class: `account ${vertex === scene.chosen && scale === 1 ? "is-chosen" : ""}`, "data-hue": hue(scene, side), "data-account": scene.names[account],
+      ...(canPick ? { "data-pick": "account", "data-id": account, role: "button" } : { role: "img" }),
+      title: [scene.names[account], ...facts.filter(Boolean)].join(", "),
+    },
+    mark("circle", "focus", { class: "focus", r: radius + 6 }), mark("circle", "body", { class: "body", r: radius }),
+    vertex === scene.chosen && scale === 1 && mark("path", "arrow", { class: "arrow", d: `M${radius + 12} 0h24m-9-8l9 8-9 8`, transform: side ? "scale(-1 1)" : null }),
+    words("name", 0, radius * 0.31, scene.names[account], "centred", Math.max(16, radius * 0.86)),
+    scale === 1 && words("number", 0, radius + 15, scene.accounts[account], "centred number", 13));
+  }));
+}
+
+function gains({ scene, layout: { radius }, seats }) {
+  return mark("g", "gains", { "aria-hidden": "true" }, (scene.gains ?? []).map((gain, vertex) => {
+    const { outer } = radiiOf(scene.members[vertex], radius);
+    const place = { x: seats[vertex].x + outer * 0.75 + 7, y: seats[vertex].y - outer * 0.75 - 5 };
+    const key = scene.members[vertex][0];
+    if (scene.locked.includes(vertex)) {
+      return group(key, place, { class: "gain is-locked" }, mark("circle", "disc", { r: 12 }), box("case", -5.5, -2, 11, 8.5, 2), mark("path", "bow", { d: "M-3.2-2v-2a3.2 3.2 0 0 1 6.4 0v2" }));
+    }
+    const width = 14 + 9.5 * signed(gain).length;
+    const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
+    return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, signed(gain), "centred", 15));
+  }));
+}
+
+const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, content, "strong", isNarrow ? 15 : 19);
+
+function buckets({ scene, layout: { isNarrow } }, panel) {
+  const [top, pitch] = isNarrow ? [21, 25] : [32, 35];
+  const rowCount = Math.floor((panel.height - top) / pitch);
+  const all = scene.buckets ?? [];
+  // The bucket of the next move stays in sight.
+  const first = Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2);
+  const shown = all.slice(first, first + (all.length - first > rowCount ? rowCount - 1 : rowCount));
+  const left = 12 + 10 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
+  const chips = shown.flatMap((bucket, row) => {
+    const widths = bucket.map((vertex) => pitch - 9 + 11 * (scene.members[vertex].length - 1));
+    const squeeze = Math.min(1, (panel.width - left - 12) / widths.reduce((sum, width) => sum + width + 6, 0));
+    let x = left + 7;
+    return bucket.map((vertex, index) => {
+      const place = { x: x + widths[index] / 2, y: top + row * pitch + (pitch - 4) / 2 };
+      x += (widths[index] + 6) * squeeze;
+      const isBlocked = scene.blocked.includes(vertex);
+      return group(scene.members[vertex][0], place, {
+        class: `chip-of-bucket ${vertex === scene.chosen ? "is-chosen" : ""} ${isBlocked ? "is-blocked" : ""}`, "data-hue": hue(scene, scene.sides[vertex]),
+        title: isBlocked && "The other cluster has no room for it.",
+      }, box("chip", -widths[index] / 2, (9 - pitch) / 2, widths[index], pitch - 9, (pitch - 9) / 2), words("name", 0, 4.8, nameOf(scene, vertex), "centred", isNarrow ? 13 : 14));
+    });
+  }).sort((a, b) => a.key - b.key);
+  const hidden = all.length - shown.length;
+  return group("buckets", panel, { class: scene.buckets ? "buckets" : "buckets is-unused", title: "The accounts on a cut net that are not locked, by gain." },
+    heading("Gain buckets", isNarrow),
+    mark("g", "rows", {}, Array.from({ length: hidden > 0 ? shown.length : rowCount }, (_, row) => {
+      const gain = scene.gains?.[shown[row]?.[0]];
+      return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
+        box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", isNarrow ? 14 : 16));
+    })),
+    hidden > 0 && words("more", left + 7, top + shown.length * pitch + 15, `and ${hidden} more`, "note", 14), mark("g", "chips", {}, chips));
+}
+
+/** The levels as a tree: each vertex sits above the middle of what is fused in it. */
+function ladder({ scene, layout: { isNarrow } }, panel) {
+  const levels = scene.ladder;
+  const order = levels.reduceRight((accountsInOrder, level) => [...new Set(accountsInOrder.map((account) => level.find((members) => members.includes(account))))].flat(), levels.at(-1).flat());
+  const [left, top] = isNarrow ? [24, 22] : [34, 38];
+  const pitch = (panel.width - left) / order.length;
+  const rowHeight = Math.min(62, (panel.height - top) / levels.length);
+  const height = Math.min(30, rowHeight - 8);
+  const sideOf = (members) => {
+    const sides = new Set(members.map((account) => scene.sides?.[scene.members.findIndex((own) => own.includes(account))]));
+    return sides.size === 1 ? [...sides][0] : undefined;
+  };
+  const gap = Math.min(8, pitch / 4);
+  return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading("Levels", isNarrow),
+    levels.map((level, depth) => (scene.sides || depth <= scene.depth) && group(depth, { x: 0, y: top + depth * rowHeight }, { class: depth === scene.depth ? "level is-current" : "level" },
+      words("count", left - 9, height / 2 + 5.5, level.length, "ended strong", isNarrow ? 14 : 16),
+      level.map((members) => mark("g", members[0], { "data-hue": hue(scene, sideOf(members)) },
+        box("bar", left + pitch * Math.min(...members.map((account) => order.indexOf(account))), 0, pitch * members.length - gap, height, Math.min(6, pitch / 4)),
+        pitch > 19 && members.map((account) => words(account, left + pitch * (order.indexOf(account) + 0.5) - gap / 2, height / 2 + 5, scene.names[account], "centred", 14)))))));
+}
+
+function curve({ scene, layout: { isNarrow } }, panel) {
+  const { cuts, names, kept } = scene.curve;
+  const [left, top, bottom] = [14 + 9 * String(cuts[0]).length, isNarrow ? 30 : 42, panel.height - 22];
+  const pitch = (panel.width - left - 10) / Math.max(scene.members.length, names.length);
+  const highest = Math.max(1, scene.highest, ...cuts);
+  const yOf = (cut) => bottom - (bottom - top) * cut / highest;
+  const points = cuts.map((cut, index) => ({ x: left + index * pitch, y: yOf(cut) }));
+  const best = kept ?? cuts.indexOf(Math.min(...cuts));
+  const isUndone = kept < names.length;
+  const marked = Map.groupBy(scene.records ?? [], ({ cut }) => cut);
+  return group("curve", panel, { class: "curve", role: "img", title: `The cut after each move: ${cuts.join(", ")}.` },
+    heading("Cut after each move", isNarrow),
+    isUndone && box("undone", points[kept].x, top - 8, panel.width - points[kept].x, bottom - top + 8, 0, "undone"),
+    isUndone && panel.width - points[kept].x > 70 && words("word", panel.width - 6, bottom - 7, "undone", "ended note", 14),
+    mark("path", "axis", { class: "axis", d: `M${left} ${bottom}H${panel.width}` }),
+    [...marked].map(([cut, same], index) => group(`record ${cut}`, { x: left, y: yOf(cut) }, { class: "record" },
+      mark("path", "line", { d: `M0 0H${panel.width - left}` }),
+      words("name", index ? 0 : panel.width - left - 6, -5, `${same.map(({ name }) => name).join(", ")}: ${cut}`, index ? "" : "ended", 13))),
+    mark("g", "steps", {}, points.map((point, index) => mark("g", index, { class: index > kept ? "is-undone" : null },
+      index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
+      mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
+      pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 17, names[index - 1], "centred note", 13)))),
+    words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
+    best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `best: ${cuts[best]}`, "centred value", 15));
+}
+
+function records({ scene, layout: { isNarrow } }, panel) {
+  if (!scene.records) return curve({ scene: { ...scene, curve: { cuts: [scene.cut], names: [] } }, layout: { isNarrow } }, panel);
+  const all = scene.sides && scene.records.length === 1 ? [...scene.records, { name: "multilevel", cut: scene.cut }] : scene.records;
+  const longest = Math.max(1, scene.highest, ...all.map(({ cut }) => cut));
+  const [top, left, pitch] = isNarrow ? [26, 68, 32] : [40, 92, 46];
+  return group("records", panel, { class: "records" }, heading("Cut", isNarrow), all.map(({ name, cut }, index) => {
+    const length = (panel.width - left - 30) * cut / longest;
+    return group(name, { x: 0, y: top + index * pitch }, {}, words("name", 0, pitch * 0.46, name, "", isNarrow ? 13 : 16),
+      box("bar", left, 0, Math.max(2, length), pitch * 0.68, 5), words("cut", left + length + 8, pitch * 0.5, String(cut), "value", isNarrow ? 16 : 21));
+  }));
+}
+
+/** Play beats on the stage `root`. A saved file starts here. */
+export function start(root, beats, onPick) {
+  const picture = new HandPicture(find("[data-picture]", root), onPick);
+  const player = new BeatPlayer(root, ({ scene }) => picture.show(scene));
+  player.open(beats, { plays: !onPick });
+  return { picture, player };
+}

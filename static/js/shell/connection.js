@@ -1,0 +1,98 @@
+/** Feeds the store of a live page from the websocket. The page of a recording does not load this. */
+
+import { Live, STALE_MS } from "../feed/live.js";
+import { numberParam } from "../feed/playback.js";
+import { startAnnouncements } from "./announce.js";
+import { saveDraft } from "./drafts.js";
+import { showBadge, showHeld } from "./frame.js";
+import { RANGE_US } from "./timebar.js";
+import { toast } from "./toasts.js";
+import { Past, progressOf } from "../feed/past.js";
+import { Recorded } from "../feed/recorded.js";
+
+const BADGE_UPDATE_MS = 200;
+
+/**
+ * Open the recording of the live run. It supplies older events when the visitor seeks back, and the time bar's marks.
+ */
+async function openLiveRecording(store, playback, run) {
+  store.source = null;
+  playback.marks.clear();
+  try {
+    const { recorded } = await Recorded.open(`${document.body.dataset.recordings}${run}/`, { id: run, grows: true });
+    if (store.head.run !== run) return;
+    store.source = recorded;
+    if (store.timeline) store.timeline.source = recorded;
+    playback.marks.add(await recorded.marks(Math.max(recorded.start, store.head.ts - RANGE_US)));
+  } catch (error) {
+    console.info(`the recording of this run cannot be read: ${error.message}`);
+  }
+}
+
+/** Returns the connection. `openingQuery` is the query that the page was opened with. */
+export function startLive(path, { store, playback, narrate, openingQuery }) {
+  const past = new Past(document.body.dataset.bank);
+  const url = new URL(path, location.href);
+  url.protocol = url.protocol.replace("http", "ws");
+  let run = "";
+  let wasSignedOut = false;
+  const live = new Live(url.href, {
+    key: async (frame) => {
+      if (wasSignedOut) {
+        // Forms from the expired session would be rejected. Save what the visitor has typed, and reload.
+        saveDraft(true);
+        location.reload();
+        return;
+      }
+      const earlierProgress = run === "" ? past.recall() : progressOf(store.head);
+      store.applyKeyframe(frame);
+      if (frame.run === run) return;
+      // Send the site the progress that this tab saw before. If an older backup was restored since, the site replies
+      // with a `history` message.
+      if (earlierProgress && earlierProgress.run !== frame.run) {
+        live.send({ type: "seen", inc: earlierProgress.inc, slots: earlierProgress.slots });
+      }
+      const isFirstKeyframe = run === "";
+      run = frame.run;
+      await openLiveRecording(store, playback, run);
+      store.onSourceOpened();
+      if (isFirstKeyframe) openMoment(playback, openingQuery);
+    },
+    frame: (frame) => store.applyFrame(frame),
+    history: ({ text }) => toast(text, "bad"),
+    // The header shows how many events were skipped.
+    gap: (frame) => store.gap(frame),
+  });
+  store.onEvents((events) => playback.marks.add(events));
+  const announce = startAnnouncements(narrate);
+  store.subscribe((view) => {
+    showBadge(store, live);
+    showHeld(store, narrate);
+    if (!view.run) return;
+    announce(view);
+  });
+  setInterval(() => showBadge(store, live), BADGE_UPDATE_MS);
+  document.addEventListener("visibilitychange", () => {
+    // The visitor may have signed in again in another tab.
+    if (document.hidden || live.status() !== "signed-out") return;
+    wasSignedOut = true;
+    live.restart();
+  });
+  addEventListener("pagehide", () => past.remember(progressOf(store.head)));
+  live.connect();
+  return live;
+}
+
+/** Go to the moment that the page was opened with, if any. A pause since then may have written another into the URL. */
+function openMoment(playback, openingQuery) {
+  const time = numberParam(openingQuery, "t");
+  return time === null ? null : playback.goto(time, numberParam(openingQuery, "q"));
+}
+
+/** Resolves when the page has drawn the bank, or has waited long enough for one that it may never reach. */
+export function firstDrawing(store) {
+  return new Promise((resolve) => {
+    store.subscribe((view) => view.run && resolve());
+    setTimeout(resolve, STALE_MS);
+  });
+}

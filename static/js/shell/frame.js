@@ -1,0 +1,186 @@
+/** The frame of every page: the mark (LIVE, REPLAY, ...), the checks, the faults, and the notices below the bar. */
+
+import { attribute, find, icon, make, show, text } from "../base/dom.js";
+import { age, ago, count } from "../base/format.js";
+import { activeFaults, hasMajority } from "../feed/select.js";
+
+const MODE_LABELS = { live: "LIVE", replay: "REPLAY", sim: "SIM" };
+/** What each check means, by its name. */
+const MEANINGS = {
+  "Σ balances constant": "All balances, plus the money in transit between clusters, add up to the initial total.",
+  "replicas agree": "Nodes that have applied the same slots have the same balances.",
+  "2PC atomic": "A transfer between clusters changed both sides or neither.",
+  "locks drained": "No account stays locked by a finished transfer.",
+};
+
+const REPLICAS_CHECK = "replicas agree";
+const NO_MAJORITY = "Transfers on its accounts wait or are refused until a majority is back. Nothing that was decided is lost.";
+const ICONS = { holds: "check", unchecked: "unknown", stalled: "warn", broken: "failed" };
+/** The length of the faults' texts that fits into the bar. */
+const FAULT_LETTERS_MAX = 36;
+/** In these states (a node's `up` field), a node applies no log entries. */
+const INACTIVE_STATES = new Set(["failed", "down", "killed", "paused"]);
+
+/** This check gets a banner instead of a chip. Each line of its `detail` is one sentence. */
+const DISKS_CHECK = "disks have room";
+
+/** Keep the CSS property `--frame` equal to the height of the sticky header. */
+export function startFrame() {
+  const header = find(".shell-top");
+  new ResizeObserver(() => {
+    const coveredHeight = getComputedStyle(header).position === "sticky" ? header.offsetHeight : 0;
+    document.documentElement.style.setProperty("--frame", `${coveredHeight}px`);
+  }).observe(header);
+}
+
+/** Hide or show everything above the page. Without an argument, toggle. */
+export function present(isOn) {
+  document.documentElement.toggleAttribute("data-presenting", isOn);
+}
+
+let slowMotionNote = null;
+
+/** Let the mark say REPLAY, in slow motion, and `note`, such as "3.1 of 9.4 ms". Null ends that. */
+export function markSlowMotion(note) {
+  slowMotionNote = note;
+  drawMark();
+}
+
+let mark = { label: "CONNECTING", note: "", isSound: false };
+
+function drawMark() {
+  // A lost connection matters more than the speed of the picture.
+  const isSlowed = slowMotionNote !== null && mark.isSound;
+  attribute(find("#live"), "data-slowed", isSlowed && "");
+  text(find("[data-live=mode]"), isSlowed && mark.label !== MODE_LABELS.sim ? MODE_LABELS.replay : mark.label);
+  text(find("[data-live=note]"), isSlowed ? ["slow motion", slowMotionNote].filter(Boolean).join(", ") : mark.note);
+}
+
+/** Update the mark: whether the page is live or replaying, how old its data is, and how many events it missed. */
+export function showBadge(store, connection) {
+  const badge = find("#live");
+  const status = connection ? connection.status() : "replay";
+  const labels = {
+    live: find("[data-simulated]") ? MODE_LABELS.sim : MODE_LABELS.live,
+    stale: "STALE", waiting: "CONNECTING", "signed-out": "SIGNED OUT",
+    replay: store.view.src === "sim" ? MODE_LABELS.sim : MODE_LABELS.replay,
+  };
+  const isHeld = store.held && status === "live";
+  attribute(badge, "data-link", isHeld ? "paused" : status);
+  const heldMode = store.paused ? "PAUSED" : MODE_LABELS.replay;
+  mark = {
+    label: isHeld ? heldMode : labels[status],
+    note: status === "live" ? "" : dataAgeText(store, connection),
+    isSound: status === "live" || status === "replay",
+  };
+  drawMark();
+  const missedEvents = store.view.lost + store.missing;
+  const gapNotice = find("[data-live=gaps]");
+  text(gapNotice, `${count(missedEvents)} events were left out of this page. The bank has lost nothing.`);
+  show(gapNotice, missedEvents > 0);
+  attribute(badge, "data-live-ready", store.head.run ? "" : null);
+  show(find("#signed-out"), status === "signed-out");
+}
+
+/**
+ * The age of the displayed data. On a live page, it is the time since the last message from the site. In a recording,
+ * it is the age of the moment being shown. A simulated run has no real time, so the result is "".
+ */
+function dataAgeText(store, connection) {
+  if (connection) {
+    const seconds = connection.ageSeconds();
+    return seconds === null ? "" : age(seconds);
+  }
+  return store.view.src === "sim" || !store.view.run ? "" : ago(store.timeline.clock);
+}
+
+/** Update the strip that shows the playback position while the view is held. */
+export function showHeld(store, narrate) {
+  const { timeline, live: isLive } = store;
+  show(find("#held"), store.held);
+  if (!timeline) return;
+  text(find("[data-live=what]"), heldLabel(store));
+  text(find("[data-live=new]"), `+${count(store.eventsSincePause)} new`);
+  show(find("#held [data-do=live]"), isLive);
+  const { currentEvent, view } = store;
+  const position = currentEvent
+    ? `at event ${count(currentEvent.q)}: ${narrate(currentEvent) ?? fallbackText(currentEvent)}`
+    : `at event ${count(view.q)}`;
+  text(find("[data-live=where]"), timeline.error || (timeline.loading ? "Loading…" : position));
+}
+
+function heldLabel({ timeline, live, paused, view }) {
+  if (!live) return view.src === "sim" ? "Simulated run" : "Recording";
+  if (paused) return "View paused, bank running";
+  return `Replaying, ${age((timeline.end - timeline.clock) / 1e6)} behind`;
+}
+
+/** A short fallback text for an event that has no sentence in sentences.json. */
+export function fallbackText(event) {
+  const parts = [event.k];
+  if (event.n) parts.push(`n${event.n}`);
+  if (event.s) parts.push(`slot ${count(event.s)}`);
+  return parts.join(" ");
+}
+
+export function showFaults(view, isLive) {
+  const faults = activeFaults(view);
+  const list = find("[data-faults]");
+  const line = faults.join(" · ");
+  // They never take another line, which would move the picture. In a recording they also keep their place.
+  show(find("#faults"), faults.length > 0 || !isLive);
+  attribute(find("#faults"), "data-none", faults.length === 0 && "");
+  attribute(find("#faults"), "data-many", line.length > FAULT_LETTERS_MAX && "");
+  show(find("[data-fault-count]"), faults.length > 0);
+  show(find("#faults form"), isLive);
+  if (line === list.title) return;
+  list.title = line;
+  text(find("[data-fault-count]"), `${faults.length} fault${faults.length === 1 ? "" : "s"}`);
+  for (const one of [list, find("#fault-list")]) one.replaceChildren(...faults.map((fault) => make("li", {}, fault)));
+}
+
+/** Update the banner that lists full disks. */
+export function showDisks(view) {
+  const check = view.checks[DISKS_CHECK];
+  const list = find("[data-disks]");
+  // Keep the server-rendered banner until the first check.
+  if (!check || list.dataset.shown === check.detail) return;
+  list.dataset.shown = check.detail;
+  show(find("#disks"), !check.ok);
+  list.replaceChildren(...check.detail.split("\n").map((line) => make("li", {}, line)));
+}
+
+/** One row for each invariant, and one more if a cluster has no majority. */
+function checkRows(view) {
+  const inactive = Object.values(view.nodes).filter(({ up }) => INACTIVE_STATES.has(up)).map(({ id }) => `n${id}`);
+  const rows = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
+    const without = name === REPLICAS_CHECK && inactive.length ? `, without ${inactive.join(", ")}` : "";
+    return { name, state: ok ? "holds" : "broken", label: ok ? name + without : `NOT ${name}`, meaning: MEANINGS[name], detail };
+  });
+  for (const [name, meaning] of Object.entries(MEANINGS)) {
+    if (!(name in view.checks)) rows.push({ name, state: "unchecked", label: name, meaning, detail: "not checked yet" });
+  }
+  const stalled = Object.values(view.clusters).filter(({ id }) => !hasMajority(view, id)).map(({ id }) => id).join(", ");
+  if (stalled) rows.unshift({ name: "majority", state: "stalled", label: `no majority in cluster ${stalled}`, meaning: NO_MAJORITY });
+  return rows;
+}
+
+/** The chip names the first check that does not hold, and opens the list of all. */
+export function showChecks(view) {
+  const rows = checkRows(view);
+  const list = find("[data-checks]");
+  const key = JSON.stringify(rows);
+  if (list.dataset.shown === key) return;
+  list.dataset.shown = key;
+  list.replaceChildren(...rows.map(({ name, state, label, meaning, detail }) =>
+    make("li", { "data-check": name, "data-state": state }, make("strong", {}, icon(ICONS[state]), ` ${label}`),
+      make("p", {}, meaning ?? ""), make("p", { class: "muted" }, detail ?? ""))));
+  const { state, label } = rows.find((row) => row.state === "broken") ?? rows.find((row) => row.state === "stalled")
+    ?? { state: "holds", label: "all checks hold" };
+  const chip = find("[data-checks-chip]");
+  show(chip, rows.some((row) => row.state !== "unchecked"));
+  // Replacing its content between press and release would swallow a click.
+  if (chip.textContent === label) return;
+  chip.dataset.state = state;
+  chip.replaceChildren(icon(ICONS[state]), label);
+}

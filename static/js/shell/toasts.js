@@ -1,0 +1,31 @@
+/** Shows toasts (short pop-up messages). Errors stay, and all others disappear after a few seconds. */
+
+import { find, icon, make } from "../base/dom.js";
+
+const VISIBLE_MS = 6_000;
+const TOASTS_MAX = 4;
+
+/** @param {"info"|"good"|"warn"|"bad"} tone */
+export function toast(message, tone = "info") {
+  const button = make("button", { class: "icon-button", type: "button", "data-do": "dismiss" });
+  button.append(icon("close"), make("span", { class: "unseen" }, "Dismiss"));
+  find("#toasts").append(make("div", { class: `toast toast-${tone}`, "data-toast": "" }, make("p", {}, message), button));
+}
+
+const isError = (element) => /toast-(bad|error)/.test(element.className);
+
+/** Limit the number and the lifetime of all toasts, including server-rendered ones. */
+export function startToasts() {
+  const box = find("#toasts");
+  const prune = () => {
+    const toasts = [...box.children];
+    for (const oldToast of toasts.slice(0, Math.max(0, toasts.length - TOASTS_MAX))) oldToast.remove();
+    for (const element of box.children) {
+      if (element.dataset.timed) continue;
+      element.dataset.timed = "yes";
+      if (!isError(element)) setTimeout(() => element.remove(), VISIBLE_MS);
+    }
+  };
+  new MutationObserver(prune).observe(box, { childList: true });
+  prune();
+}
