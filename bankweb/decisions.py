@@ -61,17 +61,22 @@ async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
             return
 
 
-async def carry_out_decision(work: Coroutine[Any, Any, T], run_id: str = "") -> T:
+async def carry_out_decision(work: Coroutine[Any, Any, T], run_id: str) -> T:
     """Run ``work``, which stores a decision and then acts on it, and return its result.
 
     If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in
     the background. The problem then names ``run_id``, under which the result can be looked up.
     """
     task = start(work)
-    finished_tasks, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)
-    if not finished_tasks:
-        # If the task fails later, retrieve its exception, so that asyncio does not log it as never retrieved.
-        task.add_done_callback(lambda finished_task: finished_task.cancelled() or finished_task.exception())
+    if not await ends_in_time(task):
         detail = "the site's database has not confirmed this request; it will be carried out if it was stored"
-        raise Problem("unconfirmed", detail, extra={"id": run_id} if run_id else None)
+        raise Problem("unconfirmed", detail, extra={"id": run_id})
     return task.result()
+
+
+async def ends_in_time(task: asyncio.Task[Any]) -> bool:
+    """Wait up to :data:`CONFIRM_TIMEOUT_S` for ``task``, which continues afterwards."""
+    # If the task fails later, retrieve its exception, so that asyncio does not log it as never retrieved.
+    task.add_done_callback(lambda finished_task: finished_task.cancelled() or finished_task.exception())
+    finished_tasks, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)
+    return bool(finished_tasks)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote
@@ -24,7 +24,7 @@ from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.faults import FaultyLink
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import ACTIONS, state_of
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import finish
 from consensus.client.exclusive import BankBusyError, Claim
 from consensus.client.rest import SCENARIO_HEADER
@@ -83,8 +83,15 @@ async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> 
 
 
 async def _set_links(links: list[FaultyLink]) -> None:
-    for link in links:
-        await connections().call(link.source, "link", to=link.target, **link.fault.arguments())
+    for links_set, link in enumerate(links):
+        try:
+            await connections().call(link.source, "link", to=link.target, **link.fault.arguments())
+        except Problem as problem:
+            if not links_set:
+                raise
+            raise Problem(
+                "unconfirmed", f"only {links_set} of {len(links)} links are set: {problem}"
+            ) from None
         faults.note_link(link)
         connections().on_event(_link_event(link))
 
@@ -115,7 +122,11 @@ async def _heal() -> None:
         # Skip a node that is down, unless it has link faults. Those could still apply once it reconnects.
         elif state != "down" or node in nodes_with_link_faults:
             repairs.append(_heal_node(node, is_failed=state == "failed"))
-    results = await asyncio.gather(*repairs, return_exceptions=True)
+    await _confirm_all(repairs)
+
+
+async def _confirm_all(commands: Iterable[Awaitable[Any]]) -> None:
+    results = await asyncio.gather(*commands, return_exceptions=True)
     failures = [str(result) for result in results if isinstance(result, BaseException)]
     if failures:
         raise Problem("unconfirmed", "; ".join(failures))
@@ -195,7 +206,7 @@ async def reset_counters(actor: str) -> str:
 
 
 async def _reset_counters(nodes: list[NodeId]) -> None:
-    await asyncio.gather(*(connections().call(node, "counters", reset=True) for node in nodes))
+    await _confirm_all(connections().call(node, "counters", reset=True) for node in nodes)
 
 
 async def _run_logged(
@@ -222,7 +233,8 @@ async def _log_and_run(
         await operation()
     except Problem as problem:
         result = problem.detail
-        raise
+        if not isinstance(problem, Unanswered) and problem.code != "unconfirmed":
+            raise
     except asyncio.CancelledError:
         result = "interrupted"
         raise
@@ -233,3 +245,5 @@ async def _log_and_run(
         event = {"actor": actor, "cmd": command, "args": arguments, "result": result}
         connections().on_event({"k": "ctl", "ts": started_at_us, **event})
         await action_log.end(log_entry, result)
+    if result != "ok":
+        raise Problem("unconfirmed", result, extra={"id": str(log_entry.pk)} if log_entry.pk else None)

@@ -18,7 +18,7 @@ from typing import Any, Final
 from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import start
 from consensus.client.errors import OperatorError
 from consensus.client.pending_commands import PendingCommands
@@ -113,7 +113,7 @@ class NodeConnections:
         view.status.pop("role", None)  # the role is stale if the node has restarted
         view.pulse.beat(self.silence_clock.seconds())
         if old_connection is not None:
-            old_connection.commands.fail(_not_connected(old_connection.node))
+            old_connection.commands.fail(_connection_lost(old_connection.node))
             start(old_connection.close(CLOSE_REPLACED))
         if self._liveness_task is None or self._liveness_task.done():
             self._liveness_task = asyncio.get_running_loop().create_task(
@@ -125,7 +125,7 @@ class NodeConnections:
 
     def detach(self, connection: Connection, why: str = _DEFAULT_DETACH_REASON) -> None:
         view = self.nodes[connection.node]
-        connection.commands.fail(_not_connected(connection.node))
+        connection.commands.fail(_connection_lost(connection.node))
         if view.connection is connection:
             view.connection, view.disconnect_reason = None, why
             for listener in self.listeners:
@@ -197,7 +197,7 @@ class NodeConnections:
             raise Problem("not_found", f"there is no node {node}")
         connection = view.connection
         if connection is None:
-            raise _not_connected(node)
+            raise Problem("unavailable", f"node {node} is not connected to the site; is it running?")
         if len(connection.commands) >= OUTSTANDING_MAX:
             raise Problem("overloaded", f"{OUTSTANDING_MAX} commands to node {node} wait for an answer")
 
@@ -209,8 +209,7 @@ class NodeConnections:
             async with asyncio.timeout(deadline_s):
                 return await connection.commands.call(send, name, args)
         except TimeoutError:
-            detail = f"node {node} did not answer `{name}` within {deadline_s:g} s"
-            raise Problem("unavailable", detail) from None
+            raise Unanswered(f"node {node} did not answer `{name}` within {deadline_s:g} s") from None
         except OperatorError as error:
             raise Problem("conflict", f"node {node} refused {error}") from None
 
@@ -243,8 +242,8 @@ class NodeConnections:
             listener.on_event(event)
 
 
-def _not_connected(node: NodeId) -> Problem:
-    return Problem("unavailable", f"node {node} is not connected to the site; is it running?")
+def _connection_lost(node: NodeId) -> Problem:
+    return Unanswered(f"node {node} is not connected to the site any more, and did not answer")
 
 
 @cache

@@ -15,7 +15,7 @@ from typing import Any, Final
 from django.conf import settings
 
 from bankweb.orchestration.bank import topology
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Problem, Unanswered
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.supervisor import DISK_FAILURE
@@ -107,7 +107,9 @@ async def act(operation: str, node: NodeId) -> None:
     try:
         status = await control_socket.ask(_socket_path(), operation, node)
     except control_socket.NoResponseError as error:
-        raise Problem("unavailable", str(error)) from error
+        if isinstance(error.__cause__, FileNotFoundError | ConnectionRefusedError):
+            raise Problem("unavailable", str(error)) from error
+        raise Unanswered(str(error)) from error
     except control_socket.ControlError as error:
         raise Problem("conflict", str(error)) from error
     _action_count[node] += 1

@@ -126,7 +126,7 @@ class Redistributions:
                 raise
             return self.jobs.start(self._plan_and_apply(planning, rest_s), key=row.key)
 
-        return await carry_out_decision(store_and_start())
+        return await carry_out_decision(store_and_start(), row.key)
 
     async def _plan_and_apply(self, planning: Planning, rest_s: float | None) -> None:
         row = planning.row
@@ -173,7 +173,7 @@ class Redistributions:
         _require_clusters(moves)
         self._require_idle(unless_resting=row)
         entry = action_log.entry(actor, "redistribution-apply", {"id": row.key, "moves": row.total}, "begun")
-        await carry_out_decision(self._begin(row, partial(records.begin, row, entry)))
+        await carry_out_decision(self._begin(row, partial(records.begin, row, entry)), row.key)
 
     async def rollback(self, row: Redistribution, actor: str) -> Redistribution:
         """Move back the accounts that are where ``row`` put them, latest first, as a new redistribution.
@@ -222,7 +222,7 @@ class Redistributions:
         entry = action_log.entry(
             actor, "redistribution-rollback", {"id": row.key, "moves": len(moves)}, "begun"
         )
-        await carry_out_decision(self._begin(back, partial(records.add, back, entry)))
+        await carry_out_decision(self._begin(back, partial(records.add, back, entry)), back.key)
         return back
 
     async def _begin(self, row: Redistribution, store_as_running: Callable[[], Awaitable[None]]) -> None:
@@ -280,7 +280,7 @@ class Redistributions:
             raise Problem("conflict", OUTLIVED)
         if execution.mover.state not in ALLOWED_MOVER_STATES[command]:
             raise Problem("conflict", f"cannot {command}: moving is {execution.mover.state}")
-        await carry_out_decision(self._store_and_run_command(execution, command, actor))
+        await carry_out_decision(self._store_and_run_command(execution, command, actor), row.key)
         row.status = execution.row.status
 
     async def _store_and_run_command(self, execution: Execution, command: str, actor: str) -> None:
@@ -372,8 +372,8 @@ def _require_clusters(moves: list[list[int]]) -> None:
 
 
 async def _store_plan(row: Redistribution, values: dict[str, Any]) -> None:
-    """Raises a Problem (503) if the database has not confirmed it in time; the attempts go on."""
-    await carry_out_decision(write_until_stored(partial(records.change, row, **values)))
+    """Raises a Problem (504) if the database has not confirmed it in time; the attempts go on."""
+    await carry_out_decision(write_until_stored(partial(records.change, row, **values)), row.key)
     if row.status == PLANNED:
         trace("mig.plan", row, moves=row.total)
     await action_log.record(row.actor, "redistribution-plan", {"id": row.key, "moves": row.total}, row.status)

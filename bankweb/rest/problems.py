@@ -97,6 +97,13 @@ class Problem(Exception):
         return body | self.extra
 
 
+class Unanswered(Problem):
+    """A command was sent, and no answer came. For one that changes something, 503 would be untrue."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("unavailable", detail)
+
+
 def invalid(field: str, detail: str) -> Problem:
     return Problem("invalid", f"{field}: {detail}", field)
 

@@ -17,12 +17,13 @@ from typing import Any, Final, Generic
 import msgspec
 from django.conf import settings
 
-from bankweb.decisions import carry_out_decision, write_until_stored
+from bankweb.decisions import carry_out_decision, ends_in_time, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, Row, now
+from bankweb.tasks import start
 from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
@@ -32,6 +33,7 @@ STDERR_LINES_MAX: Final = 40
 """The number of final stderr lines that explain a failure."""
 STOP_S: Final = 15.0
 """How long to wait for a process to exit after SIGTERM."""
+WITHDRAWN: Final = "the site's database did not store it in time, so it was not run"
 
 
 class Processes(Generic[Row]):
@@ -108,13 +110,21 @@ class Processes(Generic[Row]):
                 "overloaded",
                 f"no room for another {self.noun}: {QUEUE_MAX} wait; cancel one or come back later",
             )
-        return await carry_out_decision(self._queue(row))
+        withdrawn = asyncio.Event()
+        queueing = start(self._queue(row, withdrawn))
+        if not await ends_in_time(queueing):
+            withdrawn.set()  # only the database can give it an id, and without one nobody could follow it
+            raise Problem("unavailable", f"{WITHDRAWN}; send it again")
+        return queueing.result()
 
-    async def _queue(self, row: Row) -> Row:
+    async def _queue(self, row: Row, withdrawn: asyncio.Event) -> Row:
         row.created, row.status = now(), QUEUED
         await self._records.add(row, action_log.entry(row.actor, *self.log_entry(row), "ok"))
-        self.waiting.append(row)
-        self._jobs.start(self._take_turn(row), key=row.pk, on_failure=partial(self._fail, row))
+        if withdrawn.is_set():
+            await self._fail(row, WITHDRAWN)
+        else:
+            self.waiting.append(row)
+            self._jobs.start(self._take_turn(row), key=row.pk, on_failure=partial(self._fail, row))
         return row
 
     async def cancel(self, row: Row, actor: str) -> Row:

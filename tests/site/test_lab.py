@@ -404,6 +404,30 @@ async def test_full_queue_is_refused_with_a_readable_message(
     assert refusal.value.detail.startswith("no room for another run of the lab: 0 wait")
 
 
+async def test_run_that_is_stored_too_late_does_not_run(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    from bankweb.lab.service import lab
+
+    records, is_back, stored = lab()._records, asyncio.Event(), []
+    change = records.change
+
+    async def add_late(*arguments: Any, add: Any = records.add) -> None:
+        await is_back.wait()
+        await add(*arguments)
+
+    async def note_change(row: Any, **values: Any) -> None:
+        await change(row, **values)
+        stored.append(row.pk)
+
+    monkeypatch.setattr("bankweb.decisions.CONFIRM_TIMEOUT_S", 0)
+    monkeypatch.setattr(records, "add", add_late)
+    monkeypatch.setattr(records, "change", note_change)
+    assert (await site.post("/api/verdicts/", {"kind": "simulation", "seed": 3})).status == 503
+    is_back.set()
+    await until(lambda: stored)
+    run = await wait_for_run(site, stored[0])
+    assert (run["status"], run["started"]) == ("failed", None)
+
+
 def test_growing_recording_is_read_up_to_its_last_whole_append(tmp_path: Path) -> None:
     path = tmp_path / "run.ndjson.gz"
     path.write_bytes(gzip.compress(b"a\n") + gzip.compress(b"b\nc\n") + gzip.compress(b"d\n")[:-3])

@@ -177,6 +177,51 @@ async def test_fail_and_recover_go_to_the_worker_and_are_logged(site: Site, work
     ]
 
 
+@pytest.mark.parametrize(
+    ("path", "body", "command"),
+    [
+        ("/api/nodes/2/fail/", None, "fail"),
+        ("/api/links/", {"from": 2, "to": 1, "cut": True}, "link"),
+        ("/api/performance/reset/", None, "counters"),
+        ("/api/faults/heal/", None, "heal"),
+    ],
+)
+async def test_command_that_a_node_got_and_did_not_answer_is_unconfirmed(
+    site: Site, workers: Workers, path: str, body: Any, command: str
+) -> None:
+    from bankweb.identity.models import Action
+
+    await _wait_for_reports(workers)
+    for worker in workers.values():
+        worker.answers["counters"] = {}
+    workers[2].silent.add(command)
+    request = asyncio.create_task(site.post(path, body))
+    await until(lambda: workers[2].received(command))
+    await workers[2].close()
+    answer = await request
+    assert answer.status == 504
+    assert (await Action.objects.aget(pk=answer.json["id"])).result == answer.json["detail"]
+
+
+async def test_link_that_is_cut_in_only_one_of_two_directions_is_unconfirmed(
+    site: Site, workers: Workers
+) -> None:
+    await workers[2].close()
+    assert (await site.post("/api/links/", {"from": 2, "to": 1, "cut": True, "both": True})).status == 503
+    assert not workers[1].received("link")
+    assert (await site.post("/api/links/", {"from": 1, "to": 2, "cut": True, "both": True})).status == 504
+    assert workers[1].received("link")
+
+
+async def test_supervisor_that_hangs_up_may_have_acted(site: Site, workers: Workers, settings: Any) -> None:
+    path = Path(settings.BANK_DATA) / "supervisor.sock"
+    async with await asyncio.start_unix_server(lambda _, writer: writer.close(), path):
+        hung_up = await site.post("/api/nodes/2/kill/")
+    gone = await site.post("/api/nodes/2/kill/")
+    path.unlink(missing_ok=True)
+    assert (hung_up.status, gone.status) == (504, 503)
+
+
 async def test_failed_action_is_logged_with_its_reason(site: Site, workers: Workers) -> None:
     from bankweb.identity.models import Action
 
@@ -423,7 +468,7 @@ async def test_performance_sums_the_counters_of_reachable_nodes(site: Site, work
     assert body["counters"]["transactions_total"] == 25
     assert body["unreachable"] == [6]
     assert body["clusters"][1] == {"cluster": 2, "leader": 4, "latency_ms": {"p50": 1.0}}
-    assert (await site.post("/api/performance/reset/")).status == 409  # node 6 does not know the command
+    assert (await site.post("/api/performance/reset/")).status == 504  # node 6 refuses, the others obey
     workers[6].answers["counters"] = {}
     reset_answer = await site.post("/api/performance/reset/")
     assert reset_answer.json["result"] == "The counters of 6 nodes are at zero."
