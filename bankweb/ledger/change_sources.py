@@ -6,7 +6,7 @@ import datetime
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from bankweb.ledger.account_order import Gap
 from bankweb.ledger.gateway import gateway
@@ -95,3 +95,18 @@ def stretches_of(gap: Gap | None, known: Known) -> list[Stretch]:
     if below >= gap.first_version:
         stretches.append(Stretch(gap._replace(last_version=below)))
     return stretches
+
+
+def gap_document(gap: Gap, known: Known) -> dict[str, Any]:
+    """The members of :class:`.schemas.Gap`."""
+    sources = [
+        {
+            "first_version": versions.first_version,
+            "last_version": versions.last_version,
+            "balance": balance,
+            "bulk": source.bulk_id or None,
+        }
+        for versions, source, balance in stretches_of(gap, known)
+        if source is not None
+    ]
+    return {**gap._asdict(), "why": gap.why, "sources": sources}

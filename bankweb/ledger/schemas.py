@@ -290,6 +290,15 @@ class AmbientSwitch(RequestBody):
 AccountPage = page_of(AccountRow)
 
 
+class GapSource(Body):
+    """Consecutive changes by one bulk request, or by the site's own traffic."""
+
+    first_version: int
+    last_version: int
+    balance: Annotated[int, about("After the last of them.")]
+    bulk: Annotated[str | None, about("The id of the bulk request; null for the site's own traffic.")]
+
+
 class Gap(Body):
     """Consecutive changes of an account that the site has not stored."""
 
@@ -297,6 +306,7 @@ class Gap(Body):
     first_version: int
     last_version: int
     why: str
+    sources: Annotated[list[GapSource], about("Those of its changes whose source is known, newest first.")]
 
 
 class KeptTransactionPage(Body):

@@ -8,6 +8,7 @@ from drf_spectacular.utils import OpenApiParameter
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import batches, history, keys, requests, schemas, sending
 from bankweb.ledger.ambient import ambient
+from bankweb.ledger.change_sources import gap_document, known_changes
 from bankweb.ledger.history import look_up, look_up_by_key
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
@@ -74,7 +75,7 @@ class Transactions(BankView):
         """Transactions that were sent individually, by a form or a REST call, newest first.
 
         The site deletes old transactions from this list. With `account`, the order is that of the account's
-        versions, and `gaps` names the changes that are not stored.
+        versions, and `gaps` names the changes that are not stored, with the bulk requests that made them.
         """
         query = read_query(request, OUTCOME, ACCOUNT, CURSOR, LIMIT)
         cursor = "" if query["cursor"] is None else str(query["cursor"])
@@ -85,7 +86,8 @@ class Transactions(BankView):
         body = page_body(request, page.rows, int(page.next) if page.next else None)
         if account:
             gaps = [page.gap_up_to(version), *(row.pop("gap") for row in page.rows)]
-            body["gaps"] = [{**gap._asdict(), "why": gap.why} for gap in gaps if gap is not None]
+            known = await known_changes(account)
+            body["gaps"] = [gap_document(gap, known) for gap in gaps if gap is not None]
         return answer(body)
 
 

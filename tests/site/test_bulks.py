@@ -373,3 +373,9 @@ async def test_an_accounts_history_names_the_bulk_and_the_sites_own_traffic(cler
         ((3, 3), None, None),
         ((1, 2), url.split("/")[-2], 13),
     ]
+    await clerk.site.post("/api/transactions/", {"sender": 2, "receiver": 5, "amount": 1})
+    (gap,) = (await clerk.site.get("/api/transactions/?account=2")).json["gaps"]
+    assert gap["sources"] == [
+        {"first_version": 4, "last_version": 4, "balance": 13, "bulk": None},
+        {"first_version": 1, "last_version": 2, "balance": 13, "bulk": url.split("/")[-2]},
+    ]
