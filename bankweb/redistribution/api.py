@@ -194,7 +194,7 @@ class TrafficFile(BankView):
         errors=(409,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Vertex n is account n. A fifth of the transactions is held back, to judge partitions.
+        """Vertex n is account n. The newest fifth of the transactions is held back, to judge partitions.
 
         Comments before the header have the names that replays gave: `% ACCOUNT "NAME"`.
         """

@@ -177,13 +177,12 @@ class Gatherer:
         """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
         return await asyncio.to_thread(self._window, seed, with_ambient)
 
-    async def whole_window(self, *, held_back: bool | None = None) -> Sample:
+    async def whole_window(self) -> Sample:
         """The window without fading, so that waiting does not change it."""
-        return await asyncio.to_thread(self._sample, 0.0, held_back=held_back)
+        return await asyncio.to_thread(self._sample, 0.0)
 
     async def shown_and_held_back(self) -> tuple[Sample, Sample]:
-        """The window in two parts: one that other partitioners get, and one that judges their results."""
-        return await self.whole_window(held_back=False), await self.whole_window(held_back=True)
+        return await asyncio.to_thread((await self.whole_window()).shown_and_held_back)
 
     def _window(self, seed: int, with_ambient: bool) -> Sample:
         # The own load does not change, so none of it needs to be forgotten.
@@ -194,11 +193,9 @@ class Gatherer:
                 return sample
         return self._sample(0.0, with_ambient=with_ambient)
 
-    def _sample(
-        self, half_life_s: float, seed: int = 0, *, held_back: bool | None = None, with_ambient: bool = False
-    ) -> Sample:
+    def _sample(self, half_life_s: float, seed: int = 0, *, with_ambient: bool = False) -> Sample:
         since_ms = max(loads().began_ms, loads().reset_ms)
-        sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=since_ms, held_back=held_back)
+        sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=since_ms)
         return sample if with_ambient else without_ambient(sample)
 
     def few_transfers(self) -> Sample:

@@ -422,6 +422,15 @@ async def test_uploaded_partition_is_judged_on_held_back_traffic_and_applied(
     assert (await site.post(f"{URL}{ours['id']}/apply/")).status == 409, "its accounts are no longer there"
 
 
+async def test_uploaded_partition_meets_the_drift_that_its_export_lacks(site: Site, nodes: Nodes) -> None:
+    nodes.record([[1, 31]] * 400, ago_s=2)
+    nodes.record([[1, 32]] * 100)
+    assert (await site.get("/api/map/traffic/?vertex_weights=false")).text.splitlines()[1:] == ["400 1 31"]
+    partition = b"0\n" * 31 + b"1\n" * 29
+    theirs = (await site.post(f"{URL}partition/", partition, headers=TEXT)).json
+    assert theirs["predicted"]["cross_shard_pct"] == theirs["ours"]["cross_shard_pct"] == 100
+
+
 @pytest.mark.parametrize(
     ("data", "line"),
     [(b"", None), (b"0\n" * 59, None), (b"0\n" * 61, 61), (b"0\n2\n", 2), (b"0\n-1\n", 2), (b"90 60 1\n", 1)],

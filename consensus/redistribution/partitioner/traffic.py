@@ -29,8 +29,6 @@ ENTRIES_MAX: Final = 2_000_000
 CHUNK: Final = 16_384
 """Small replies from nodes are merged into chunks of up to this many entries."""
 HELD_BACK_SHARE: Final = 0.2
-_GOLDEN: Final = (5**0.5 - 1) / 2
-"""Its multiples pick entries evenly, but in no rhythm that a scripted load could share."""
 ACCOUNT_BITS: Final = 32
 """A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
 
@@ -90,6 +88,14 @@ class Sample:
         return replace(
             self, start=start, accounts=self.accounts[np.repeat(is_selected, lengths)], reads=reads
         )
+
+    def shown_and_held_back(self) -> tuple[Sample, Sample]:
+        """The older transactions, which other partitioners get, and the newest, which judge their results.
+
+        More traffic only moves the cut to a later time, so what was shown once is never held back.
+        """
+        is_shown = np.arange(self.count) < int((1 - HELD_BACK_SHARE) * self.count)
+        return self.select(is_shown), self.select(~is_shown)
 
     def reordered(self, order: Ints) -> Sample:
         lengths = np.diff(self.start)[order]
@@ -263,8 +269,7 @@ class Traffic:
     ) -> Sample:
         """Sample the traffic since ``since_ms``, oldest first. With a ``half_life_s`` of 0, take all of it.
 
-        One transaction in five is *held back*, for as long as it is stored. ``held_back`` selects only those,
-        or only the others. A partition made from the others can thus be judged fairly at any later time.
+        ``held_back`` selects one of the parts of :meth:`Sample.shown_and_held_back`.
         """
         rng = np.random.default_rng(seed)
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
@@ -273,8 +278,6 @@ class Traffic:
         next_start = 0
         for chunk in self._sets.chunks():
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
-            if held_back is not None:  # chunks grow only at their end, so an entry keeps its index
-                is_selected &= (np.arange(1, len(chunk) + 1) * _GOLDEN % 1 < HELD_BACK_SHARE) == held_back
             lengths = np.diff(chunk.start)
             starts.append(next_start + np.cumsum(lengths[is_selected]))
             accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
@@ -286,7 +289,8 @@ class Traffic:
             reads += np.bincount(chunk.accounts[is_selected], minlength=self.accounts)
         all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
         sample = Sample(self.accounts, np.concatenate(starts), all_accounts, reads, half_life_s)
-        return sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
+        sample = sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
+        return sample if held_back is None else sample.shown_and_held_back()[held_back]
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
         """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
