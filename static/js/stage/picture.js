@@ -27,6 +27,7 @@ export class Picture {
       "aria-label": "The nodes, their messages and their logs. The arrow keys go from one thing to the next.",
     });
     this.scene = null;
+    this.drawing = drawingOf;
     /** The cluster that the viewer has opened. */
     this.opened = null;
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
@@ -57,7 +58,7 @@ export class Picture {
     clearTimeout(this.arrival);
     this.arrival = 0;
     const staying = new Set(scene.messages?.map(({ id }) => id));
-    const isMoving = travels && !this.reducedMotion.matches;
+    const isMoving = travels && !this.reducedMotion.matches && this.drawing === drawingOf;
     const arriving = isMoving ? findAll(".pill", this.svg).filter((pill) => !staying.has(markOf(pill).key)) : [];
     for (const pill of arriving) {
       const { trip } = markOf(pill);
@@ -78,6 +79,13 @@ export class Picture {
     return true;
   }
 
+  /** Draw scenes in another way from now on. `drawing` is called as `drawingOf` is. */
+  drawWith(drawing = drawingOf) {
+    this.drawing = drawing;
+    this.svg.replaceChildren();
+    this.#draw(false);
+  }
+
   /** Open a cluster large, or go back to all. */
   toggle(cluster) {
     this.opened = this.opened === cluster ? null : cluster;
@@ -88,7 +96,7 @@ export class Picture {
   /** The marks of the scene in a room of this size, and the size that they take. A picture of other things overrides it. */
   describe(width, height) {
     const picks = new Set(Object.keys(this.onPick));
-    return { width, height, marks: drawingOf(this.scene, width, height, { opened: this.opened, picks }) };
+    return { width, height, marks: this.drawing(this.scene, width, height, { opened: this.opened, picks }) };
   }
 
   #draw(travels) {

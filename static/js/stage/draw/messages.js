@@ -24,7 +24,7 @@ export function messagesOf({ scene, layout, pick }) {
   return [...trails.values(), ...pills];
 }
 
-function trailOf(key, { way, lost }, attributes) {
+export function trailOf(key, { way, lost }, attributes) {
   const [tail, head] = [pointOn(way, 0.98), way[3]];
   const angle = (Math.atan2(head.y - tail.y, head.x - tail.x) * 180) / Math.PI;
   return mark(
@@ -40,7 +40,7 @@ function trailOf(key, { way, lost }, attributes) {
   );
 }
 
-function pillOf(message, attributes, pick) {
+export function pillOf(message, attributes, pick) {
   const {
     id,
     type = "",
