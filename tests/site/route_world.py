@@ -123,8 +123,8 @@ class World:
                 "csrfmiddlewaretoken": self.site.cookies[settings.CSRF_COOKIE_NAME],
             }
             body, content_type = urlencode(fields).encode(), "application/x-www-form-urlencoded"
-            if "file" in fields:
-                fields["file"] = ContentFile(fields["file"], "transfers.csv")
+            for name in fields.keys() & {"file", "trace"}:
+                fields[name] = ContentFile(fields[name], "transfers.csv")
                 body, content_type = encode_multipart(BOUNDARY, fields), MULTIPART_CONTENT
             request_coroutine = self.site.request(
                 "POST", url, body, {"content-type": content_type}, token=None
@@ -151,7 +151,12 @@ class World:
         """
         self.uses, previous_refusal = 0, ""
         for _ in range(20):
+            nodes_before = self.machines.snapshot()
             answer = await self.send_once(door, prepared_id)
+            if answer is not None and answer.status == 503:
+                assert self.machines.snapshot() == nodes_before, "503 says that nothing was done"
+            if answer is not None and answer.status == 504:
+                assert "id" in answer.json, "504 names what may have been done"
             self.uses = self.uses or len(self.database.uses)
             self.database.heal()
             self.machines.connect()

@@ -4,8 +4,8 @@ Faults are injected at *points*: the awaits at which the site reaches outside it
 after a point, the database fails, a connection is cut, or the site's process is killed.
 
 The test's client retries after a 503 and looks up the id of a 202. After a broken connection, it retries only
-a request with an Idempotency-Key. The final response is then compared with the bank, the nodes, and the
-database as the restarted site finds it.
+a request with an Idempotency-Key. A 503 must have changed no node, and a 504 must have an id. The final
+response is then compared with the bank, the nodes, and the database as the restarted site finds it.
 
 ``make deep`` tries every fault at every point. ``make test`` tries a sample: at least one fault per request.
 """
@@ -224,6 +224,10 @@ SCENARIOS = {
     },
     "benchmark": Scenario(
         (BENCH, RequestSpec("benchmarks", {"bank": "shown"}), RequestSpec("redistributions", {"do": "load"})),
+        "benchmark",
+    ),
+    "dropped file": Scenario(
+        (RequestSpec("redistributions", {"do": "replay", "trace": f"sender,receiver,amount\n{TABLE}"}),),
         "benchmark",
     ),
     "benchmark again": Scenario(
