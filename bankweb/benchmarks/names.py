@@ -11,7 +11,7 @@ from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 
-from bankweb.observatory.live import live_feed
+from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, attachment
@@ -28,7 +28,7 @@ def names() -> Mapping[AccountId, str]:
         stat = (folder / FILE_NAME).stat()
     except FileNotFoundError:
         return {}
-    return _read(folder, live_feed().state["inc"], (stat.st_mtime_ns, stat.st_size))
+    return _read(folder, connections().incarnation, (stat.st_mtime_ns, stat.st_size))
 
 
 @lru_cache(maxsize=1)

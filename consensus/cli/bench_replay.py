@@ -179,7 +179,7 @@ def remarks(trace: Trace, result: dict[str, Any], topology: Topology) -> list[st
         return []
     remark = (
         f"All accounts of the file, {trace.lowest:,} to {trace.highest:,}, lie in one cluster: only cluster "
-        f"{cluster} worked, and no transfer crossed. With --epochs, the bank spreads them."
+        f"{cluster.id} worked, and no transfer crossed. With --epochs, the bank spreads them."
     )
     return [remark]
 

@@ -63,11 +63,11 @@ async def test_a_bad_request_names_its_field(site, body, field):
     assert (answer.status, answer.json["detail"].partition(":")[0]) == (400, field)
 
 
-async def test_the_live_bank_has_only_the_names_of_its_incarnation(site, settings):
-    from bankweb.observatory.live import live_feed
+async def test_the_live_bank_has_only_the_names_of_its_incarnation(site, settings, workers):
+    from bankweb.orchestration.node_connections import connections
 
-    incarnation = live_feed().state["inc"]
-    NameBook(Path(settings.BANK_DATA), incarnation).add([("=ann", 7)])
+    await until(lambda: all(view.reports for view in connections().nodes.values()))
+    NameBook(Path(settings.BANK_DATA), 1).add([("=ann", 7)])
     assert (await site.get("/api/names.csv")).text == "name,account\n'=ann,7\n"
-    NameBook(Path(settings.BANK_DATA), incarnation + 1).add([("somebody", 8)])
+    assert (await site.post("/api/reset/")).status == 200
     assert (await site.get("/api/names.csv")).text == "name,account\n"
