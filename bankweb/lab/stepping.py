@@ -9,7 +9,7 @@ import asyncio
 import subprocess
 import sys
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
 import msgspec
@@ -25,6 +25,9 @@ FAILED_RUN_TIMEOUT_S: Final = 120.0
 COMMAND: Final = (sys.executable, "-m", "consensus.simulation.stepping.process")
 SANDBOX_COMMAND: Final = (sys.executable, "-m", "consensus.simulation.sandbox.process")
 WAITING_MAX: Final = 500
+REMEMBERED_MAX: Final = 128
+REMEMBERED_BYTES_MAX: Final = 128 * 1024
+"""Of one answer. The longest story has less than half of that."""
 
 
 class Player:
@@ -40,17 +43,19 @@ class Player:
         self._process: subprocess.Popen[bytes] | None = None
         # A thread of its own, because a class of visitors would otherwise take all that the site has.
         self._thread = ThreadPoolExecutor(1, "player")
-        self._waiting = 0
+        self._waiting: set[Future[bytes]] = set()
 
     async def answer(self, request: msgspec.Struct) -> bytes:
         """The subprocess's answer, as JSON."""
-        if self._waiting >= WAITING_MAX:
+        return await asyncio.wrap_future(self._submit(request))
+
+    def _submit(self, request: msgspec.Struct) -> Future[bytes]:
+        if len(self._waiting) >= WAITING_MAX:
             raise Problem("unavailable", "Too many moves are waiting. Try again in a moment.")
-        self._waiting += 1
-        try:
-            return await asyncio.get_running_loop().run_in_executor(self._thread, self._ask, request)
-        finally:
-            self._waiting -= 1
+        answer = self._thread.submit(self._ask, request)
+        self._waiting.add(answer)
+        answer.add_done_callback(self._waiting.discard)
+        return answer
 
     def play(self, request: Request) -> View:
         """Play the moves of ``request`` and return the resulting state. This call blocks."""
@@ -95,7 +100,28 @@ class Player:
         return b""
 
 
-sandbox_player: Final = Player(command=SANDBOX_COMMAND)
+class SandboxPlayer(Player):
+    """The same request always has the same answer, so a class that opens one story has it played once."""
+
+    def __init__(self) -> None:
+        super().__init__(command=SANDBOX_COMMAND)
+        self._answers: dict[msgspec.Struct, Future[bytes]] = {}
+        """Those that are still to come too. The one that was asked for last is last."""
+
+    async def answer(self, request: msgspec.Struct) -> bytes:
+        coming = self._answers.pop(request, None) or self._submit(request)
+        self._answers[request] = coming
+        if len(self._answers) > REMEMBERED_MAX:
+            del self._answers[next(iter(self._answers))]
+        try:
+            # A visitor who leaves must not cancel what others wait for.
+            return await asyncio.shield(asyncio.wrap_future(coming))
+        finally:
+            if not coming.done() or coming.exception() or len(coming.result()) > REMEMBERED_BYTES_MAX:
+                self._answers.pop(request, None)
+
+
+sandbox_player: Final = SandboxPlayer()
 player: Final = Player()
 failed_run_player: Final = Player(FAILED_RUN_TIMEOUT_S)
 """The player for failed simulations. Its process caches the simulation that it replayed last."""

@@ -97,7 +97,7 @@ def is_housekeeping(value: bytes) -> bool:
 
 
 def deed_marks(value: bytes) -> list[Mark]:
-    return [{"word": word, "tx": tx, "amount": amount} for word, tx, amount, _ in deeds_of(value)]
+    return [deed._asdict() for deed in deeds_of(value)]
 
 
 def columns_of(last: Slot) -> list[Slot]:

@@ -180,6 +180,18 @@ def test_links_messages_accounts_and_the_size_are_in_the_visitors_hands(visit: V
     assert page.evaluate("navigator.clipboard.readText()") == page.url
 
 
+def test_a_slot_and_a_focused_node_explain_themselves_and_a_long_balance_fits_its_card(visit: Visit) -> None:
+    page = opened(visit, "#bank=1:1.2.3:1-999999999999999.2-5")
+    page.locator("[data-slot='1']").click()
+    expect(page.locator(".stage-tip")).to_contain_text("each request only once")
+    page.keyboard.press("ArrowLeft")
+    expect(page.locator(".stage-tip")).to_contain_text("election timer")
+    card, amount = (
+        page.locator(f"[data-account='1'] {part}").bounding_box() for part in ("> rect", ".amount")
+    )
+    assert amount["x"] + amount["width"] < card["x"] + card["width"]
+
+
 def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
     page = opened(visit, "#moves=kill+1,kill+1")
     expect(page.locator("#toasts")).to_contain_text("n1 is down")

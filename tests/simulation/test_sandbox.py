@@ -179,6 +179,36 @@ def test_account_that_moves_in_takes_no_other_accounts_place():
     assert shown == {(6,), (6, 1)}
 
 
+def remarks_on(account, beats):
+    remarks = (cards_of(beat)[account].get("remark") for beat in beats)
+    return list(dict.fromkeys(remark["text"] for remark in remarks if remark))
+
+
+def states_of(beats):
+    return list(dict.fromkeys(card["state"] for beat in beats for card in beat.scene["requests"]))
+
+
+def test_an_accounts_card_shows_older_copies_deadlines_and_what_an_abort_does():
+    assert remarks_on(1, beats_of("1x3", "isolate 3,pay 1 1-2 5")) == ["n2, n3: still 10", "n3: still 10"]
+    waiting, *rest = remarks_on(1, beats_of("2x3", "cut 1-4,move 1 2"))
+    assert (waiting.endswith(" ms left"), rest[-1]) == (True, "timed out")
+    overdraft = beats_of("2x3", "pay 1 1-6 15")
+    assert (remarks_on(1, overdraft), remarks_on(6, overdraft)) == (["less than 15"], ["+15 is undone"])
+    assert remarks_on(1, beats_of("2x3", "pay 1 1-6 5")) == []
+
+
+def test_a_requests_card_says_that_it_is_refused_or_blocked():
+    moved = beats_of("2x3", "move 1 2,2,pay 1 1-6 3")
+    assert states_of(moved) == ["refused: frozen", "refused: wrong cluster", "no answer yet", "committed"]
+    assert states_of(beats_of("2x3", f"{VOTED},kill 1,kill 2"))[-1] == "blocked"
+
+
+def test_the_message_that_deposes_a_leader_has_a_beat():
+    beats = beats_of("1x3", "isolate 1,until 1 NEW-VIEW chosen,connect 1")
+    (index,) = [i for i, beat in enumerate(beats) if any("deposes" in m for m in beat.scene["messages"])]
+    assert [nodes_of(beat)[1]["role"] for beat in beats[index : index + 2]] == ["leader", "follower"]
+
+
 def test_held_message_waits_with_its_repetitions_until_it_is_delivered():
     held = "kill 3,pay 1 1-2 5,hold 1-2 Accept"
     assert beats_of("1x3", held)[-1].end == "blocked"

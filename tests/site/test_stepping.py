@@ -62,6 +62,25 @@ async def test_thirty_visitors_get_their_own_beats_whatever_rules_the_others_swi
     ]
 
 
+async def test_a_class_that_asks_the_same_has_it_played_once_unless_that_fails(monkeypatch):
+    player, asked = stepping.SandboxPlayer(), []
+
+    def ask(request):
+        asked.append(request.bank)
+        if len(asked) == 1:
+            raise Problem("unavailable", "no process")
+        return request.bank.encode()
+
+    monkeypatch.setattr(player, "_ask", ask)
+    monkeypatch.setattr(stepping, "REMEMBERED_MAX", 2)
+    with pytest.raises(Problem):
+        await player.answer(sandbox.Request("1x3"))
+    banks = ["1x3", "2x3"] * 15 + ["3x3", "2x3", "1x3"]
+    answers = await asyncio.gather(*(player.answer(sandbox.Request(bank)) for bank in banks))
+    assert [answer.decode() for answer in answers] == banks
+    assert asked == ["1x3", "1x3", "2x3", "3x3", "1x3"]
+
+
 @pytest.mark.parametrize("fields", [{"first": "x"}, {"first": -1}, {"kept": "perhaps"}, {"ahead": 10**30}])
 async def test_a_malformed_request_for_beats_is_a_400(site, fields):
     assert (await site.get(beats_url(**fields))).status == 400
@@ -69,4 +88,4 @@ async def test_a_malformed_request_for_beats_is_a_400(site, fields):
 
 async def test_visitors_beyond_the_queue_are_refused_at_once(site, monkeypatch):
     monkeypatch.setattr(stepping, "WAITING_MAX", 0)
-    assert (await site.get(beats_url())).status == 503
+    assert (await site.get(beats_url(bank="4x4"))).status == 503

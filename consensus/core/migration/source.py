@@ -308,6 +308,11 @@ class Source:
 
     # --- for observers ------------------------------------------------------------------------------
 
+    def deadline_us(self, number: int) -> int | None:
+        """When the batch is rolled back unless it has flipped; None if this leader is not sending it."""
+        outgoing = self._outgoing.get(number)
+        return outgoing.deadline_us if outgoing is not None else None
+
     def _record_unavailability(self, number: int) -> None:
         since_us = self._migrating_since_us.pop(number, None)
         if since_us is not None:

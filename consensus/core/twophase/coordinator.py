@@ -108,6 +108,10 @@ class Coordinator:
     def is_open(self, tx: TxId) -> bool:
         return tx in self._open
 
+    def deadline_us(self, tx: TxId) -> int | None:
+        """When the transaction aborts unless its votes have come; None if it waits for none."""
+        return self._open[tx].deadline_us if tx in self._open else None
+
     # --- phase one -------------------------------------------------------------------
 
     def begin(self, session: SessionId, item: CrossItem, attempt_slot: Slot) -> None:

@@ -15,6 +15,7 @@ from consensus.core.step_io import Input, Receive, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submit
 from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.paxos import Commit, Heartbeat, NewViewNotice
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
@@ -110,6 +111,20 @@ class Bank(ManualCluster):
 
     def value_at(self, node: NodeId, slot: Slot) -> bytes | None:
         return self._values.get((node, slot))
+
+    def has_locked(self, cluster: ClusterId, letter: str) -> bool:
+        return any((where, whose) == (cluster, letter) for where, _, whose in self.effective)
+
+    def deposes(self, trip: Trip) -> bool:
+        """Whether it is a leader's routine message, on its way to one that leads in a lower ballot."""
+        target = self.nodes[trip.target].replica
+        return (
+            isinstance(trip.message, Heartbeat | Commit | NewViewNotice)
+            and target is not None
+            and target.leader is not None
+            and trip.message.ballot > target.acceptor.promised
+            and self.reaches(trip.source, trip.target)
+        )
 
     def local_us(self, node: NodeId) -> int:
         return self.now_us + self.nodes[node].clock.offset_us

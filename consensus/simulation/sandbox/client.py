@@ -46,6 +46,8 @@ class Request:
     tries: int = 0
     outcome: Outcome | None = None
     result: ReadResult | None = None
+    refusal: Refusal | None = None
+    """Why ``node`` has turned it away, if it has."""
     is_stale: bool = False
     """Whether a read has returned less than a client already knew when it began."""
     newest_versions: tuple[int, ...] = field(default=(), repr=False)
@@ -76,7 +78,7 @@ class Client:
         return min([request.due_us for request in self.requests], default=FAR_US)
 
     def send(self, now_us: int, request: Request, node: NodeId) -> Message:
-        request.node = node
+        request.node, request.refusal = node, None
         request.tries += 1
         if request.is_open:
             request.next_node, request.due_us = self._after(node), now_us + SILENCE_US
@@ -114,7 +116,7 @@ class Client:
                 request.is_stale = request.result.values[0] < request.newest_versions[0]
             elif isinstance(message, Refused | ReadRefused) and request.node == node:
                 request.next_node, wait_us = self._redirect(request, message)
-                request.due_us = now_us + wait_us
+                request.due_us, request.refusal = now_us + wait_us, Refusal(message.reason)
 
     def _redirect(self, request: Request, refusal: Refused | ReadRefused) -> tuple[NodeId, int]:
         if refusal.reason == Refusal.NOT_LEADER:

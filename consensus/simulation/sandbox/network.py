@@ -88,9 +88,11 @@ class Network:
         """The first message that is due, and those that belong in its beat.
 
         These are the sender's other messages to that cluster or, if it is an answer, the other answers.
+        A cluster finishes its round before it hears from another.
         """
         due = [trip for trip in self.trips if trip.due_us <= now_us]
-        first = due[0]
+        homes = self._cluster_by_node
+        first = min(due, key=lambda trip: homes[trip.source] is not homes[trip.target])
         cluster = self._cluster_by_node[first.target]
         if isinstance(first.message, _ANSWERS):
             kind = type(first.message)

@@ -87,7 +87,7 @@ class Moment:
 
     def news(self) -> list[News]:
         if all(map(_is_routine, self._notes)):
-            return []
+            return list(_rivals(self))
         return [news for find in _FINDERS for news in find(self)]
 
     def noted(self, kind: str) -> list[tuple[NodeId, Any]]:
@@ -171,6 +171,13 @@ def _step_downs(moment: Moment) -> Iterator[News]:
             yield News(f"n{node} has caught up, and votes again.", node)
 
 
+def _rivals(moment: Moment) -> Iterator[News]:
+    for trip in filter(moment.bank.deposes, moment.bank.network.trips):
+        if not trip.is_held:
+            text = f"n{trip.source}’s higher ballot is on its way to n{trip.target}, which still leads."
+            yield News(text, trip.source)
+
+
 def _campaigns(moment: Moment) -> Iterator[News]:
     stands = {node: fields for node, fields in moment.events("paxos.ballot") if "why" in fields}
     for node, fields in moment.events("timer.fire"):
@@ -221,7 +228,7 @@ def _elections(moment: Moment) -> Iterator[News]:
         text = f"A majority has promised, so n{node} leads."
         if again:
             what = value_words(*again.values())
-            text += f" {what} may have been chosen, so it proposes that again, and then its own NEW-VIEW."
+            text += f" {what} may have been chosen, so it proposes that again."
         else:
             text += f" It proposes its NEW-VIEW for slot {view_slot}."
         steps = ("elected", "NEW-VIEW proposed")
@@ -359,8 +366,7 @@ def _outcome(moment: Moment, node: NodeId, fields: Fields) -> str:
     request = moment.request(fields["tx"])
     letter, account = request.letter, moment.account(node, request)
     applied = next(other for _, other in moment.events("paxos.applied", node) if other["s"] == fields["s"])
-    had_lock = any((each[0], each[2]) == (moment.cluster(node), letter) for each in moment.bank.effective)
-    is_decision = "decision" in applied["has"] and had_lock
+    is_decision = "decision" in applied["has"] and moment.bank.has_locked(moment.cluster(node), letter)
     if fields["outcome"] == "committed":
         return f"{letter} commits{f', and {account} is unlocked' if is_decision else ''}."
     why = f": {reason_words(fields['why'])}" if fields.get("why") else ""
@@ -528,6 +534,7 @@ _FINDERS: Final = (
     _crossings,
     _catching_up,
     _announcements,
+    _rivals,
     _confirmations,
     _replies,
 )

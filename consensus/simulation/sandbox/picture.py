@@ -5,21 +5,19 @@ from __future__ import annotations
 from typing import Final
 
 from consensus.core.paxos.paxos import Phase
+from consensus.core.replica.replica import Replica
 from consensus.protocol.messages import migration, paxos, txn
-from consensus.protocol.messages.client import Level, ReadRefused, Refused, reason_name
+from consensus.protocol.messages.client import ReadRefused, Refused
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, TxId, majority
+from consensus.protocol.types import ClusterId, NodeId, Slot, majority
 from consensus.simulation import scene
+from consensus.simulation.sandbox import cards
 from consensus.simulation.sandbox.bank import Bank
-from consensus.simulation.sandbox.client import Request
 from consensus.simulation.sandbox.damage import Damage
-from consensus.simulation.sandbox.locks import waits_in
 from consensus.simulation.sandbox.network import Trip
 from consensus.simulation.sandbox.news import Moment, News
-from consensus.simulation.sandbox.words import reason_words
-from consensus.simulation.scene import SESSION, Mark
+from consensus.simulation.scene import Mark
 
-CARDS_MAX: Final = 4
 _QUIET: Final = (
     paxos.Heartbeat,
     paxos.HeartbeatAck,
@@ -34,7 +32,9 @@ _QUIET: Final = (
 )
 
 
-def scene_of(moment: Moment, news: list[News], first_trip: int, damage: Damage | None = None) -> Mark:
+def scene_of(
+    moment: Moment, news: list[News], first_trip: int, is_blocked: bool, damage: Damage | None = None
+) -> Mark:
     """``first_trip`` is the id of the first message that was sent since the beat before."""
     bank = moment.bank
     focus = next((each for each in news if each.slot), news[0] if news else None)
@@ -42,7 +42,7 @@ def scene_of(moment: Moment, news: list[News], first_trip: int, damage: Damage |
     marks: Mark = {
         "clusters": clusters,
         "messages": [*_messages(bank, news, first_trip), *_dropped(moment), *_client_messages(moment)],
-        "requests": [_request(bank, request) for request in bank.client.requests],
+        "requests": [cards.request_of(bank, request, is_blocked) for request in bank.client.requests],
         "faults": _faults(bank),
         "arcs": _arcs(bank),
     }
@@ -68,17 +68,19 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None) -> Mark:
         "last": last,
         "first": bank.first_slot[cluster.id],
         "nodes": [_node(moment, node, slots) for node in sorted(cluster.members)],
-        "accounts": _accounts(moment, cluster),
+        "accounts": cards.accounts_of(moment, cluster),
         "owns": [
             name for account, name in bank.shape.names.items() if account in bank.ahead[cluster.id].accounts
         ],
     }
     if focus is not None and focus.slot and focus.node in cluster.members:
         mark["slot"] = focus.slot
+    elif (leader := bank.leader_of(cluster)) is not None and (slot := _counted_slot(leader)):
+        mark["slot"] = slot
     prepared = bank.ahead[cluster.id].cross.prepared.values()
     if len(replicas) < majority(len(cluster.members)):
         mark |= {"note": "no majority", "tone": "bad"}
-    elif roles := {"coordinator" if each.coordinates else "participant" for each in prepared}:
+    elif roles := {"coordinator" if each.coordinates else "participant, in doubt" for each in prepared}:
         mark["note"] = roles.pop() if len(roles) == 1 else "both roles"
     return mark
 
@@ -109,8 +111,8 @@ def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
     if mark["role"] == "follower":
         timer = replica.paxos.timer
         has_run_out = replica.election.phase is Phase.PREVOTE
-        left = (timer.deadline_us - bank.local_us(node)) / timer.timeout_us
-        mark["timer"] = 0 if has_run_out else round(max(0.0, min(1.0, left)), 2)
+        left_us = 0 if has_run_out else max(0, timer.deadline_us - bank.local_us(node))
+        mark |= {"timer": round(min(1.0, left_us / timer.timeout_us), 2), "timerMs": -(-left_us // 1_000)}
     if replica.leader is not None:
         mark["canAnnounce"] = bool(replica.leader.commit_due_us)
     return mark | _deciding_votes(moment, node)
@@ -122,60 +124,24 @@ def _with_effect(bank: Bank, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark
     return deed | {"isVoid": True} if is_void else deed
 
 
+def _counted_slot(leader: Replica) -> Slot:
+    """The slot whose acceptances the leader's ring counts; 0 if there is none, or it is housekeeping."""
+    slot = scene.open_slot(leader)
+    entry = leader.acceptor.log.get(slot)
+    return slot if entry is not None and not scene.is_housekeeping(entry.value) else 0
+
+
 def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
     """A node forgets its count once it has a majority. The beat in which that happens still shows it."""
     for _, fields in moment.events("paxos.leader", node):
         if fields.get("quorum"):
-            return {"votes": fields["quorum"], "isElected": True}
-    for _, fields in moment.events("paxos.chosen", node)[-1:] if moment.leads(node) else ():
+            return {"votes": fields["quorum"], "counts": "promised"}
+    if not moment.leads(node):
+        return {}
+    for _, fields in moment.events("paxos.chosen", node)[-1:]:
         if acceptors := moment.bank.acceptors.get((node, fields["s"])):
             return {"votes": sorted(acceptors)}
-    return {}
-
-
-# --- accounts ------------------------------------------------------------------------------------------
-
-
-def _accounts(moment: Moment, cluster: Cluster) -> list[Mark]:
-    bank = moment.bank
-    cards = {account: card for account in bank.named if (card := _account(moment, cluster, account))}
-    natives = [account for account in bank.shape.names if bank.topology.initial_owner(account) == cluster]
-    if natives and cards.keys().isdisjoint(natives) and (card := _account(moment, cluster, natives[0])):
-        cards[natives[0]] = card
-    busy_last = sorted(cards, key=lambda account: bool(cards[account].keys() & {"holder", "tag"}))
-    # An account that moves in takes the next place, and not that of one that is there.
-    in_order = sorted(busy_last[-CARDS_MAX:], key=lambda account: (account not in natives, account))
-    return [cards[account] for account in in_order]
-
-
-def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
-    bank = moment.bank
-    state, name = bank.ahead[cluster.id], bank.shape.names[account]
-    if account not in state.accounts:
-        for batch in state.moves.incoming.values():
-            for copy in batch.accounts:
-                if copy.id == account:
-                    return {"id": name, "balance": copy.balance, "tag": "copy", "isAbsent": True}
-        if (forward := state.moves.forwards.get(account)) is not None:
-            return {"id": name, "text": f"in cluster {forward.cluster}", "isAbsent": True}
-        return None
-    card = scene.account_of(state, account) | {"id": name}
-    if account in state.moves.migrating:
-        card["tag"] = "frozen"
-    if (leader := bank.leader_of(cluster)) is not None:
-        card["waiters"] = [
-            {"tx": wait.letter, "does": "waits"} for wait in waits_in(leader) if wait.account == account
-        ]
-        if (claim := leader.waiting.claims.get(account)) is not None and "holder" not in card:
-            card["claimant"] = scene.letter_of(*claim.tx)
-    for node, fields in moment.events("tx.vote"):
-        request = moment.request(fields["tx"])
-        if node in cluster.members and fields.get("why") == "lock_conflict" and account in request.accounts:
-            card.setdefault("waiters", []).append({"tx": request.letter, "does": "gives way"})
-    for node, fields in moment.events("paxos.applied"):
-        if node in cluster.members and fields["s"] == state.slot and moment.leads(node):
-            card["isNew"] = account in fields.get("accounts", ())
-    return card
+    return {} if _counted_slot(moment.bank.replica(node)) else {"votes": None}
 
 
 # --- messages --------------------------------------------------------------------------------------------
@@ -183,6 +149,7 @@ def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | Non
 
 def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
     marks = []
+    deposing = next(filter(bank.deposes, bank.network.trips), None)
     for trip in bank.network.trips:
         mark = scene.message_of(trip.source, trip.target, trip.message) | {
             "id": f"m{trip.id}",
@@ -190,10 +157,14 @@ def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
         }
         if _serves_a_read(bank, trip):
             mark["type"] = "read.confirm" if mark["type"] == "heartbeat" else "read.ack"
+        elif trip is deposing:
+            mark["deposes"] = True
         elif _is_quiet(bank, trip, news, first_trip):
             mark["isQuiet"] = True
         if isinstance(trip.message, paxos.Accepted):
             mark["tx"] = _letter_in(bank, trip)
+        elif isinstance(trip.message, txn.TxVote):
+            mark["isLate"] = not bank.client.requests[trip.message.rows[0].number - 1].is_open
         mark["isOld"] = trip.id < first_trip
         mark["isHeld"] = trip.is_held
         mark["lost"] = not trip.is_held and not bank.reaches(trip.source, trip.target)
@@ -248,51 +219,14 @@ def _client_messages(moment: Moment) -> list[Mark]:
         marks[request.letter]["lost"] = not moment.bank.nodes[node].up
     for node, reply in moment.noted("reply"):
         for request in moment.bank.client.concerned(reply.message):
-            label = "refused" if isinstance(reply.message, Refused | ReadRefused) else _answer(request)
+            label = (
+                "refused" if isinstance(reply.message, Refused | ReadRefused) else cards.answer_to(request)
+            )
             marks[request.letter] = {"from": node, "to": "client", "type": "reply", "label": label}
     return [
         mark | {"id": f"{letter} {mark['type']} {moment.bank.now_us}", "tx": letter}
         for letter, mark in marks.items()
     ]
-
-
-def _answer(request: Request) -> str:
-    if request.result is not None:
-        return f"{request.result.values[1]:,}"
-    return "aborted" if request.outcome and request.outcome.status else "committed"
-
-
-# --- requests ------------------------------------------------------------------------------------
-
-
-def _request(bank: Bank, request: Request) -> Mark:
-    names = [bank.shape.names[account] for account in request.accounts]
-    if request.item:
-        text = f"{names[0]} pays {request.amount:,} to {names[1]}"
-    else:
-        text = f"{'balance' if request.level == Level.LINEARIZABLE else 'local copy'} of {names[0]}"
-    card: Mark = {"tx": request.letter, "text": text}
-    if request.result is not None:
-        state = f"{_answer(request)}: stale" if request.is_stale else _answer(request)
-        return card | {"state": f"answer {state}", "outcome": "stale" if request.is_stale else "answered"}
-    if request.outcome is not None:
-        why = f": {reason_words(reason_name(request.outcome.status))}" if request.outcome.status else ""
-        return card | {"state": _answer(request) + why, "outcome": _answer(request)}
-    return card | {"state": _progress(bank, request)}
-
-
-def _progress(bank: Bank, request: Request) -> str:
-    tx = TxId(SESSION, request.number)
-    leaders = [leader for cluster in bank.topology.clusters if (leader := bank.leader_of(cluster))]
-    for wait in (wait for leader in leaders for wait in waits_in(leader)):
-        if wait.letter == request.letter:
-            return f"waits for {wait.holder}"
-    if any(request.number in state.sessions[SESSION].outcomes for state in bank.ahead.values()):
-        return "decided, not told"
-    prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
-    if prepared:
-        return "holds a lock" if all(each.coordinates for each in prepared) else "voted yes"
-    return "no answer yet"
 
 
 # --- links ---------------------------------------------------------------------------------------

@@ -228,7 +228,7 @@ class Run:
             raise RefusedError(f"A sandbox holds {BEATS_MAX} beats. Go back, or start again.")
         moment = self._moment
         is_wanted = self._count >= self._request.first
-        marks = scene_of(moment, news, self._first_trip, damage) if is_wanted else {}
+        marks = scene_of(moment, news, self._first_trip, self._end == "blocked", damage) if is_wanted else {}
         self._count += 1
         self._first_trip = bank.network.next_id
         steps = [f"{moment.cluster(each.node)} {step}" for each in news for step in each.steps]

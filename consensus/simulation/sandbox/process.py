@@ -18,7 +18,7 @@ NICENESS: Final = 5
 
 
 def main() -> None:
-    os.nice(NICENESS)  # the live bank's nodes come first
+    os.nice(NICENESS)  # the site's work for the live bank comes first
     stdin, stdout = sys.stdin.buffer, sys.stdout.buffer
     while select.select([stdin], [], [], IDLE_S)[0] and (line := stdin.readline()):
         stdout.write(play_json(line) + b"\n")

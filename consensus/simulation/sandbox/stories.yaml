@@ -7,9 +7,9 @@
   card: 1
   scenario: first-transfer
   captions:
-    0: Three nodes keep the same log, a row of numbered slots. n1 leads; its term of office is the ballot (1, n1).
-    1: A client sends the transfer A. The leader puts it into the next slot, and asks the others to accept it.
-    2: Each writes A to its disk, and answers. Dashed means accepted, but not final.
+    0: Three nodes keep the same log. n1 leads.
+    1: A client sends the transfer A. The leader puts it into the log’s next slot, and asks the others to accept it.
+    2: Each writes A to its disk, with the ballot (1, n1), which is n1’s term of office. Dashed means accepted, but not final.
     3: "A majority has it: slot 2 is chosen, for good. Only now does the money move."
     4: The leader tells the others what is chosen.
     5: They apply it too. The same log gives the same balances on every node.
@@ -64,7 +64,8 @@
     6: Now two nodes believe that they lead, and they have different values in slot 2.
     8: Only n3 has a majority, so only its value is chosen.
     9: The network heals.
-    13: Nobody was told that A had committed, so nothing is lost. The client asks again, and A gets slot 3.
+    10: n3’s next message to n1 carries the higher ballot.
+    14: Nobody was told that A had committed, so nothing is lost. The client asks again, and A gets slot 3.
   questions:
     9: {ask: "What becomes of the A in n1’s slot 2?", choices: ["It commits", "It is overwritten"], answer: 1}
 
@@ -161,9 +162,10 @@
     1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
     3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
     4: The request arrives first. Cluster 2 knows of no abort, and logs a lock.
-    6: Account 6 is credited, but under a lock, so nobody can spend that. By now the abort is here.
-    8: The undo record takes account 6 back to 10.
-    10: Both accounts are as they were.
+    6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
+    7: The abort arrives, and needs a round of its own.
+    9: The undo record takes account 6 back to 10.
+    11: Both accounts are as they were.
 
 - name: stale-read
   title: A stale read
@@ -181,7 +183,7 @@
     11: A majority has confirmed the leader. It answers 5, the true balance.
     12: The copy was quick and wrong. The linearizable read took a round trip, and is right.
   questions:
-    4: {ask: "What does n3’s copy say?", choices: ["5", "10"], answer: 1}
+    5: {ask: "And to a linearizable read?", choices: ["5", "10", "Nothing"], answer: 2}
 
 - name: batch-moves
   title: An account moves

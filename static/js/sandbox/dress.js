@@ -1,6 +1,6 @@
 /** Writes the stage's notation on a scene of simulated replicas (consensus/simulation/scene.py). */
 
-import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/notation.js";
+import { ballotText, deedText, isBetweenClusters, isHousekeeping, writeMessage } from "../stage/notation.js";
 
 const CARGO_MAX = 2;
 /** In a lone cluster, the ballots of each node have a colour. */
@@ -27,22 +27,29 @@ export function dress(scene, rooms = []) {
       cardRoom: rooms[index],
       nodes: cluster.nodes.map((node) => dressNode(node, cluster, styles.get(node.id))),
     })),
-    messages: merged(scene.messages).map((message) => dressMessage(message, styles)),
+    messages: merged(scene.messages.filter((message) => !isAdrift(message, scene))).map((message) =>
+      dressMessage(message, styles),
+    ),
   };
 }
+
+/** A routine message between clusters that is not on their arc would be a dot on no line. */
+const isAdrift = ({ isQuiet, type, from, to }, { arcs = [] }) =>
+  isQuiet &&
+  isBetweenClusters(type) &&
+  !arcs.some((arc) => [arc.from, arc.to].every((end) => [from, to].includes(end)));
 
 function styleOf({ nodes }, { clusters }) {
   const isLone = clusters.length === 1 && nodes.length > 1;
   const hueOf = (ballot) => (isLone && ballot ? BALLOT_HUES[nodes.findIndex(({ id }) => id === ballot[1])] : undefined);
-  return { hueOf, showsBallots: isLone || (nodes.length > 1 && nodes.some(({ ballot }) => ballot?.[0] > 1)) };
+  const hasRivalBallots = nodes.length > 1 && nodes.some(({ ballot }) => ballot?.[0] > 1);
+  return { hueOf, hasRivalBallots, showsBallots: isLone || hasRivalBallots };
 }
 
-function noteOf({ state, role, ballot, isCutOff, isStalled, isElected }, showsBallots) {
+function noteOf({ state, role, ballot, isCutOff, isStalled }, showsBallots) {
   if (state !== "up") return state;
   const trouble = [isCutOff && "cut off", isStalled && "disk stalled"].filter(Boolean);
   if (role === "learner") return [...trouble, "no vote yet"].join(", ");
-  // The ring of a node that has just won counts promises, not acceptances.
-  if (isElected) return `elected ${ballotText(ballot)}`;
   const rank = role === "follower" ? showsBallots && trouble.length === 0 && "promised" : role;
   return [rank && (showsBallots ? `${rank} ${ballotText(ballot)}` : rank), ...trouble].filter(Boolean).join(", ");
 }
@@ -50,7 +57,7 @@ function noteOf({ state, role, ballot, isCutOff, isStalled, isElected }, showsBa
 function dressNode(node, { first = 0 }, { hueOf, showsBallots }) {
   const cells = Object.entries(node.cells).map(([slot, cell]) => [
     slot,
-    cell.deeds ? dressCell(cell, slot < first, hueOf) : cell,
+    cell.deeds ? dressCell(cell, slot < first, { hueOf, showsBallots }) : cell,
   ]);
   return {
     ...node,
@@ -63,25 +70,34 @@ function dressNode(node, { first = 0 }, { hueOf, showsBallots }) {
 
 const lettersOf = (deeds) => [...new Set(deeds.map(({ tx }) => tx).filter(Boolean))];
 
-function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, hueOf) {
+const deedWords = (deed) => `${deed.leader ? `n${deed.leader}’s` : deed.tx} ${deedText(deed)}`.trim();
+
+function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, showsBallots }) {
   const isMinor = isEarlier || isHousekeeping(deeds[0].word);
-  // A word stands only behind the letters that it is true of. The title has the rest.
-  const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
-  const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
-  const words = deeds.length > 1 ? [...new Set(deeds.map(wordOf))].join(", ") : deedText(deeds[0]);
   return {
     ...cell,
-    label: isEarlier && deeds[0].word === "transfer" ? "setup" : words,
-    title:
-      deeds.length > 1 && !isEarlier
-        ? deeds.map((deed) => `${deed.tx} ${deedText(deed)}`.trim()).join("; ")
-        : undefined,
-    txs,
-    note: isMinor ? "" : ballotText(ballot),
+    note: showsBallots && !isMinor ? ballotText(ballot) : "",
+    ...(isEarlier && deeds[0].word === "transfer" ? { label: "setup" } : lettering(deeds)),
     hue: isMinor ? undefined : hueOf(ballot),
     isMinor,
     isVoid: deeds.every(({ isVoid }) => isVoid),
-    replaced: replaced && (lettersOf(replaced).join("") || deedText(replaced[0])),
+    replaced: replaced && { text: deedWords(replaced[0]), short: shortly(replaced) },
+  };
+}
+
+const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${deeds[0].leader}’s` : "old");
+
+/** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
+function lettering(deeds) {
+  const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
+  if (deeds.length === 1) return { txs, label: deedText(deeds[0]) };
+  const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
+  const others = deeds.filter((deed) => wordOf(deed) === "…").map(deedWords);
+  return {
+    txs,
+    label: [...new Set(deeds.map(wordOf))].join(", "),
+    title: deeds.map(deedWords).join("; "),
+    ...(others.length > 0 && { note: others.join(", ") }),
   };
 }
 
@@ -104,8 +120,8 @@ function merged(messages) {
 
 export function dressMessage(message, styles) {
   if (message.from === "client" || message.to === "client") return { ...message, look: "client" };
-  const { hueOf, showsBallots } = styles?.get(message.from) ?? { hueOf: () => undefined };
-  const written = writeMessage(message, showsBallots);
+  const { hueOf, hasRivalBallots } = styles?.get(message.from) ?? { hueOf: () => undefined };
+  const written = writeMessage(message, hasRivalBallots);
   const label = message.count > 1 ? `${written.label} +${message.count - 1}` : written.label;
   return {
     ...message,

@@ -22,7 +22,11 @@ export class Sandbox extends EventTarget {
     Object.assign(this, { root, engine, onProblem });
     const kinds = ["node", "link", "arc", "message", "account"];
     const picks = Object.fromEntries(kinds.map((kind) => [kind, (id, element) => this.offer(kind, id, element)]));
-    this.stage = new Stage(root, { ...picks, adder: (_, element) => this.#offerTransfer(element) });
+    this.stage = new Stage(root, {
+      ...picks,
+      adder: (_, element) => this.#offerTransfer(element),
+      slot: (_, element) => this.stage.picture.tip.show(element),
+    });
     this.player = this.stage.player;
     this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
     this.form = new TransferForm(find("[data-new-transfer]"), (move) => this.make(move));

@@ -317,7 +317,7 @@ function reply(moment) {
   const isStored = [...story.own].some(({ k, n, ts }) => k === "tx.apply" && n === head.n && ts < asked?.ts);
   return isStored
     ? `n${head.n} runs nothing twice. It answers with the outcome in its log: ${outcome}.`
-    : `The client has its answer${afterText(moment)}: ${outcome}.`;
+    : `The client has its answer: ${outcome}.`;
 }
 
 function heal({ head, story, world }) {

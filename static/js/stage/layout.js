@@ -7,6 +7,8 @@ const LAPTOP = { width: 1240, height: 540 };
 /** A wide frame that is smaller than this shows the same picture, scaled down. */
 const SMALLEST = { width: 940, height: 430 };
 const PHONE_WIDTH = 700;
+/** A phone's picture is scaled down towards this width, as far as its letters allow. */
+const NARROWEST = { width: 440, scale: 0.85 };
 const GAP = 14;
 const OPEN_WIDTH_MIN = 228;
 const STRIP = 64;
@@ -17,7 +19,7 @@ const BAND_ON_PHONE = 66;
 /** On a phone, the room above the open cluster in which messages to and from the folded ones rest. */
 const LANE = 46;
 /** The room below an account, for those who wait for it. */
-const QUEUE = 30;
+export const QUEUE = 30;
 export const CARD = { width: 132, height: 62 };
 const REQUEST = { width: 226, least: 160, height: 56, gap: 10, adder: 56 };
 
@@ -25,7 +27,9 @@ const clamp = (low, value, high) => Math.max(low, Math.min(high, value));
 
 export function scaleOf(width, height) {
   const isWide = width > 1.5 * height;
-  const least = isWide ? Math.min(1, width / SMALLEST.width, height / SMALLEST.height) : 1;
+  const least = isWide
+    ? Math.min(1, width / SMALLEST.width, height / SMALLEST.height)
+    : clamp(NARROWEST.scale, width / NARROWEST.width, 1);
   return Math.max(least, Math.min(width / LAPTOP.width, height / LAPTOP.height));
 }
 
@@ -121,8 +125,9 @@ function placePanels(layout, clusters, open) {
 /** The cards of as many requests as fit, the open and the newest ones first, and after them the `adder` of a new one. */
 function placeRequests(layout, { requests = [], canAdd }) {
   // The right of the band belongs to the page.
-  const room = layout.width * (layout.width < PHONE_WIDTH ? 1 : 0.68) - (canAdd ? REQUEST.adder : 0);
-  const fitting = Math.max(1, Math.floor((room + REQUEST.gap) / (REQUEST.least - 12 * layout.isPhone + REQUEST.gap)));
+  const isNarrow = layout.width < PHONE_WIDTH;
+  const room = layout.width * (isNarrow ? 1 : 0.68) - (canAdd ? REQUEST.adder : 0);
+  const fitting = Math.max(1, Math.floor((room + REQUEST.gap) / (REQUEST.least - 12 * isNarrow + REQUEST.gap)));
   const kept = requests.toSorted((a, b) => !a.outcome - !b.outcome).slice(-fitting);
   const width = Math.min(REQUEST.width, room / kept.length - REQUEST.gap);
   const place = (index, its) => ({ x: index * (width + REQUEST.gap), y: 2, width: its, height: REQUEST.height });
@@ -201,7 +206,7 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
   const logHeight = cluster.slots?.length > 0 ? 34 + length * row + 10 : 0;
   const hasCardRow = needsCardRow(cluster, box, cardCount);
   const ring = { x: box.x, y: box.y + (box.width < 300 ? 44 : 8), width: box.width };
-  ring.height = box.y + box.height - logHeight - ring.y - (hasCardRow ? CARD.height + 10 : 0);
+  ring.height = box.y + box.height - logHeight - ring.y - (hasCardRow ? CARD.height + (length === 1 ? QUEUE : 10) : 0);
   const font = box.width > 480 && row > 28 ? 16 : 13;
   const log = logOf(
     cluster,
@@ -213,7 +218,7 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
   const cards = hasCardRow
     ? rowOfCards(cardCount, { ...ring, y: ring.y + ring.height - 4 }, 1)
     : cornerCards(box, isLeft, length).slice(0, cardCount);
-  const rMax = hasCornerCard && box.width < 440 ? 29 : Infinity;
+  const rMax = hasCornerCard && box.width < 420 ? 29 : Infinity;
   const places = ringOf(length, ring).map((place) => ({ ...place, r: Math.min(place.r, rMax) }));
   return { places, log: { ...log, isAtFoot: true }, cards, hasCornerCard };
 }

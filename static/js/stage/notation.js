@@ -37,9 +37,9 @@ const NAMES = {
 };
 
 const either = (fact, yes, no, unknown) => ({ true: yes, false: no })[fact] ?? unknown;
-const slotsText = ({ s, upTo }) => (upTo > s ? `${s}–${upTo}` : s);
+const slotsText = ({ s, upTo }) => (upTo > s ? `slots ${s}–${upTo}` : `slot ${s}`);
 // Named after what it says, because "commit" is a word of two-phase commit.
-const chosenText = ({ w }) => (w ? `Chosen ≤ ${w}` : "Heartbeat");
+const chosenText = ({ w }) => (w ? `Chosen to slot ${w}` : "Heartbeat");
 
 const LABELS = {
   accept: (facts) => `Accept ${slotsText(facts)}`,
@@ -50,7 +50,7 @@ const LABELS = {
   catchup: ({ checkpoint, w }) => (checkpoint ? "Truncated" : w === undefined ? "Fetch" : "Values"),
   snapshot: ({ done }) => (done === undefined ? "Snapshot?" : "Snapshot"),
   "move.reply": ({ step }) => step ?? "unknown",
-  "tx.vote": ({ yes }) => either(yes, "vote: yes", "vote: no", "vote"),
+  "tx.vote": ({ yes, isLate }) => `${either(yes, "vote: yes", "vote: no", "vote")}${isLate ? ", too late" : ""}`,
   "tx.decision": ({ commits }) => either(commits, "commit!", "abort!", "decision"),
 };
 const ALWAYS_WITH_BALLOT = new Set(["prepare", "promise", "nack"]);
@@ -69,15 +69,24 @@ const REPLIES = new Set([
 
 /**
  * @param {object} facts a message's `type`, and what it has of the trace's fields; `upTo` is the last of several slots,
- *   `yes` a vote, and `commits` a decision
+ *   `yes` a vote, and `commits` a decision; a heartbeat that `deposes` a leader shows its ballot
  * @param {boolean} showsBallots whether several ballots are about, so that an Accept must say which is its own
  * @returns {{label: string, short: string, look: string}} `short` is for a crowded ring
  */
 export function writeMessage(facts, showsBallots = false) {
   const { type, b } = facts;
   const plain = LABELS[type]?.(facts) ?? NAMES[type] ?? type;
+  if (facts.deposes) {
+    const label = `${type === "newview" ? plain : "Heartbeat"} ${ballotText(b)}`;
+    return { label, short: label, look: "ask" };
+  }
   const hasBallot = b && (showsBallots ? WITH_BALLOT : ALWAYS_WITH_BALLOT).has(type);
-  const short = either(facts.granted, "yes", "no", WITH_BALLOT.has(type) ? NAMES[type] : plain.replace(/ ≤.*/, ""));
+  const short = either(
+    facts.granted,
+    "yes",
+    "no",
+    WITH_BALLOT.has(type) ? NAMES[type] : plain.replace(/ to slot.*/, ""),
+  );
   return { label: hasBallot ? `${plain} ${ballotText(b)}` : plain, short, look: lookOf(facts) };
 }
 
@@ -135,9 +144,15 @@ export const MESSAGE_MEANINGS = {
 
 export const CELL_MEANINGS = {
   audit: "the sum of all balances is taken",
-  session: "a client's session opens or ends",
+  session: "a client's session opens or ends; it lets the cluster run each request only once",
   setup: "the accounts get their balances for this re-enactment",
   finish: "a finished two-phase commit or migration is forgotten",
+  freeze: "the accounts that are to move take no more transfers",
+  copy: "the destination stores the accounts, but does not serve them yet",
+  flip: "the source gives the accounts up; this is the commit point of a move",
+  activate: "the destination serves the accounts from now on",
+  rollback: "the source keeps the accounts",
+  drop: "the destination forgets its copy",
   "NEW-VIEW": "a new leader's first entry",
   truncated: "a checkpoint has replaced the value",
   snapshot: "this node never gets the value, only the state after it",

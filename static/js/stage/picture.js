@@ -7,6 +7,7 @@ import { attribute, findAll, svg } from "../base/dom.js";
 import { drawingOf } from "./drawing.js";
 import { scaleOf } from "./layout.js";
 import { markOf, patch } from "./patch.js";
+import { Tip } from "./tip.js";
 import { pointOn } from "./ways.js";
 
 export const ARRIVE_MS = 380;
@@ -26,6 +27,7 @@ export class Picture {
       role: "group",
       "aria-label": "The nodes, their messages and their logs. The arrow keys go from one thing to the next.",
     });
+    this.tip = new Tip(root);
     this.scene = null;
     this.drawing = drawingOf;
     /** The cluster that the viewer has opened. */
@@ -54,6 +56,7 @@ export class Picture {
 
   /** @param {boolean} travels whether messages travel from the last scene to this one */
   show(scene, travels = false) {
+    if (scene !== this.scene) this.tip.hide();
     this.scene = scene;
     clearTimeout(this.arrival);
     this.arrival = 0;

@@ -11,9 +11,8 @@ const BEAT_MS = { least: 1_300, most: 3_600, perLetter: 27 };
 
 const millis = ({ ms }) => (ms < 100 ? ms.toFixed(1) : count(ms));
 
-/** The real time of a player's beat, such as "3.1 of 9.4 ms"; null if its beats have none. */
-export const clockOf = ({ beats, index }) =>
-  "ms" in beats[index] ? `${millis(beats[index])} of ${millis(beats.at(-1))} ms` : null;
+/** The real time of a player's beat, such as "at 3.1 ms"; null if its beats have none. */
+export const clockOf = ({ beats, index }) => ("ms" in beats[index] ? `at ${millis(beats[index])} ms` : null);
 
 export class BeatPlayer extends EventTarget {
   /**

@@ -37,11 +37,14 @@ export function messagesOf(flying, { nodes }, describe = () => ({})) {
 function cargoOf({ m, again = [], first, last, checkpoint, done, w, letterIn }, { log }) {
   const cargo = (m === "promise" ? again : [])
     .slice(0, CARGO_MAX)
-    .map((slot) => ({ text: `${slot}: ${writeValue(log[slot]?.value || "a value").label}`, tx: letterIn?.(slot) }));
+    .map((slot) => ({
+      text: `${writeValue(log[slot]?.value || "a value").label} in slot ${slot}`,
+      tx: letterIn?.(slot),
+    }));
   if (cargo.length > 0 && again.length > CARGO_MAX)
     cargo[CARGO_MAX - 1] = { text: `and ${again.length - CARGO_MAX + 1} more` };
   const texts = [
-    m === "catchup" && first && (first === last ? `slot ${first}` : `${first}–${last}`),
+    m === "catchup" && first && (first === last ? `slot ${first}` : `slots ${first}–${last}`),
     checkpoint && `no log up to ${checkpoint}`,
     done && `all accounts at slot ${w}`,
   ];

@@ -36,15 +36,16 @@
  *
  * @typedef {object} Node
  * @property {string} state "up" or a fault
- * @property {number | null} [timer] the share of the election timeout that is left
- * @property {number[]} [votes] for the slot or ballot in hand
+ * @property {number | null} [timer] the share of the election timeout that is left, which is `timerMs`
+ * @property {number[]} [votes] for the slot or ballot in hand; `counts` says what they have done, if the role does not
  * @property {Record<number, {label: string, state: "accepted" | "chosen" | "conflict" | "unknown", txs?: string[],
- *   note?: string, more?: number, replaced?: string}>} [cells] `more` counts further entries in the slot
+ *   note?: string, more?: number, replaced?: {text: string, short: string}}>} [cells] `more` counts further entries
  *
  * @typedef {object} Account
  * @property {number} [balance] `text` replaces it, and `was` is the one before, or in the undo record
  * @property {boolean} [locked] by the request `holder`
- * @property {{tx: string, does: "waits" | "gives way"}[]} [waiters]
+ * @property {{tx: string, does: "waits" | "gives way", why?: string}[]} [waiters]
+ * @property {{text: string, timer?: number, tone?: "bad"}} [remark] hangs below it, unless somebody waits
  * @property {boolean} [isAbsent] the cluster does not own it; `isNew` if it has just changed
  */
 

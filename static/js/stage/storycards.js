@@ -161,7 +161,7 @@ function lockOf({ id, locked, slot, at }, cluster, { story, world, done, events 
     .filter((party) => party !== holder)
     .flatMap(({ tx, events: its }) => {
       if (its.some((event) => event.why === "lock_conflict" && event.k === "tx.vote" && events.includes(event)))
-        return [{ tx: letterOf(story, tx), does: "gives way" }];
+        return [{ tx: letterOf(story, tx), does: "gives way", why: "it is younger" }];
       const hasArrived = its.some(
         (event) => done.has(event) && (event.k === "tx.submit" || (event.k === "msg.recv" && event.m === "tx.prepare")),
       );

@@ -173,7 +173,7 @@ function markConfirmation({ nodes }, past, world) {
   const asked = past.find(({ k, m }) => k === "msg.send" && m === "read.confirm");
   const leader = nodes.find(({ id }) => id === asked?.n);
   const { round, by } = world.nodes[leader?.id]?.confirms ?? {};
-  if (leader && round === asked.round) leader.votes = [...by];
+  if (leader && round === asked.round) Object.assign(leader, { votes: [...by], counts: "confirm" });
 }
 
 function markLag({ nodes }, { world, story }) {
@@ -191,7 +191,7 @@ function markLeader({ nodes }, { kind, head, events, story }) {
   const actor = nodes.find(({ id }) => id === head.n);
   if (kind === "applied" && events.some(({ n, has }) => n === head.n && has?.includes("new view")))
     actor.note = "leader, serving";
-  if (kind === "elected") actor.votes = head.quorum;
+  if (kind === "elected") Object.assign(actor, { votes: head.quorum, counts: "promised" });
   if (kind === "fault" && story.led.has(head) && actor.state !== "up") actor.note = `leader ${actor.note}`;
   const missed = kind === "silence" && nodes.find(({ id, state }) => state !== "up" && id === head.silent);
   if (missed) missed.note = "no heartbeat";

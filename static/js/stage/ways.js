@@ -30,17 +30,24 @@ export function wayOf(layout, from, to, tx = undefined) {
     : arcOf(start, end, layout);
 }
 
+/** Where a way from the card at `x` would best enter the cluster. It passes the words above the top node at a side. */
+function entryOf(x, end) {
+  const { panel, cluster, isTop, r } = end;
+  const isLow = !isTop && cluster.nodes.length > 1;
+  const side = isTop && x + 24 > end.x - 1.8 * r ? 1 : -1;
+  return Math.max(panel.x + Math.min(CORNER_WIDTH, panel.width / 3), end.x + side * (isLow ? 0.5 : 2.6) * r);
+}
+
 function wayFromCard({ x, y, width, height }, end, { top, isPhone }) {
-  const { panel } = end;
-  const wanted = Math.max(panel.x + Math.min(CORNER_WIDTH, panel.width / 3), end.x - 2.6 * end.r);
+  const wanted = entryOf(x, end);
   const start = { x: Math.max(x + 24, Math.min(x + width - 24, wanted)), y: y + height };
   if (isPhone || Math.abs(start.x - wanted) < 80) {
     const bend = { x: start.x, y: end.isTop ? end.y : end.y - 2.5 * end.r };
     return [start, between(start, bend, 0.7), between(end, bend, 0.7), rim(end, bend)];
   }
   // Along the upper edge of the clusters, and then down.
-  const bend = { x: end.x + Math.sign(start.x - end.x) * 1.6 * end.r, y: top - 14 };
-  return [start, { x: start.x, y: top + 10 }, bend, rim(end, bend)];
+  const bend = { x: end.x + Math.sign(start.x - end.x) * (end.isTop ? 1.6 : 0.3) * end.r, y: top - 14 };
+  return [start, { x: end.isTop ? start.x : between(start, end, 0.85).x, y: top + 10 }, bend, rim(end, bend)];
 }
 
 function arcOf(start, end, layout) {

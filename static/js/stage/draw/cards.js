@@ -6,7 +6,7 @@ import { badge, box, classes, curve, flag, group, mark, shortened, sizeFor, tint
 import { wayOf } from "../ways.js";
 
 const WAITERS_MAX = 3;
-const LOCK_WIDTH = 30;
+const LOCK_WIDTH = 22;
 
 export const accountsOf = ({ accounts = [] }, { cards = [] }, { pick, layout }) =>
   accounts
@@ -23,25 +23,30 @@ const emblemOf = ({ locked, holder, tag, waiters = [] }, place) =>
     waiters.slice(0, 1).map(({ tx }) => badge("waiter", { x: 0, y: 38 }, tx, 13)),
   );
 
-function amountOf({ text, balance, was }) {
+const ROUNDED = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 4 });
+
+/** The fullest way to write the balance that fits `width`. The title has every digit. */
+function amountOf({ text, balance, was }, width) {
   if (text) return text;
   if (balance === undefined) return "?";
-  return was === undefined ? count(balance) : `${count(was)} → ${count(balance)}`;
+  const forms = was === undefined ? [count(balance)] : [`${count(was)} → ${count(balance)}`, `→ ${count(balance)}`];
+  return forms.find((form) => widthOf(form, 13) <= width) ?? `≈ ${ROUNDED.format(balance)}`;
 }
 
 function titleOf({ id, name, locked, tag, holder, balance, text, was }) {
   const what = name ?? `Account ${id}`;
   if (tag) return `${what}: ${tag}`;
   if (locked)
-    return `${what}, locked${holder ? ` by ${holder}` : ""} until the decision. An abort takes it back to ${was === undefined ? "its undo record" : count(was)}.`;
+    return `${what}${balance === undefined ? "" : `: ${count(balance)}`}, locked${holder ? ` by ${holder}` : ""} until the decision. An abort takes it back to ${was === undefined ? "its undo record" : count(was)}.`;
   return balance === undefined && !text
     ? `${what}. Its balance was not recorded.`
     : `${what}: ${text ?? count(balance)}`;
 }
 
 function accountOf(account, place, pick) {
-  const { id, name, locked, holder, tone, tag, isAbsent, isNew, waiters = [] } = account;
-  const amount = amountOf(account);
+  const { id, name, locked, holder, tone, tag, isAbsent, isNew, remark, waiters = [] } = account;
+  const room = CARD.width - (locked ? LOCK_WIDTH : 18);
+  const amount = amountOf(account, room);
   const states = { "is-locked": locked, "is-bad": tone, "is-absent": isAbsent, "is-batch": tag, "is-new": isNew };
   const attributes = {
     class: classes("card", states),
@@ -53,10 +58,10 @@ function accountOf(account, place, pick) {
     `account ${id}`,
     place,
     { ...attributes, ...pick(isAbsent ? "" : "account", id, titleOf(account)) },
-    waiters.length > 0 && queueOf(waiters.slice(0, WAITERS_MAX)),
+    waiters.length > 0 ? queueOf(waiters.slice(0, WAITERS_MAX)) : remark && remarkOf(remark),
     box("box", 0, 0, CARD.width, CARD.height, 10),
     words("name", 11, 20, name ?? `account ${id}`, "note", 13),
-    words("amount", 11, 48, amount, "amount", sizeFor(amount, CARD.width - 18 - (locked ? LOCK_WIDTH - 8 : 0), 23)),
+    words("amount", 11, 48, amount, "amount", sizeFor(amount, room - (locked ? 10 : 0), 23)),
     tag && tagOf(tag, amount),
     locked && lockOf(holder, { x: CARD.width - 6, y: 12 }),
   );
@@ -67,7 +72,7 @@ function tagOf(tag, amount) {
   const isCrowded = widthOf(amount, 23) + width > CARD.width - 28;
   return group(
     "tag",
-    { x: CARD.width - width - 10, y: CARD.height - (isCrowded ? 8 : 16) },
+    { x: CARD.width - width - 21, y: CARD.height - (isCrowded ? 8 : 29) },
     { class: "card-tag" },
     box("box", 0, 0, width + 16, 23, 4),
     words("text", 8, 16.5, tag, "", 14),
@@ -102,6 +107,29 @@ function queueOf(waiters) {
       classes("strong halo", { "is-bad": givesWay }),
       16,
     ),
+    waiters.length === 1 && words("why", 43, y + 21, waiters[0].why, "halo", 14),
+  );
+}
+
+/** A slip that sticks out below the card. A deadline has a clock, which empties. */
+function remarkOf({ text, timer, tone }) {
+  const left = timer === undefined ? 10 : 27;
+  const size = sizeFor(text, CARD.width - left, 15);
+  const clock = { x: 16, y: CARD.height + 14 };
+  return mark(
+    "g",
+    "remark",
+    { class: classes("remark", { "is-bad": tone }) },
+    box("box", 2, CARD.height - 12, Math.max(CARD.width - 4, widthOf(text, size) + left - 4), 40, 8),
+    timer !== undefined &&
+      group(
+        "clock",
+        clock,
+        {},
+        mark("circle", "face", { r: 7.5 }),
+        mark("circle", "left", { class: "left", r: 3.5, pathLength: 1, "stroke-dashoffset": 1 - timer }),
+      ),
+    words("text", left, clock.y + 5.5, text, "strong", size),
   );
 }
 

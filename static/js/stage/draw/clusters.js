@@ -16,7 +16,7 @@ export function panelOf(cluster, panel, context) {
       box("box", 0, 0, panel.width, panel.height, panel.isOpen ? 16 : 12),
       !layout.isMiniature && (panel.isOpen ? headOf(name, cluster, layout) : foldedName(name, cluster, panel)),
     ),
-    panel.isRow && layout.lane > 0 && accountLine(cluster.accounts?.[0], panel),
+    panel.isRow && layout.lane > 0 && accountLine(cluster.accounts ?? [], panel),
     panel.isOpen && panel.log.slots.length > 0 && logOf(cluster, panel.log, pick),
   ];
 }
@@ -40,8 +40,9 @@ const foldedName = (name, { id }, { isRow, width, height }) =>
     ? words("name", 16, height / 2 + 6, name, "cluster-name", 16)
     : words("name", width / 2, 32, id, "cluster-name centred", 19);
 
-/** A folded cluster's account, in two lines at the end of its row. */
-function accountLine(account, { x, y, width, height }) {
+/** A folded cluster's busiest account, in two lines at the end of its row. */
+function accountLine(accounts, { x, y, width, height }) {
+  const account = accounts.find(({ locked, tag }) => locked || tag) ?? accounts[0];
   if (!account) return null;
   const { id, name, tag, text, balance, locked, tone } = account;
   const amount = tag ?? text ?? `${balance === undefined ? "?" : count(balance)}${locked ? ", locked" : ""}`;

@@ -140,7 +140,14 @@ function arcOf({ from, to, label, fault }, index, { layout, pick }) {
     { class: classes("link", { "is-slow": fault === "slow" }), "data-cut": flag(fault), ...picks },
     mark("path", "hit", { class: "hit", d: curve(way) }),
     mark("path", "line", { class: label ? "arc" : "line", d: curve(way) }),
-    words("fault", middle.x, middle.y - 20, fault, "centred strong is-bad", 16),
+    words(
+      "fault",
+      middle.x - (layout.isPhone ? 76 : 0),
+      middle.y - (layout.isPhone ? 0 : 20),
+      fault,
+      "centred strong is-bad",
+      16,
+    ),
     label && index === 0 && !layout.isPhone && arcLabel(label, middle, layout),
   );
 }

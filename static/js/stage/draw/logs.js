@@ -35,12 +35,12 @@ export function logOf(cluster, log, pick) {
 function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
   const slot = slots[index];
   const gap = row > 40 ? 8 : 4;
-  const held = cluster.nodes
-    .filter(({ cells }) => cells?.[slot])
-    .map((node) => `${nameOf(node)} ${node.cells[slot].state} ${node.cells[slot].label}`);
+  const holders = cluster.nodes.filter(({ cells }) => cells?.[slot]);
+  const held = Map.groupBy(holders, ({ cells }) => titleOf(cells[slot]));
+  const title = [...held].map(([what, nodes]) => `at ${nodes.map(nameOf).join(", ")} ${what}`).join("; ");
   const isCurrent = slot === cluster.slot;
-  const isOther = cluster.own?.includes(slot) === false && held.length > 0;
-  const picks = held.length > 0 && pick("slot", `${cluster.id} ${slot}`, `Slot ${slot}: ${held.join(", ")}`);
+  const isOther = cluster.own?.includes(slot) === false && held.size > 0;
+  const picks = held.size > 0 && pick("slot", `${cluster.id} ${slot}`, `Slot ${slot}: ${title}`);
   const frame = classes("slot-frame", {
     "is-marked": isCurrent && cluster.mark,
     "is-current": isCurrent && !cluster.mark,
@@ -85,46 +85,59 @@ function cellOf(node, cell, place, size) {
 }
 
 function titleOf({ state, label, title, txs = [], more, replaced, isUnwritten, isVoid }) {
-  const what = title ?? CELL_MEANINGS[label] ?? ([...txs, label].join(" ") || "its value was not recorded");
+  const what = title ?? ([...txs, label].join(" ") || "its value was not recorded");
+  const meaning = !title && CELL_MEANINGS[label] ? ` (${CELL_MEANINGS[label]})` : "";
   const remarks = [
     more > 0 && !title && `and ${count(more)} more`,
     isVoid && "without effect",
     isUnwritten && "not on disk",
-    replaced && `in place of ${replaced}`,
+    replaced && `in place of ${replaced.text}`,
   ];
-  return [`${state}: ${what}`, ...remarks].filter(Boolean).join(", ");
+  return [`${state}: ${what}${meaning}`, ...remarks].filter(Boolean).join(", ");
 }
 
-/** The letters of its transactions, then what it does. A tall cell has a second line, for its ballot. */
-function contentOf({ label, txs = [], note, more, replaced, isUnwritten, isVoid }, { width, height, font }) {
+const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/, …$/, "") : label) || "…";
+
+/** The second line of a tall cell, which is usually its ballot. */
+const secondLineOf = ({ note, more, isUnwritten }) =>
+  isUnwritten ? "not on disk" : note || (more > 0 && `and ${count(more)} more`);
+
+/** The letters of its transactions, then what it does. What it has overwritten is below that, or else behind it. */
+function contentOf(cell, { width, height, font }) {
+  const { txs = [], replaced, isVoid } = cell;
+  const isTall = height > 44;
   const r = Math.min(font * 0.66, height / 2 - 1.5);
   const letters = txs.slice(0, BADGES_MAX);
   const left = letters.length > 0 ? 4 + letters.length * (2 * r + 2) : 0;
-  const second = height > 44 && (isUnwritten ? "not on disk" : note || (more > 0 && `and ${count(more)} more`));
-  const middle = height / 2 - (second ? 8 : 0);
-  const text = fitted(label || "…", width - left - 3, font);
-  const [x, half] = [(left + width) / 2, widthOf(text, font) / 2 + 2];
+  const second = isTall && (replaced || secondLineOf(cell));
+  const middle = height / 2 - (second ? 9 : 0);
+  const right = width - (replaced && !isTall ? replacedWidth(replaced.short) + 2 : 0);
+  const text = fitted(labelOf(cell, isTall), right - left - 3, font);
+  const [x, half] = [(left + right) / 2, widthOf(text, font) / 2 + 2];
+  const below = { x: width / 2, y: height / 2 + 13 };
   return [
     ...letters.map((tx, index) => badge(`tx ${index}`, { x: 4 + r + index * (2 * r + 2), y: middle }, tx, round(r))),
     words("label", x, middle + font * 0.36, text, "centred", font),
     isVoid && mark("path", "void", { class: "strike", d: `M${round(x - half)} ${round(middle)}h${round(2 * half)}` }),
-    words("note", width / 2, height / 2 + 19, second, "centred second", 13),
-    replaced && replacedOf(replaced, width),
+    replaced
+      ? replacedOf(...(isTall ? [replaced.text, below] : [replaced.short, { x: (right + width) / 2 - 1, y: middle }]))
+      : words("note", below.x, below.y + 5, second && shortened(second, width, 13), "centred second", 13),
   ];
 }
 
 const fitted = (label, width, font) =>
   shortened(widthOf(label, font) > width ? label.replace(/ transfers$/, " tx").replace(", ", " ") : label, width, font);
 
-/** What was here before it was overwritten, struck out on the cell's corner. */
-function replacedOf(text, width) {
-  const its = widthOf(text, 13) + 12;
+const replacedWidth = (text) => widthOf(text, 13) + 10;
+
+function replacedOf(text, place) {
+  const width = replacedWidth(text);
   return group(
     "replaced",
-    { x: width - its + 6, y: -9 },
+    place,
     { class: "replaced" },
-    box("box", 0, 0, its, 19, 9.5),
-    words("text", its / 2, 14, text, "centred", 13),
-    mark("path", "strike", { d: `M2 14L${round(its - 2)} 5` }),
+    box("box", -width / 2, -8, width, 16, 3),
+    words("text", 0, 4.7, text, "centred", 13),
+    mark("path", "strike", { d: `M${round(2 - width / 2)} 0h${round(width - 4)}` }),
   );
 }

@@ -41,27 +41,9 @@ export function trailOf(key, { way, lost }, attributes) {
 }
 
 export function pillOf(message, attributes, pick) {
-  const {
-    id,
-    type = "",
-    from,
-    to,
-    look,
-    cargo,
-    way,
-    share,
-    place,
-    label,
-    font,
-    width,
-    isDot,
-    isHeld,
-    lost,
-    tone,
-  } = message;
+  const { id, type = "", look, cargo, way, share, place, font, width, isDot, isHeld, lost, tone } = message;
   const height = isDot ? width : PILL_HEIGHT;
-  const title = look === "client" ? label : `${label}, n${from} to n${to}. ${MESSAGE_MEANINGS[type] ?? ""}`.trim();
-  const picks = pick(look === "client" ? "" : "message", id, title);
+  const picks = pick(look === "client" ? "" : "message", id, titleOf(message));
   const pill = group(
     id,
     place,
@@ -69,9 +51,23 @@ export function pillOf(message, attributes, pick) {
     cargo.map((value, index) => cargoOf(value, index, font)),
     box("box", -width / 2, -height / 2, width, height, look === "twopc" ? 3 : height / 2),
     !isDot && lettersOf(message),
+    !isDot && message.heading && noseOf(message),
   );
   return { ...pill, trip: { way, share, place, lost } };
 }
+
+function titleOf({ look, label, from, to, type, isQuiet }) {
+  if (look === "client") return label;
+  const routine = isQuiet ? "Routine, so only a dot: " : "";
+  return `${routine}${label}, n${from} to n${to}. ${MESSAGE_MEANINGS[type] ?? ""}`.trim();
+}
+
+/** Messages between clusters share an arc in both directions, so each points its way. */
+const noseOf = ({ heading, width }) =>
+  mark("path", "nose", {
+    class: "nose",
+    d: `M${round(heading * (width / 2 - 2))} ${-PILL_HEIGHT / 2}l${heading * 13} ${PILL_HEIGHT / 2}l${heading * -13} ${PILL_HEIGHT / 2}`,
+  });
 
 const lettersOf = ({ tx, hasBadge, width, font, label }) => [
   hasBadge && badge("tx", { x: 14 - width / 2, y: 0 }, tx, 10),

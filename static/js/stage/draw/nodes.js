@@ -3,10 +3,26 @@
 import { classes, flag, group, mark, nameOf, round, widthOf, words } from "../marks.js";
 import { ballotText } from "../notation.js";
 
-function noteText({ note }, { isTop, isHigh, panel }, layout) {
+/** A node of this radius has room for three lines. */
+const ROOMY = 33;
+const TIMER_RUNS = 0.75;
+
+/** What the ring around a node measures, as a figure and a word; empty if that is of no interest. */
+function gaugeOf({ votes, counts, role, timer, timerMs }, size) {
+  if (votes && size > 1)
+    return [`${votes.length} of ${size}`, counts ?? (role === "candidate" ? "promised" : "accepted")];
+  if (timerMs === undefined || timer >= TIMER_RUNS) return [];
+  return timerMs > 0 ? [`${timerMs} ms`, "left"] : ["timed", "out"];
+}
+
+function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
+  const { note, votes } = node;
   // An arc would cut a long note on the top node. Its followers show the ballot too.
   const whole = isTop && layout.avoids && note.startsWith("leader, ballot") ? "leader" : note;
-  return panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
+  const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
+  // A small node's colour says that it leads or stands, so its note can say what it counts.
+  const [, word] = votes && r < ROOMY ? gaugeOf(node, cluster.nodes.length) : [];
+  return word ? text.replace(/^(leader|candidate)/, `${votes.length} ${word}`) : text;
 }
 
 /** The words beside a node, and the box that they take; null if there are none. */
@@ -34,17 +50,23 @@ export function noteOf(node, layout) {
 export const nodesOf = (cluster, panel, context) =>
   cluster.nodes.map((node) => nodeOf(node, cluster.nodes.length, panel, context));
 
-function titleOf(node, tally) {
+function titleOf(node, gauge) {
   const hasBallot = node.ballot?.[0] > 0 && !node.note?.includes("(");
-  return [nameOf(node), node.note || node.role, tally, hasBallot && `ballot ${ballotText(node.ballot)}`]
-    .filter(Boolean)
-    .join(", ");
+  const facts = [
+    nameOf(node),
+    node.note || node.role,
+    gauge.join(" "),
+    hasBallot && `ballot ${ballotText(node.ballot)}`,
+  ];
+  const ring = typeof node.timer === "number" ? ". The ring is its election timer, which each heartbeat winds up." : "";
+  return facts.filter(Boolean).join(", ") + ring;
 }
 
 function nodeOf(node, size, { isOpen }, { layout, pick }) {
   const { x, y, r } = layout.nodes.get(node.id);
   const isUp = node.state === "up";
-  const tally = isOpen && node.votes ? `${node.votes.length} of ${size}` : "";
+  const gauge = isOpen ? gaugeOf(node, size) : [];
+  const hasVotes = node.votes && gauge.length > 0;
   const note = noteOf(node, layout);
   const attributes = {
     class: "node",
@@ -58,11 +80,13 @@ function nodeOf(node, size, { isOpen }, { layout, pick }) {
   return group(
     node.id,
     { x, y },
-    { ...attributes, ...pick("node", node.id, titleOf(node, tally)) },
+    { ...attributes, ...pick("node", node.id, titleOf(node, gauge)) },
     mark("circle", "halo", { class: "focus", r: round(r * 1.2 + 6) }),
-    tally ? votesOf(node.votes.length, size, r) : isOpen && timerOf(node.timer, r),
+    hasVotes ? votesOf(node.votes.length, size, r) : isOpen && timerOf(node.timer, r),
     mark("circle", "body", { class: "body", r: round(r) }),
-    lettersOf(nameOf(node), tally, r),
+    r >= ROOMY && gauge.length > 0
+      ? threeLinesOf(nameOf(node), gauge, r)
+      : lettersOf(nameOf(node), hasVotes ? gauge[0] : "", r),
     note &&
       words(
         "note",
@@ -80,7 +104,7 @@ const timerOf = (left, r) =>
   mark(
     "g",
     "timer",
-    { class: classes("timer", { "is-running": left < 0.75 }) },
+    { class: classes("timer", { "is-running": left < TIMER_RUNS }) },
     mark("circle", "track", { r: round(r * 1.15), class: "track" }),
     mark("circle", "left", {
       r: round(r * 1.15),
@@ -105,6 +129,12 @@ const votesOf = (cast, size, r) =>
       }),
     ),
   );
+
+const threeLinesOf = (name, [figure, word], r) => [
+  words("name", 0, -r * 0.3, name, "centred node-name", round(r * 0.48)),
+  words("tally", 0, r * 0.15, figure, "centred tally", round(r * 0.37)),
+  words("counts", 0, r * 0.5, word, "centred tally is-word", round(Math.max(11.5, r * 0.29))),
+];
 
 /** The name, and below it the tally. A small node has its tally beside it. */
 function lettersOf(name, tally, r) {

@@ -3,7 +3,7 @@
  * that is quiet, or a copy for which there is no room, is only a dot.
  */
 
-import { overlap } from "../layout.js";
+import { CARD, QUEUE, overlap } from "../layout.js";
 import { widthOf } from "../marks.js";
 import { pointOn, wayOf } from "../ways.js";
 import { linkNoteOf, pairsOf } from "./links.js";
@@ -15,6 +15,7 @@ export const BADGE_WIDTH = 22;
 const DOT = 15;
 const QUIET_DOT = 10;
 const STACK_MAX = 4;
+const LEAD = 40;
 /** The area of other things that a pill may cover. */
 const COVERED_MAX = 90;
 
@@ -57,10 +58,21 @@ function obstaclesOf(scene, layout) {
   const open = scene.clusters.filter(({ id }) => layout.panels.get(id).isOpen);
   return [
     ...layout.obstacles,
+    ...open.flatMap((cluster) => belowCards(cluster, layout.panels.get(cluster.id))),
     ...open.flatMap(({ nodes }) => nodes.map((node) => noteOf(node, layout))),
     ...open.flatMap(({ nodes }) => pairsOf(nodes).map(([a, b]) => linkNoteOf(a, b, scene, layout))),
   ].filter(Boolean);
 }
+
+const belowCards = ({ accounts = [] }, { cards }) =>
+  cards
+    .filter((_, index) => accounts[index]?.remark || accounts[index]?.waiters?.length > 0)
+    .map(({ x, y, scale }) => ({
+      x: x + (CARD.width * scale) / 2,
+      y: y + (CARD.height + QUEUE / 2) * scale,
+      width: CARD.width * scale,
+      height: QUEUE * scale,
+    }));
 
 function sized(message, scene, layout) {
   const { from, to, look = "ask", cargo = [], tx } = message;
@@ -84,8 +96,12 @@ function sized(message, scene, layout) {
     hasBadge,
     lost: Boolean(message.lost),
   };
-  return { ...resting, isDot: isDot(resting, scene, layout), way: wayOf(layout, from, to, tx) };
+  const way = wayOf(layout, from, to, tx);
+  return { ...resting, isDot: isDot(resting, scene, layout), way, heading: headingOf(look, way, layout) };
 }
+
+/** 1 if a message between clusters goes to the right, and -1 if to the left. */
+const headingOf = (look, way, { isPhone }) => (look === "twopc" && !isPhone ? Math.sign(way[3].x - way[0].x) : 0);
 
 function isDot({ isQuiet, isOld, isHeld, isCrowded, home, to }, { isByHand }, layout) {
   if (isQuiet || isHeld) return !isHeld;
@@ -132,7 +148,10 @@ function placeStack(stack, { taken, written, layout }) {
   const x = Math.max(size.width / 2, Math.min(layout.width - size.width / 2, middle.x));
   for (const [index, message] of stack.entries()) {
     message.share = message.from === first.from ? share : 1 - share;
-    message.place = { x, y: middle.y - size.height / 2 + total(stack.slice(0, index + 1)) - (PILL_HEIGHT + 3) / 2 };
+    // Between clusters, one that has left earlier is ahead.
+    const lead = stack.length > 1 && message.isOld ? message.heading * LEAD : 0;
+    const y = middle.y - size.height / 2 + total(stack.slice(0, index + 1)) - (PILL_HEIGHT + 3) / 2;
+    message.place = { x: x + lead, y };
     written.add(wordsOf(message));
   }
   taken.push({ x, y: middle.y, ...size });

@@ -1,0 +1,174 @@
+"""The cards of a beat's scene: accounts, with their locks and what hangs below them, and requests."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from consensus.core.migration.source import FLIP_WITHIN_US
+from consensus.protocol.messages.client import Level, Refusal, reason_name
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import AccountId, TxId
+from consensus.simulation import scene
+from consensus.simulation.sandbox.bank import Bank
+from consensus.simulation.sandbox.client import Request
+from consensus.simulation.sandbox.locks import waits_in
+from consensus.simulation.sandbox.news import Moment
+from consensus.simulation.sandbox.words import reason_words
+from consensus.simulation.scene import SESSION, Mark
+
+CARDS_MAX: Final = 4
+_DEADLINE_NEAR: Final = 0.9
+"""A deadline is drawn once less than this share of its time is left, which takes a fault."""
+_REFUSALS: Final = {
+    Refusal.NOT_LEADER: "not the leader",
+    Refusal.WRONG_OWNER: "wrong cluster",
+    Refusal.MIGRATING: "frozen",
+}
+
+
+# --- accounts ------------------------------------------------------------------------------------------
+
+
+def accounts_of(moment: Moment, cluster: Cluster) -> list[Mark]:
+    bank = moment.bank
+    cards = {account: card for account in bank.named if (card := _account(moment, cluster, account))}
+    natives = [account for account in bank.shape.names if bank.topology.initial_owner(account) == cluster]
+    if natives and cards.keys().isdisjoint(natives) and (card := _account(moment, cluster, natives[0])):
+        cards[natives[0]] = card
+    busy_last = sorted(cards, key=lambda account: bool(cards[account].keys() & {"holder", "tag"}))
+    # An account that moves in takes the next place, and not that of one that is there.
+    in_order = sorted(busy_last[-CARDS_MAX:], key=lambda account: (account not in natives, account))
+    return [cards[account] for account in in_order]
+
+
+def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
+    bank = moment.bank
+    state, name = bank.ahead[cluster.id], bank.shape.names[account]
+    if account not in state.accounts:
+        for batch in state.moves.incoming.values():
+            for copy in batch.accounts:
+                if copy.id == account:
+                    return {"id": name, "balance": copy.balance, "tag": "copy", "isAbsent": True}
+        if (forward := state.moves.forwards.get(account)) is not None:
+            return {"id": name, "text": f"in cluster {forward.cluster}", "isAbsent": True}
+        return None
+    card = scene.account_of(state, account) | {"id": name, "waiters": _waiters(moment, cluster, account)}
+    if account in state.moves.migrating:
+        card["tag"] = "frozen"
+    for node, fields in moment.events("paxos.applied"):
+        if node in cluster.members and fields["s"] == state.slot and moment.leads(node):
+            card["isNew"] = account in fields.get("accounts", ())
+    remark = _abort(moment, cluster, account) or _deadline(bank, cluster, account)
+    return card | {"remark": remark or _older_copies(bank, cluster, account)}
+
+
+def _waiters(moment: Moment, cluster: Cluster, account: AccountId) -> list[Mark]:
+    leader = moment.bank.leader_of(cluster)
+    waiters = [
+        {"tx": wait.letter, "does": "waits", "why": f"older than {wait.holder}" if wait.is_older else ""}
+        for wait in (waits_in(leader) if leader is not None else ())
+        if wait.account == account
+    ]
+    for node, fields in moment.events("tx.vote"):
+        request = moment.request(fields["tx"])
+        if node in cluster.members and fields.get("why") == "lock_conflict" and account in request.accounts:
+            waiters.append({"tx": request.letter, "does": "gives way", "why": "it is younger"})
+    return waiters
+
+
+def _abort(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
+    """What an abort of this happening means for the account."""
+    for node, fields in moment.events("tx.apply"):
+        is_news = node in cluster.members and fields["s"] > moment.before.applied[cluster.id]
+        request = moment.request(fields["tx"])
+        if not is_news or fields["outcome"] != "aborted" or account not in request.accounts:
+            continue
+        is_payer = account == request.accounts[0]
+        if is_payer and fields.get("why") == "insufficient_funds":
+            return {"text": f"less than {request.amount:,}", "tone": "bad"}
+        if moment.bank.has_locked(cluster.id, request.letter):
+            return {"text": f"{'−' if is_payer else '+'}{request.amount:,} is undone", "tone": "bad"}
+    return None
+
+
+def _deadline(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
+    """When the leader gives up the move that has frozen the account, or the transfer that has locked it."""
+    leader, state = bank.leader_of(cluster), bank.ahead[cluster.id]
+    if leader is None:
+        return None
+    if (batch := state.moves.migrating.get(account)) is not None:
+        due_us, whole_us = leader.source.deadline_us(batch), FLIP_WITHIN_US
+    elif (holder := state.cross.locks.get(account)) is not None:
+        due_us = leader.coordinator.deadline_us(holder)
+        whole_us = int(bank.topology.timings.twopc_ms * 1_000)
+    else:
+        return None
+    left_us = whole_us if due_us is None else due_us - bank.local_us(leader.ctx.me)
+    if left_us <= 0:
+        return {"text": "timed out", "timer": 0, "tone": "bad"}
+    if left_us > _DEADLINE_NEAR * whole_us:
+        return None
+    return {"text": f"{left_us // 1_000} ms left", "timer": round(left_us / whole_us, 2)}
+
+
+def _older_copies(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
+    """The nodes that have another balance. Among several clusters, only those that were asked for it."""
+    requests = [each for each in bank.client.requests if not each.item and each.accounts == (account,)]
+    newest = bank.ahead[cluster.id].accounts[account].balance
+    older = {
+        node: row.balance
+        for node, replica in sorted(bank.replicas_of(cluster).items())
+        if (row := replica.machine.state.accounts.get(account)) is not None and row.balance != newest
+        if len(bank.topology.clusters) == 1 or any(each.node == node for each in requests)
+    }
+    if not older:
+        return None
+    stale = [each.node for each in requests if each.is_stale and each.node in older]
+    balance = older[stale[0]] if stale else next(iter(older.values()))
+    nodes = [f"n{node}" for node, its in older.items() if its == balance]
+    who = ", ".join(nodes) if len(nodes) <= 2 else f"{len(nodes)} nodes"
+    return {"text": f"{who}: still {balance:,}", "tone": "bad" if stale else ""}
+
+
+# --- requests ------------------------------------------------------------------------------------------
+
+
+def request_of(bank: Bank, request: Request, is_blocked: bool) -> Mark:
+    names = [bank.shape.names[account] for account in request.accounts]
+    if request.item:
+        text = f"{names[0]} pays {request.amount:,} to {names[1]}"
+    else:
+        text = f"read {names[0]}, {'linearizable' if request.level == Level.LINEARIZABLE else 'local'}"
+    card: Mark = {"tx": request.letter, "text": text}
+    answer = answer_to(request)
+    if request.result is not None:
+        state = f"{answer}: stale" if request.is_stale else answer
+        return card | {"state": f"answer {state}", "outcome": "stale" if request.is_stale else "answered"}
+    if request.outcome is not None:
+        why = f": {reason_words(reason_name(request.outcome.status))}" if request.outcome.status else ""
+        return card | {"state": answer + why, "outcome": answer}
+    if is_blocked:
+        return card | {"state": "blocked", "outcome": "blocked"}
+    return card | {"state": _progress(bank, request)}
+
+
+def answer_to(request: Request) -> str:
+    if request.result is not None:
+        return f"{request.result.values[1]:,}"
+    return "aborted" if request.outcome and request.outcome.status else "committed"
+
+
+def _progress(bank: Bank, request: Request) -> str:
+    tx = TxId(SESSION, request.number)
+    leaders = [leader for cluster in bank.topology.clusters if (leader := bank.leader_of(cluster))]
+    for wait in (wait for leader in leaders for wait in waits_in(leader)):
+        if wait.letter == request.letter:
+            return f"waits for {wait.holder}"
+    if any(request.number in state.sessions[SESSION].outcomes for state in bank.ahead.values()):
+        return "decided, not told"
+    prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
+    if prepared:
+        return "holds a lock" if all(each.coordinates for each in prepared) else "voted yes, undecided"
+    if request.refusal is not None:
+        return f"refused: {_REFUSALS.get(request.refusal, request.refusal.name.lower().replace('_', ' '))}"
+    return "no answer yet"
