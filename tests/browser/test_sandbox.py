@@ -185,6 +185,7 @@ def test_a_slot_and_a_focused_node_explain_themselves_and_a_long_balance_fits_it
     page.locator("[data-slot='1']").click()
     expect(page.locator(".stage-tip")).to_contain_text("each request only once")
     page.keyboard.press("ArrowLeft")
+    page.locator("[data-node='3']").focus()
     expect(page.locator(".stage-tip")).to_contain_text("election timer")
     card, amount = (
         page.locator(f"[data-account='1'] {part}").bounding_box() for part in ("> rect", ".amount")

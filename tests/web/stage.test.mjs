@@ -132,7 +132,7 @@ test("a promise carries the value that must survive, and the dead leader promise
   const beats = play(events, parseFollowWord(followWordOf(events[4], bank())).subject);
   assert.deepEqual(beats.map(({ kind }) => kind), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
   assert.deepEqual(beats[1].scene.clusters[0].nodes.map(({ timer }) => timer), [null, 0.5, 0.25]);
-  assert.deepEqual(beats[4].scene.messages[0].cargo.map(({ text }) => text), ["1: 7→12"]);
+  assert.deepEqual(beats[4].scene.messages[0].cargo.map(({ text }) => text), ["7→12 in slot 1"]);
   assert.deepEqual(foldAll(bank(), events).paxos[1].views.at(-1).promised, [3, 2]);
 });
 

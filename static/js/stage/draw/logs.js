@@ -35,12 +35,10 @@ export function logOf(cluster, log, pick) {
 function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
   const slot = slots[index];
   const gap = row > 40 ? 8 : 4;
-  const holders = cluster.nodes.filter(({ cells }) => cells?.[slot]);
-  const held = Map.groupBy(holders, ({ cells }) => titleOf(cells[slot]));
-  const title = [...held].map(([what, nodes]) => `at ${nodes.map(nameOf).join(", ")} ${what}`).join("; ");
+  const title = holdingsOf(cluster, slot);
   const isCurrent = slot === cluster.slot;
-  const isOther = cluster.own?.includes(slot) === false && held.size > 0;
-  const picks = held.size > 0 && pick("slot", `${cluster.id} ${slot}`, `Slot ${slot}: ${title}`);
+  const isOther = cluster.own?.includes(slot) === false && title !== "";
+  const picks = title && pick("slot", `${cluster.id} ${slot}`, `Slot ${slot}: ${title}`);
   const frame = classes("slot-frame", {
     "is-marked": isCurrent && cluster.mark,
     "is-current": isCurrent && !cluster.mark,
@@ -62,6 +60,16 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
     slot > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
     cluster.nodes.map((node, line) => cellOf(node, node.cells?.[slot], { x: gap / 2, y: line * row + gap / 2 }, size)),
   );
+}
+
+/** What the nodes hold in a slot, with those together that hold the same; empty if none holds anything. */
+function holdingsOf({ nodes }, slot) {
+  const holders = new Map();
+  for (const node of nodes.filter(({ cells }) => cells?.[slot])) {
+    const what = titleOf(node.cells[slot]);
+    holders.set(what, [...(holders.get(what) ?? []), nameOf(node)]);
+  }
+  return [...holders].map(([what, names]) => `at ${names.join(", ")} ${what}`).join("; ");
 }
 
 function cellOf(node, cell, place, size) {
