@@ -32,9 +32,9 @@ UNFINISHED_LISTED: Final = 1_000
 
 
 async def cluster(request: HttpRequest) -> HttpResponse:
-    """``/``: the stage, with charts and tables below it. Template ``cluster.html``."""
+    """``/``: the stage and its views. Template ``cluster.html``."""
     if "recording" in request.GET:
-        return await recording_pages.cluster(request, request.GET["recording"])
+        return await recording_pages.recording(request, request.GET["recording"])
     if re.fullmatch(r"[0-9]{1,18}", request.GET.get("scenario", "")):
         return redirect("verdict", request.GET["scenario"])
     await processes.refresh()

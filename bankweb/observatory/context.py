@@ -42,7 +42,6 @@ NAVIGATION: Final = (
         "Bank",
         (
             Link("Stage", "cluster", "c"),
-            Link("Consensus", "consensus-first", "x", ("consensus",)),
             Link("Transactions", "transactions", "t", ("transaction", "account", "bulk", "bulk-upload")),
             Link("Recordings", "recordings", "v", ("recording",)),
         ),

@@ -1,45 +1,31 @@
-"""The consensus pages and the help page."""
+"""The help page, and the addresses of a cluster's log."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Any
 
 from django.contrib.staticfiles import finders
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
+from django.urls import reverse
 
-from bankweb.observatory import recording_pages
 from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
-from bankweb.orchestration.nodes import cluster_row
 from bankweb.rest.problems import KINDS
 
 
 async def consensus_first(request: HttpRequest) -> HttpResponse:
-    return redirect("consensus", topology().clusters[0].id)
+    return await consensus(request, topology().clusters[0].id)
 
 
 async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
-    """``/consensus/<cluster>/``: the Paxos state of one cluster. Template ``consensus.html``.
-
-    With ``?recording=<id>``, the page shows a recording instead of the live bank. The page's JavaScript draws
-    the content, and reads the other query parameters: ``t``, ``q``, ``slot``, ``ballot`` and ``show``.
-    """
-    context: dict[str, Any] = {"cluster": cluster}
-    if "recording" in request.GET:
-        context |= await recording_pages.recording_context(request.GET["recording"])
-        cluster_ids = [cluster_info["id"] for cluster_info in context["topology"]["clusters"]]
-    else:
-        await processes.refresh()
-        cluster_ids = [cluster_info.id for cluster_info in topology().clusters]
-    if cluster not in cluster_ids:
+    """``/consensus/<cluster>/`` leads to the stage: to the cluster's log, or the messages that the query names."""
+    if "recording" not in request.GET and cluster not in topology().cluster_by_id:
         raise Http404(f"there is no cluster {cluster}")
-    if "recording" not in request.GET:
-        context["known"] = cluster_row(topology().cluster_by_id[cluster])
-    context |= {"clusters": cluster_ids, "hue": cluster_ids.index(cluster) + 1}
-    return render(request, "consensus.html", context)
+    view = "messages" if request.GET.keys() & {"slot", "ballot", "show"} else "log"
+    query = {name: value for name, value in request.GET.items() if name != "show"}
+    return redirect(reverse("cluster", query={**query, "view": view, "cluster": cluster}))
 
 
 async def help_page(request: HttpRequest) -> HttpResponse:

@@ -185,11 +185,8 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:
-    return render(request, "recording.html", await context_with_clusters(recording))
-
-
-async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
-    return render(request, "cluster.html", await context_with_clusters(recording))
+    context = await context_with_clusters(recording)
+    return render(request, context["template"], context)
 
 
 async def context_with_clusters(recording: str) -> dict[str, Any]:
@@ -228,7 +225,11 @@ async def recording_context(recording: str) -> dict[str, Any]:
 def context_from_description(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
     is_simulation = about["src"] == "sim"
     is_judged = about["src"] == JUDGED
+    is_named = any("names" in cluster for cluster in topology["clusters"])
+    is_judged_set = is_judged and not is_named
     return {
+        "template": "judged.html" if is_judged_set else "cluster.html",
+        "page": "judged" if is_judged_set else "recording",
         "recording": about,
         "topology": topology,
         "begun": _to_datetime(about["start"]),
@@ -237,7 +238,7 @@ def context_from_description(about: dict[str, Any], topology: dict[str, Any]) ->
         "exports": EXPORTS,
         "mode": "sim" if is_simulation else "replay",
         "judged": is_judged,
-        "named": any("names" in cluster for cluster in topology["clusters"]),
+        "named": is_named,
         "faults": [],
         "experiments": {"running": []},
         "bank": {

@@ -32,7 +32,15 @@ EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT
 saving: Final = Signal()
 """Asks the apps above this one for what else the page fetches. Each receiver returns a name and its JSON."""
 EVENTS_MAX: Final = 200_000
-ENTRIES: Final = ("feed/saved.js", "main.js", "pages/recording.js", "panels/momentmap.js", "stage/beats.js")
+ENTRIES: Final = (
+    "feed/saved.js",
+    "main.js",
+    "pages/cluster.js",
+    "pages/judgedrun.js",
+    "panels/momentmap.js",
+    "panels/scenariosteps.js",
+    "stage/beats.js",
+)
 """The JavaScript modules that the page loads directly. All others are found by following their imports."""
 JSON_FILES: Final = ("base/sentences.json", "shell/glossary.json")
 _RELATIVE_IMPORT: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')
@@ -50,9 +58,7 @@ def saved_page(
     request: HttpRequest | None, context: dict[str, Any], path: Path, first: int, last: int
 ) -> str:
     """The page of the recording at ``path`` with its events from ``first`` to ``last`` (UTC microseconds)."""
-    html = render_to_string(
-        "recording.html", {**context, "saved": True, "actor": "", "page": "recording"}, request
-    )
+    html = render_to_string(context["template"], {**context, "saved": True, "actor": ""}, request)
     html = _SCRIPT.sub("", html)
     # Inline the stylesheets, without their web fonts.
     html = _STYLESHEET_LINK.sub(

@@ -33,7 +33,6 @@ import { useSentences } from "./base/words.js";
 /** The module of each page. The import map in base.html resolves these names. */
 const PAGES = {
   cluster: "bank/pages/cluster.js",
-  consensus: "bank/pages/consensus.js",
   transactions: "bank/pages/transactions.js",
   transaction: "bank/pages/transaction.js",
   shards: "bank/pages/shards.js",
@@ -41,7 +40,8 @@ const PAGES = {
   redistribution: "bank/pages/redistribution.js",
   benchmark: "bank/pages/benchmark.js",
   compare: "bank/pages/compare.js",
-  recording: "bank/pages/recording.js",
+  recording: "bank/pages/cluster.js",
+  judged: "bank/pages/judgedrun.js",
   recordings: "bank/pages/recordings.js",
   scenario_run: "bank/pages/scenario.js",
   testset: "bank/pages/testset.js",

@@ -24,8 +24,8 @@ export function millis(value) {
   return value < 99.95 ? value.toFixed(1) : wholeNumberFormat.format(value);
 }
 
-/** [2, 5] → "(2,5)"; round 0 means no ballot yet, and gives a dash. */
-export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round},${node})`);
+/** [2, 5] → "(2, n5)"; round 0 means no ballot yet, and gives a dash. */
+export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round}, n${node})`);
 
 /** UTC microseconds → local time of day. */
 export const timeOfDay = (micros) => timeFormat.format(new Date(micros / 1000));

@@ -1,12 +1,10 @@
 /** Throughput and latency over the last minutes, drawn with uPlot once a second. */
 
-import { attribute, colour, find, make, text } from "../base/dom.js";
+import { attribute, colour, find, findAll, make, text } from "../base/dom.js";
 import { millis, rate } from "../base/format.js";
-import { chartSeries } from "../feed/select.js";
+import { chartSeries, figures } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
-/** How many seconds the table next to a chart lists. */
-const TABLE_SECONDS = 10;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
 
@@ -48,6 +46,8 @@ class Chart {
     else this.draw();
     this.#showLatestInLegend();
     this.#describe();
+    const [{ key }] = this.spec.lines;
+    text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key]));
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -55,7 +55,7 @@ class Chart {
     if (!this.data) return;
     this.plot?.destroy();
     const axis = {
-      stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
+      stroke: colour("--muted"), font: "13px Inter Variable, sans-serif",
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
     };
     const { format } = this.spec;
@@ -66,7 +66,7 @@ class Chart {
       legend: { live: true },
       scales: { y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, space: 70, values: "{HH}:{mm}:{ss}", size: 30 },
+        { ...axis, space: 90, values: "{HH}:{mm}:{ss}", size: 30 },
         { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
       ],
       series: [
@@ -81,7 +81,7 @@ class Chart {
 
   #size() {
     const legendHeight = 26;
-    return { width: Math.max(160, this.root.clientWidth - 16), height: Math.max(90, this.root.clientHeight - legendHeight - 12) };
+    return { width: Math.max(160, this.root.clientWidth), height: Math.max(90, this.root.clientHeight - legendHeight - 4) };
   }
 
   /** While the pointer is off the plot, show the newest values in the legend. */
@@ -93,37 +93,34 @@ class Chart {
     this.plot?.setSize(this.#size());
   }
 
-  /** Describe the chart in words and as a table. */
+  /** Describe the chart in words. */
   #describe() {
     const { label, unit, format, lines } = this.spec;
     const latestValues = lines.map((line) => `${line.label} ${format(this.series[line.key].at(-1) ?? null)}`);
     attribute(this.root, "aria-label", `${label}, ${unit}, last second: ${latestValues.join(", ")}`);
-    const details = this.root.parentElement.querySelector("details");
-    if (!details?.open) return;
-    const firstIndex = this.series.time.length - TABLE_SECONDS;
-    find("tbody", details).replaceChildren(...this.series.time.slice(firstIndex).map((time, index) => make("tr", {},
-      make("td", {}, new Date(time * 1000).toLocaleTimeString("en-GB")),
-      ...lines.map((line) => make("td", { class: "num" }, format(this.series[line.key][firstIndex + index]))))));
   }
 }
 
-/** @returns {{update: (view: object) => void, recolour: () => void}} */
-export function startCharts() {
-  const charts = Object.entries(CHARTS)
-    .map(([name, spec]) => [find(`[data-chart=${name}]`), spec])
-    .filter(([root]) => root)
-    .map(([root, spec]) => new Chart(root, spec));
-  return {
-    update: (view) => charts.forEach((chart) => chart.update(view)),
-    recolour: () => charts.forEach((chart) => chart.draw()),
-  };
+function loadLibrary() {
+  const script = make("script", { src: new URL("../../vendor/uplot/uPlot.iife.min.js", import.meta.url) });
+  document.head.append(script);
+  return new Promise((resolve, reject) => {
+    script.addEventListener("load", resolve);
+    script.addEventListener("error", () => reject(new Error("their script did not load")));
+  });
 }
 
-/** Write each metric into the element whose `data-kpi` attribute names it. */
-export function showMetrics(values) {
-  const formatted = {
-    committed: rate(values.committed), aborted: rate(values.aborted), p50: millis(values.p50),
-    p99: millis(values.p99), messages: rate(values.messages), elections: String(values.elections),
+/** uPlot is loaded at the first `update`. */
+export function startCharts(onError) {
+  const charts = findAll("[data-chart]").map((root) => new Chart(root, CHARTS[root.dataset.chart]));
+  let library = null;
+  return {
+    async update(view) {
+      if (charts.length === 0) return;
+      library ??= loadLibrary().catch(onError);
+      await library;
+      if (globalThis.uPlot) for (const chart of charts) chart.update(view);
+    },
+    recolour: () => charts.forEach((chart) => chart.draw()),
   };
-  for (const [name, value] of Object.entries(formatted)) text(find(`[data-kpi=${name}]`), value);
 }

@@ -1,7 +1,9 @@
 /** Paints the map's marks on three canvases, so that what stands still is not painted again. All sizes are CSS pixels. */
 
 import { colour, make } from "../base/dom.js";
-import { channels } from "./shades.js";
+
+/** "rgb(1, 2, 3)" → [1, 2, 3] */
+const channels = (value) => value.match(/[\d.]+/g).slice(0, 3).map(Number);
 
 const HUE_COUNT = 12;
 export const hueOf = (cluster) => ((cluster - 1) % HUE_COUNT) + 1;

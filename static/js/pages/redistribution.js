@@ -4,7 +4,7 @@ import { find, show, text } from "../base/dom.js";
 import { bestSearch, drawSearch } from "../partitioner/search.js";
 import { CourseChart } from "../charts/coursechart.js";
 import { LiveMap } from "../panels/livemap.js";
-import { startViews } from "../panels/mapviews.js";
+import { startViews } from "../panels/views.js";
 import { ShareChart } from "../charts/sharechart.js";
 import { read, repeat } from "../base/rest.js";
 
@@ -20,7 +20,10 @@ function startSearch(live) {
     drawSearch(drawing, search, picture.cross_shard_pct);
     text(find("[data-search=method]"), search.method);
   };
-  startViews(draw);
+  startViews((view) => {
+    find(".map-surface").inert = view !== "map";
+    draw();
+  });
   new ResizeObserver(draw).observe(drawing);
   live.addEventListener("step", draw);
 }

@@ -1,6 +1,6 @@
 /** Shows the status of ambient traffic, the background transfers that the site generates, next to its switch. */
 
-import { attribute, find, text } from "../base/dom.js";
+import { find, text } from "../base/dom.js";
 
 /** The status text. `why` names what has silenced or paused the traffic. */
 export function ambientStatusText({ mode, rate, why }) {
@@ -12,6 +12,5 @@ export function ambientStatusText({ mode, rate, why }) {
 /** @param {object} view the displayed state */
 export function showAmbient(view) {
   if (!view.ambient) return;
-  attribute(find("#ambient"), "data-mode", view.ambient.mode);
   text(find("[data-ambient]"), ambientStatusText(view.ambient));
 }

@@ -32,6 +32,9 @@ const INSTANT_EVENTS = 600;
 
 const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
 
+/** The cards of a batch or a bulk stand for many accounts. */
+const openStatement = (id) => location.assign(/^\d+$/.test(id) ? `/accounts/${id}/` : "/accounts/");
+
 export class BankStage {
   /**
    * @param {object} shell what main.js passes to a page's `start`
@@ -44,6 +47,7 @@ export class BankStage {
     this.stage = new Stage(this.root, {
       ...(find("[data-drawer]") && { node: (id) => this.#actOn(() => toggleDrawer(id)) }),
       ...(onLink && { link: (ids) => this.#actOn(() => onLink(...ids.split(" "))) }),
+      ...("live" in document.body.dataset && { account: openStatement }),
       ...(rests && { slot: (id, element) => this.#offerSlot(id, element) }),
     });
     this.player = this.stage.player;
@@ -81,6 +85,11 @@ export class BankStage {
     this.#rest();
   }
 
+  sayWhenCalm(caption) {
+    this.calmCaption = caption;
+    this.#rest();
+  }
+
   #onView(view) {
     const { store } = this;
     if (!view.run) return;
@@ -104,7 +113,7 @@ export class BankStage {
     const around = event && view.src !== "judged" && store.timeline.player.around(INSTANT_EVENTS);
     const scene = around ? instantScene(around.state, around.events, event) : restScene(view);
     const told = event ?? (store.held && view.feed.at(-1));
-    const caption = told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(view);
+    const caption = told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(view, this.calmCaption);
     this.stage.show({ ...scene, hasBand: Boolean(find("#transfer", this.root)) }, this.pending?.caption ?? caption);
     attribute(this.root, "data-still", store.paused ? "" : null);
     const button = find("[data-follow-current]", this.root);
@@ -116,6 +125,7 @@ export class BankStage {
     this.close();
     this.pending = { caption, stop };
     this.player.say(caption);
+    this.root.dispatchEvent(new Event("following"));
     return this.pending;
   }
 
@@ -183,13 +193,6 @@ export class BankStage {
     const menu = find("[data-slot-menu]", this.root);
     attribute(find("[data-follow]", menu), "data-follow", `slot:${cluster}.${slot}@${entry?.ts ?? (isOpen ? beats[index].ts : this.store.view.ts)}`);
     attribute(find("[data-why]", menu), "data-why", `slot ${id}`);
-    const link = find("a", menu);
-    if (link) {
-      const url = new URL(link.href);
-      url.pathname = `/consensus/${cluster}/`;
-      url.searchParams.set("slot", slot);
-      link.href = url;
-    }
     menu.showPopover();
     placeBeside(menu, element);
     find("button", menu).focus();
@@ -206,7 +209,7 @@ export class BankStage {
 /** Traffic above this many transactions a second is a load, not the site's own background. */
 const LOAD_PER_S = 50;
 
-function restCaption(view) {
+function restCaption(view, calmCaption) {
   const clusters = Object.values(view.clusters);
   if (view.src === "judged") return "The nodes of the program under test.";
   const stalled = clusters.find(({ id }) => !hasMajority(view, id));
@@ -218,6 +221,7 @@ function restCaption(view) {
   if (leaderless) return `Cluster ${leaderless.id} has no leader at the moment.`;
   const absent = Object.values(view.nodes).find(({ up }) => up !== "up" && up !== "unknown");
   if (absent) return `n${absent.id} is ${absent.up}. Cluster ${absent.cluster} carries on with a majority, led by n${leaderOf(view, absent.cluster)}.`;
+  if (calmCaption) return calmCaption;
   const { committed } = figures(view);
   if (committed > LOAD_PER_S) return `About ${count(Number(committed.toPrecision(2)))} transactions a second. The logs show a sample of the slots.`;
   return `${clusters.length > 1 ? "Each cluster agrees" : "The cluster agrees"} on one log. Send a transfer and watch it in slow motion.`;

@@ -2,7 +2,7 @@
 
 import { attribute, fields, findAll, show, text } from "../base/dom.js";
 import { ballot, count } from "../base/format.js";
-import { actionsFor, lagOf, leaderNews, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
+import { actionsFor, lagOf, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
 
 /** @returns {(view: object) => void} */
 export function startNodes() {
@@ -14,7 +14,6 @@ export function startNodes() {
   return (view) => {
     for (const { id, parts } of clusters.filter((row) => row.id in view.clusters)) {
       text(parts.leader, leaderSentence(view, view.clusters[id]));
-      text(parts.news, leaderNews(view, view.clusters[id]));
       if (view.owners !== owners) text(parts.range, rangeWords(view, view.clusters[id]));
     }
     ({ owners } = view);

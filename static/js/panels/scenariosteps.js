@@ -28,6 +28,7 @@ export async function startStory(bankStage) {
     const trace = slice(await store.between(ts, until + AFTERMATH_US), ts, until);
     const { beats, after } = stepBeats(trace, over);
     bankStage.close();
+    stage.root.dispatchEvent(new Event("following"));
     stage.play([...beats, stillBeat(slice(trace, ts, over), result ? sentenceOf(result) : "This step has no result.", { after })]);
   }
 

@@ -1,40 +1,19 @@
-/**
- * Pure functions for the list of a cluster's ballots. A `view` is one ballot's entry in `state.paxos[cluster].views`
- * (reducer.js). Its `n` is the candidate, `why` the election's cause, and `led` the time of victory, or 0.
- */
+/** The switch between a picture's views. The first button's is the default, and each `data-layer` shows in its own. */
 
-/** Rebuild a ballot's trace events (candidacy, promises, victory), so that narrate.js can describe them. */
-export function eventsOf(view, cluster) {
-  const common = { cl: cluster, b: view.b, ts: view.ts };
-  const events = [];
-  if (view.why) {
-    const cause = { why: view.why, since_ms: view.since_ms || undefined, silent: view.silent || undefined };
-    events.push({ k: "paxos.ballot", n: view.n, ...common, ...cause });
-  }
-  for (const node of view.promised.filter((node) => node !== view.n)) events.push({ k: "paxos.ballot", n: node, ...common });
-  if (view.led) {
-    const { w, quorum, again } = view;
-    events.push({ k: "paxos.leader", n: view.n, leader: view.n, ...common, ts: view.led, w, quorum, again });
-  }
-  return events;
-}
+import { queryParameter, writeToUrl } from "../base/query.js";
+import { attribute, findAll, show } from "../base/dom.js";
 
-const FAILED = "failed";
-
-/** A ballot's status. The newest ballot is "leads" or still "open"; an older one is "led" or "failed". */
-export function ballotStatus(view, views) {
-  if (view.led) return views.at(-1) === view ? "leads" : "led";
-  return views.at(-1) === view ? "open" : FAILED;
-}
-
-/** Group the ballots, newest first. Only consecutive failed ballots share a group. */
-export function groupsOf(views) {
-  const groups = [];
-  for (const view of [...views].reverse()) {
-    const failed = ballotStatus(view, views) === FAILED;
-    const lastGroup = groups.at(-1);
-    if (failed && lastGroup?.failed) lastGroup.views.push(view);
-    else groups.push({ failed, views: [view] });
-  }
-  return groups.map((group) => group.views);
+/** Calls `onView` with the name of each view that is chosen, now and later. Returns a function that chooses one. */
+export function startViews(onView) {
+  const buttons = findAll("[data-view]");
+  const names = buttons.map((button) => button.dataset.view);
+  const choose = (view) => {
+    for (const button of buttons) attribute(button, "aria-pressed", String(button.dataset.view === view));
+    for (const layer of findAll("[data-layer]")) show(layer, layer.dataset.layer === view);
+    writeToUrl({ view: view === names[0] ? "" : view });
+    onView(view);
+  };
+  for (const button of buttons) button.addEventListener("click", () => choose(button.dataset.view));
+  choose(names.find((name) => name === queryParameter("view")) ?? names[0]);
+  return choose;
 }

@@ -1,0 +1,239 @@
+/** The space-time diagram of an exchange (../exchange.js): a lane for each node, and time from left to right. */
+
+import { count } from "../../base/format.js";
+import { overlap } from "../layout.js";
+import { box, classes, flag, group, hueOf, mark, nameOf, round, tintOf, widthOf, words } from "../marks.js";
+import { MESSAGE_MEANINGS } from "../notation.js";
+import { pointOn } from "../ways.js";
+import { pillOf, trailOf } from "./messages.js";
+import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
+
+/** The room after a column: if a message leaves there, if a phase's name stands on either side, and otherwise. */
+const STEP = { arrow: 104, label: 76, plain: 56 };
+const STRETCH_MAX = 1.8;
+const HEAD = 44;
+const GAP = 8;
+const FOLDED = 30;
+const CLIENT = 30;
+const FONT = 14;
+const DOT = 13;
+/** An arrow stops this far from a lane's cell. */
+const RIM = 13;
+
+/** @param {{top: number, width: number, height: number, hasClient: boolean, opens: boolean}} room */
+export function diagramOf(exchange, room, pick) {
+  const { columns, arrows } = exchange;
+  const left = room.width < 700 ? 84 : 150;
+  const { bands, lanes } = layOutLanes(exchange, room);
+  const right = room.width - 14;
+  const { first, x } = layOutColumns(exchange, left, right);
+  const grid = { lanes, first, left, right, x };
+  const shown = arrows
+    .filter(({ from, to, start }) => start >= first && lanes.has(from) && lanes.has(to))
+    .map((arrow) => ({ ...arrow, way: wayOf(arrow, grid) }));
+  return [
+    ...bands.map((band) => bandOf(band, room, pick)),
+    mark(
+      "g",
+      "instants",
+      {},
+      columns
+        .slice(first)
+        .map((column, index) => instantOf(column, first + index, grid, { ...room, pick, now: columns.length - 1 })),
+    ),
+    mark(
+      "g",
+      "lanes",
+      {},
+      [...lanes.values()].map((lane) => laneOf(lane, columns, grid)),
+    ),
+    mark("g", "arrows", {}, arrowsOf(shown, grid, pick)),
+  ];
+}
+
+/** As many of the last columns as fit, and room for the messages that are on their way. */
+function layOutColumns({ columns, arrows, total }, left, right) {
+  const stepAfter = ({ label }, column) => {
+    if (arrows.some(({ start }) => start === column)) return STEP.arrow;
+    return label || columns[column + 1]?.label ? STEP.label : STEP.plain;
+  };
+  const offsets = [0];
+  for (const step of columns.map(stepAfter)) offsets.push(offsets.at(-1) + step);
+  const first = offsets.findIndex((offset) => offsets.at(-1) - offset <= right - left);
+  const stretch = Math.max(1, Math.min(STRETCH_MAX, (right - left) / (total * STEP.arrow)));
+  return { first, x: (column) => left + (offsets[column] - offsets[first]) * stretch };
+}
+
+function layOutLanes({ clusters: all, open }, { top, height, hasClient, opens }) {
+  const clusters = all.filter(({ id }) => opens || open.includes(id));
+  const opened = clusters.filter(({ id }) => open.includes(id));
+  const lanes = new Map();
+  let y = top + HEAD;
+  if (hasClient) lanes.set("client", { id: "client", y: y + CLIENT / 2 - 6 });
+  y += hasClient ? CLIENT + GAP : 0;
+  const free =
+    height - y - (clusters.length - 1) * GAP - (clusters.length - opened.length) * FOLDED - opened.length * 18;
+  const pitch = free / opened.flatMap(({ nodes }) => nodes).length;
+  const bands = clusters.map((cluster) => {
+    const isOpen = opened.includes(cluster);
+    const band = {
+      cluster,
+      isOpen,
+      hue: hueOf(cluster, all.indexOf(cluster)),
+      y,
+      height: isOpen ? 18 + pitch * cluster.nodes.length : FOLDED,
+    };
+    for (const [row, node] of isOpen ? cluster.nodes.entries() : [])
+      lanes.set(node.id, { id: node.id, node, hue: band.hue, pitch, y: y + 18 + (row + 0.5) * pitch });
+    y += band.height + GAP;
+    return band;
+  });
+  return { bands, lanes };
+}
+
+function bandOf({ cluster, isOpen, hue, y, height }, { width }, pick) {
+  const name = cluster.name ?? `Cluster ${cluster.id}`;
+  return group(
+    `band ${cluster.id}`,
+    { x: 0, y },
+    { class: "ground", "data-hue": hue, ...(!isOpen && pick("cluster", cluster.id, `${name}: open`)) },
+    box("box", 0, 0, width, height, 12),
+    words("name", 14, 21, name, "cluster-name", 16),
+  );
+}
+
+const msText = (ms) => `${Math.abs(ms) < 100 ? ms.toFixed(1) : count(ms)} ms`.replace("-", "−");
+
+function instantOf({ label, ms, title }, column, { x }, { top, height, now, pick }) {
+  return group(
+    column,
+    { x: x(column), y: top },
+    { class: classes("instant", { "is-now": column === now }), ...(title && pick("beat", column, title)) },
+    box("hit", -STEP.plain / 2, 0, STEP.plain, height - top, 8, "hit"),
+    mark("path", "line", { d: `M0 ${HEAD - 4}V${round(height - top)}` }),
+    words("phase", 0, 15, label, "centred strong", 16),
+    ms !== undefined && words("ms", 0, 34, msText(ms), "centred note", 13),
+  );
+}
+
+const nodeAt = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
+
+function laneOf({ id, node, hue, y, pitch }, columns, grid) {
+  const { first, left, right, x } = grid;
+  if (!node)
+    return mark(
+      "g",
+      id,
+      { class: "lane" },
+      words("name", left - 26, y + 5, "client", "ended strong", 16),
+      mark("path", "line", { d: `M${left - 16} ${y}H${right}` }),
+    );
+  const r = Math.min(21, pitch / 2 - 2);
+  const stretches = columns.slice(first).map((column, index, all) => {
+    const { state, role } = nodeAt(column, id);
+    const [from, to] = [
+      index === 0 ? left - 30 : x(first + index),
+      index === all.length - 1 ? right : x(first + index + 1),
+    ];
+    return mark("path", first + index, {
+      d: `M${round(from)} ${round(y)}H${round(to)}`,
+      "data-state": state,
+      "data-role": role,
+    });
+  });
+  return mark(
+    "g",
+    id,
+    { class: "lane", "data-hue": hue },
+    mark("g", "line", {}, stretches),
+    group(
+      "node",
+      { x: left - 52, y },
+      {
+        class: "node",
+        "data-state": node.state === "unknown" ? "up" : node.state,
+        "data-role": node.role,
+        "data-lead": flag(node.role === "leader" && node.state === "up"),
+      },
+      mark("circle", "body", { class: "body", r: round(r) }),
+      words("name", 0, 5, nameOf(node), "node-name centred", 14),
+    ),
+    mark(
+      "g",
+      "changes",
+      {},
+      columns.map((_, column) => column >= Math.max(1, first) && changeOf(id, columns, column, { x: x(column), y })),
+    ),
+  );
+}
+
+/** What became of a node in a column: a fault, or a cell of one of the slots that matter. */
+function changeOf(id, columns, column, place) {
+  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
+  const { own = [] } = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
+  const slot = own.findLast(
+    (number) => node.cells?.[number] && node.cells[number].state !== before.cells?.[number]?.state,
+  );
+  if (node.state !== before.state && node.state !== "up")
+    return group(column, place, {}, words("fault", 0, -9, node.state, "centred halo is-bad", 15));
+  if (!slot || node.cells[slot].state === "unknown") return null;
+  const { state, label } = node.cells[slot];
+  const width = widthOf(String(slot), 13) + 14;
+  return group(
+    column,
+    place,
+    { class: "cell", "data-cell": state, title: `n${id}, slot ${slot} ${state}: ${label}` },
+    box("box", -width / 2, -11, width, 22, 5),
+    words("slot", 0, 4.6, slot, "centred", 13),
+  );
+}
+
+function wayOf({ from, to, start, end }, { lanes, x }) {
+  const [a, b] = [
+    { x: x(start), y: lanes.get(from).y },
+    { x: x(end), y: lanes.get(to).y },
+  ];
+  const rim = Math.min(0.2, RIM / Math.abs(b.y - a.y));
+  return [rim, 1 / 3, 2 / 3, 1 - rim].map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
+}
+
+function arrowsOf(arrows, { lanes, left, right }, pick) {
+  const taken = [];
+  const marks = arrows.map((arrow) => {
+    const { id, from, to, tx, look, lost, isFlying, label, remark, type } = arrow;
+    const attributes = {
+      "data-hue": lanes.get(from).hue ?? lanes.get(to).hue,
+      "data-tint": tintOf(tx),
+      "data-look": look,
+      "data-lost": flag(lost),
+      "data-flying": flag(isFlying && !lost),
+    };
+    const name = (node) => (lanes.get(node).node ? nameOf(lanes.get(node).node) : node);
+    const title = [`${label}, ${name(from)} to ${name(to)}`, remark ?? MESSAGE_MEANINGS[type]]
+      .filter(Boolean)
+      .join(": ");
+    const pill = { ...arrow, cargo: [], font: FONT, ...restOf(arrow, taken, { lanes, left, right }) };
+    return [trailOf(`trail ${id}`, arrow, attributes), pillOf(pill, attributes, () => pick("arrow", title, title))];
+  });
+  return [...marks.map(([trail]) => trail), ...marks.map(([, pill]) => pill)];
+}
+
+/** A pill rests between two lanes, where no other does. A copy of its neighbour, or one without room, is a dot. */
+function restOf({ way, label, tx, start, from }, taken, { lanes, left, right }) {
+  const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
+  const heights = [...lanes.values()].map(({ y }) => y);
+  const shares = heights
+    .slice(1)
+    .map((y, index) => ((y + heights[index]) / 2 - way[0].y) / (way[3].y - way[0].y))
+    .filter((share) => share > 0 && share < 1)
+    .sort((a, b) => Math.abs(a - 0.5) - Math.abs(b - 0.5));
+  const areaAt = (share) => {
+    const { x, y } = pointOn(way, share);
+    return { x: Math.max(left - 28 + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
+  };
+  const isCopy = taken.some((other) => other.label === label && other.start === start && other.from === from);
+  const area = !isCopy && [...shares, 0.3, 0.7].map(areaAt).find((one) => overlap(one, taken) === 0);
+  if (!area) return { isDot: true, width: DOT, place: pointOn(way, 0.78) };
+  taken.push({ ...area, label, start, from });
+  return { width, hasBadge: Boolean(tx), place: area };
+}

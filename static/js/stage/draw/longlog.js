@@ -1,0 +1,59 @@
+/** The logs alone, as long as the window allows. The log of a cluster that is opened goes on over several lines. */
+
+import { box, group, hueOf, mark, words } from "../marks.js";
+import { logOf } from "./logs.js";
+
+const COLUMN = 100;
+const ROW = { least: 22, most: 62 };
+const GAP = 8;
+/** The room above a line, for the numbers of its slots, and below it. */
+const HEAD = 30;
+const FOOT = 8;
+
+export function longLogOf(scene, { top, width, height, opened }, pick) {
+  const isNarrow = width < 700;
+  const left = isNarrow ? 44 : 140;
+  const perLine = Math.max(1, Math.floor((width - left - 12) / COLUMN));
+  const clusters = shownClusters(scene, opened, height - top);
+  const share = (height - top + GAP) / clusters.length - GAP;
+  const title = isNarrow ? 22 : 0;
+  return clusters.map((cluster, index) => {
+    const { nodes, id } = cluster;
+    const lines = linesOf(cluster, perLine, Math.floor((share - title) / (nodes.length * 30 + HEAD + FOOT)));
+    const pitch = (share - title) / lines.length;
+    const row = Math.min(ROW.most, (pitch - HEAD - FOOT) / nodes.length);
+    const y = top + index * (share + GAP);
+    const isAlone = clusters.length < scene.clusters.length;
+    const log = { x: left, row, column: (width - left - 12) / perLine, font: row < 27 ? 13 : 14, isAtFoot: true };
+    return mark(
+      "g",
+      id,
+      { "data-hue": hueOf(cluster, scene.clusters.indexOf(cluster)), class: scene.rates ? "is-running" : null },
+      group(
+        "ground",
+        { x: 0, y },
+        { class: "ground", ...pick("cluster", id, `Cluster ${id}: ${opened === id ? "back to all" : "open"}`) },
+        box("box", 0, 0, width, share, 12),
+        words("name", 14, 24, `Cluster ${id}`, "cluster-name", 17),
+        isAlone && opened === id && words("back", isNarrow ? 110 : 14, isNarrow ? 24 : 44, "‹ all", "note", 14),
+      ),
+      lines.map((slots, line) =>
+        mark("g", line, {}, logOf(cluster, { ...log, y: y + title + line * pitch + HEAD, slots }, pick)),
+      ),
+    );
+  });
+}
+
+/** The opened cluster, or those that take part, as far as their rows have room. */
+function shownClusters({ clusters, open }, opened, height) {
+  const wanted = clusters.filter(({ id }) => (opened === null ? (open?.includes(id) ?? true) : id === opened));
+  const least = Math.max(...wanted.map(({ nodes }) => nodes.length)) * ROW.least + HEAD + FOOT + GAP;
+  return wanted.slice(0, Math.max(1, Math.floor(height / least)));
+}
+
+function linesOf({ slots, last }, perLine, linesMax) {
+  const shown = slots.filter((slot) => slot <= last).slice(-perLine * Math.max(1, linesMax));
+  return Array.from({ length: Math.ceil(shown.length / perLine) }, (_, line) =>
+    shown.slice(line * perLine, (line + 1) * perLine),
+  );
+}

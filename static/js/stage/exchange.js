@@ -1,0 +1,119 @@
+/**
+ * What a space-time diagram shows (draw/diagram.js), from beats or from the last recorded messages. Pure functions.
+ *
+ * @typedef {object} Exchange
+ * @property {{label?: string, ms?: number, clusters: object[], title?: string}[]} columns instants, the present last,
+ *   each with the clusters of a scene (stage.js)
+ * @property {object[]} arrows messages of a scene, each with the columns `start` and `end`; `isFlying` if it has not
+ *   arrived yet
+ * @property {number} total how many columns there will be in the end
+ * @property {object[]} clusters as they are now
+ * @property {number[]} open the clusters that get lanes
+ */
+
+import { writeMessage } from "./notation.js";
+
+/** More than any window has room for. */
+const RECENT_MESSAGES = 60;
+
+const nodeIn = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
+const isAlike = (a, b) => a.from === b.from && a.to === b.to && a.type === b.type;
+
+/** A column for each beat up to `index`. A message arrives in the first beat that no longer shows it. */
+export function exchangeOfBeats(beats, index) {
+  const arrows = new Map();
+  const past = beats.slice(0, index + 1);
+  for (const [column, { scene }] of past.entries()) {
+    const flying = [...arrows.values()].filter(({ isFlying }) => isFlying);
+    for (const arrow of flying) Object.assign(arrow, landingOf(arrow, scene));
+    for (const message of scene.messages ?? []) {
+      // A message that shared another's pill left with it.
+      const start = (arrows.get(message.id) ?? flying.find((arrow) => message.isOld && isAlike(arrow, message)))?.start;
+      arrows.set(message.id, { ...message, isOld: false, start: start ?? column, end: column + 1, isFlying: true });
+    }
+  }
+  const columns = past.map(({ scene, phase, ms, caption }, column) => ({
+    clusters: scene.clusters,
+    label: phase === past[column - 1]?.phase ? "" : phase,
+    ms,
+    title: caption,
+  }));
+  const open = new Set(beats.flatMap(({ scene }) => scene.open ?? scene.clusters.map(({ id }) => id)));
+  const { clusters } = beats[index].scene;
+  return { columns, total: beats.length, arrows: [...arrows.values()], clusters, open: [...open] };
+}
+
+const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });
+
+/**
+ * The last messages within one cluster of a state (feed/reducer.js). Columns keep the order of time, not its length: a
+ * new one begins where an event could otherwise not be told from the one before.
+ */
+export function exchangeOfState(state, scene, clusterId) {
+  const { messages = [], elections = [] } = state.paxos[clusterId] ?? {};
+  const names = state.clusters[clusterId]?.names;
+  const recent = [...elections.filter(({ sent }) => sent >= (messages[0]?.sent ?? 0)), ...messages]
+    .filter(({ sent }) => sent)
+    .sort((a, b) => a.sent - b.sent)
+    .slice(-RECENT_MESSAGES);
+  const arrows = recent.map((message) => arrowOf(message, Boolean(names)));
+  const times = arrows.length > 0 ? placeInColumns(arrows) : [0];
+  // The clients and services of another program report no state, and get a lane only if they take part.
+  const takesPart = ({ id, state: known }) =>
+    !names || known !== "unknown" || arrows.some(({ from, to }) => from === id || to === id);
+  const clusters = scene.clusters.map((cluster) => ({
+    ...cluster,
+    name: names ? "Nodes" : cluster.name,
+    nodes: cluster.nodes.filter(takesPart).map((node) => ({ ...node, name: names?.[node.id], cells: {} })),
+  }));
+  // The state tells roles and faults only for the present.
+  const plain = clusters.map((cluster) => ({
+    ...cluster,
+    nodes: cluster.nodes.map(({ id }) => ({ id, state: "up" })),
+  }));
+  const columns = times.map((ts) => ({ clusters: plain, ms: (ts - times.at(-1)) / 1_000 }));
+  return { columns, total: columns.length, arrows, clusters, open: [clusterId] };
+}
+
+function arrowOf(message, isForeign) {
+  const { mid, m, n, to, sent, got, lost, body } = message;
+  const fate = lost ? `lost: ${lost}` : got ? `${((got - sent) / 1_000).toFixed(2)} ms on the way` : "not yet reported";
+  return {
+    ...(isForeign ? { label: m, look: m.endsWith("_ok") ? "reply" : "ask" } : writeMessage({ ...message, type: m })),
+    id: `${mid} ${sent} ${to}`,
+    type: isForeign ? "" : m,
+    from: n,
+    to,
+    sent,
+    // Two clocks may disagree by more than the trip takes.
+    got: got && Math.max(got, sent + 1),
+    lost: Boolean(lost),
+    isFlying: !got && !lost,
+    remark: [fate, body].filter(Boolean).join(". "),
+  };
+}
+
+/** Set each arrow's `start` and `end`. Returns the time at which each column begins. */
+function placeInColumns(arrows) {
+  const points = arrows
+    .flatMap((arrow) => [
+      { arrow, ts: arrow.sent, node: arrow.from, isSend: true },
+      { arrow, ts: arrow.got, node: arrow.to },
+    ])
+    .filter(({ ts }) => ts)
+    .sort((a, b) => a.ts - b.ts);
+  const times = [];
+  let sent = [];
+  for (const { arrow, ts, node, isSend } of points) {
+    const clashes = (other) => (isSend ? other.from === node && other.to === arrow.to : other.from === node);
+    if (times.length === 0 || sent.includes(arrow) || sent.some(clashes)) {
+      times.push(ts);
+      sent = [];
+    }
+    arrow.end = times.length - Number(!isSend);
+    if (!isSend) continue;
+    arrow.start = times.length - 1;
+    sent.push(arrow);
+  }
+  return times;
+}
