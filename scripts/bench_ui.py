@@ -35,7 +35,8 @@ SETTLE_S = 2.0
 """The wait after opening a page, and after injecting or healing a fault."""
 PAGES = (
     ("/", "the stage"),
-    ("/consensus/1/", "Consensus"),
+    ("/?view=messages", "the messages"),
+    ("/?view=log", "the log"),
     ("/shards/", "Shards"),
     ("/transactions/", "Transactions"),
 )

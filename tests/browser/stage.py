@@ -28,8 +28,17 @@ def back_to_live(page: Page) -> None:
 def send_transfer(page: Page, sender: str, receiver: str) -> None:
     """Send a transfer that commits, without watching it."""
     start_transfer(page, sender, receiver)
-    page.locator("[data-result=committed]", has_text=f"{sender} ").wait_for()
+    page.locator("[data-result=committed]", has_text=f"{sender} ").wait_for(state="attached")
     back_to_live(page)
+
+
+def open_view(page: Page, name: str) -> None:
+    page.get_by_role("group", name="View").get_by_role("button", name=name).click()
+
+
+def open_about(page: Page) -> None:
+    """Open the sheet with a recording's name, exports and download."""
+    page.locator(".recording-name").click()
 
 
 def moment_url(page: Page) -> str:

@@ -13,24 +13,26 @@ from playwright.sync_api import expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose_level
+from tests.browser.stage import open_view
 from tests.browser.test_consensus import api_post
 
 Visit = Callable[..., Visitor]
 
 
 def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:
-    page = visit().open_live_page()
+    page = visit().open_live_page("/?view=figures")
     switch = page.get_by_role("switch", name="Ambient traffic")
     expect(switch).to_have_attribute("aria-checked", "false")
     switch.click()
-    expect(page.locator("#ambient")).to_have_attribute("data-mode", "on")
     expect(page.locator("[data-ambient]")).to_have_text("10 transfers/s")
+    open_view(page, "Events")
     page.get_by_role("button", name="Transfers").click()
     expect(page.locator("[data-feed-list] .tag", has_text="ambient").first).to_be_visible()
     page.get_by_role("button", name="All", exact=True).click()
     expect(page.locator("[data-feed-list] .tag", has_text="ambient")).to_have_count(0)
-    page.get_by_role("switch", name="Ambient traffic").click()
-    expect(page.locator("#ambient")).to_have_attribute("data-mode", "off")
+    open_view(page, "Figures")
+    switch.click()
+    expect(page.locator("[data-ambient]")).to_have_text("off")
     expect(page.locator(".toast").last).to_contain_text("off, and stays off")
     page.reload()
     expect(page.get_by_role("switch", name="Ambient traffic")).to_have_attribute("aria-checked", "false")

@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose_level
-from tests.browser.stage import back_to_live, fill_transfer_form, start_transfer
+from tests.browser.stage import back_to_live, open_view, start_transfer
 from tests.browser.test_consensus import api_post, auth_headers, force_election
 from tests.browser.test_frame import check_legend_toggles
 
@@ -21,7 +21,7 @@ PAUSE_NODES_JS = """([nodes, headers]) => Promise.all(nodes.map((node) =>
 
 
 def test_link_dialog_adds_delay_and_loss_and_healing_removes_them(visit: Visit) -> None:
-    page = visit().open_live_page()
+    page = visit().open_live_page("/?view=figures")
     fault_list = page.locator("#faults")
     break_link_button = page.get_by_role("button", name="Break a link")
     dialog = page.get_by_role("dialog", name="A link between nodes")
@@ -69,8 +69,9 @@ def test_feed_follows_the_selected_filter_and_explanation_level(visit: Visit) ->
     force_election(visitor, 2)
     feed_rows = page.locator("[data-feed-list] > li")
     start_transfer(page, "321", "322", "999999")
-    page.locator("[data-result=aborted]").wait_for()
+    page.locator("[data-result=aborted]").wait_for(state="attached")
     back_to_live(page)
+    open_view(page, "Events")
     page.get_by_role("button", name="Transfers").click()
     expect(feed_rows.first).to_contain_text("321")
     expect(page.locator("[data-feed-list] > li:not([data-kind^='tx.'])")).to_have_count(0)
@@ -79,7 +80,7 @@ def test_feed_follows_the_selected_filter_and_explanation_level(visit: Visit) ->
     expect(dialog.get_by_role("heading", level=2)).to_have_text("Why did the transaction abort?")
     page.keyboard.press("Escape")
 
-    page.get_by_role("button", name="System", exact=True).click()
+    page.get_by_role("button", name="Nodes and checks", exact=True).click()
     expect(page.locator("[data-feed-list] > [data-kind^='tx.']")).to_have_count(0)
     election_rows = page.locator("[data-feed-list] > [data-kind='paxos.leader']")
     plain_text = str(election_rows.first.text_content())
@@ -107,7 +108,7 @@ def test_feed_follows_the_selected_filter_and_explanation_level(visit: Visit) ->
 
 
 def test_chart_legends_hide_and_show_lines(visit: Visit) -> None:
-    page = visit().open_live_page()
+    page = visit().open_live_page("/?view=figures")
     for name in ("throughput", "latency"):
         check_legend_toggles(page.locator(f"[data-chart={name}]"), lines=2)
 
@@ -131,9 +132,8 @@ def test_locks_are_explained_and_an_unknown_outcome_can_be_queried_again(visit: 
     # They must pause simultaneously. Otherwise, the remaining nodes would start an election, and there would
     # be no leader to send the transfer to.
     assert page.evaluate(PAUSE_NODES_JS, [[7, 8, 9], auth_headers(visitor)]) == [200, 200, 200]
-    page.goto("/transactions/")
-    fill_transfer_form(page, "6325", "6326")
-    page.get_by_role("button", name="Send transfer").click()
+    page.keyboard.press("Escape")
+    start_transfer(page, "6325", "6326")
     # The client waits 20 seconds for an answer.
     page.locator("[data-result=unknown]").get_by_role("link", name="Details").click(timeout=60_000)
     api_post(visitor, "/api/faults/heal/")

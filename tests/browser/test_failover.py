@@ -8,17 +8,19 @@ from collections.abc import Callable
 from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.stage import back_to_live, start_transfer
+from tests.browser.stage import back_to_live, open_view, send_transfer
+from tests.browser.test_consensus import api_get
 
 Visit = Callable[..., Visitor]
-HAS_APPLIED_SLOT_JS = """([node, slot]) => {
-  const shown = document.querySelector(`[data-node-row='${node}'] [data-f=applied]`).textContent;
+KNOWS_SLOT_JS = """([node, slot]) => {
+  const shown = document.querySelector(`[data-node-row='${node}'] [data-f=watermark]`).textContent;
   return Number(shown.replaceAll(",", "")) >= slot;
 }"""
 
 
 def test_transfer_commits_after_failover_and_the_old_leader_catches_up(visit: Visit) -> None:
-    page = visit().open_live_page()
+    visitor = visit()
+    page = visitor.open_live_page()
     cluster = page.locator("[data-cluster='2']")
     leader = cluster.locator("[data-node][data-lead]")
     expect(leader).to_have_count(1)
@@ -40,22 +42,21 @@ def test_transfer_commits_after_failover_and_the_old_leader_catches_up(visit: Vi
     other_nodes_pattern = "|".join(node_id for node_id in "456" if node_id != old_leader_id)
     new_leader_pattern = re.compile(rf"n({other_nodes_pattern}) leads")
     expect(summary).to_contain_text(new_leader_pattern)
+    open_view(page, "Events")
     expect(
         page.locator("[data-feed-list] [data-kind='paxos.leader']").filter(has_text=new_leader_pattern).first
     ).to_be_visible()
-    expect(page.locator("[data-kpi=elections]")).not_to_have_text("0")
+    open_view(page, "Nodes")
 
-    start_transfer(page, "3101", "3102")
-    result = page.locator("[data-result=committed]")
-    expect(result.locator("[data-result-ballot]")).to_have_text(
-        re.compile(rf"\(\d+,({other_nodes_pattern})\)")
-    )
-
-    applied_slot = int(result.locator("[data-result-slot]").inner_text().replace(",", ""))
+    send_transfer(page, "3101", "3102")
+    details_url = page.get_by_role("link", name="Details").get_attribute("href")
+    [position] = api_get(visitor, f"/api{details_url}")["positions"]
+    assert str(position["ballot"][1]) in other_nodes_pattern
+    slot = position["slot"]
     page.get_by_role("button", name="Heal everything").click()
     expect(page.get_by_label("Active faults")).to_be_hidden()
     expect(page.locator(f"[data-node='{old_leader_id}']")).to_have_attribute("data-state", "up")
-    page.wait_for_function(HAS_APPLIED_SLOT_JS, arg=[old_leader_id, applied_slot])
+    page.wait_for_function(KNOWS_SLOT_JS, arg=[old_leader_id, slot])
 
 
 def test_nodes_can_be_killed_restarted_paused_and_resumed(visit: Visit) -> None:
@@ -63,6 +64,7 @@ def test_nodes_can_be_killed_restarted_paused_and_resumed(visit: Visit) -> None:
     drawer = page.locator("#node-9")
     drawer.get_by_role("button", name="Kill").click()
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", re.compile("down|killed"))
+    open_view(page, "Figures")
     page.get_by_role("link", name="n9", exact=True).click()
     drawer.get_by_role("button", name="Restart").click()
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", "up", timeout=30_000)

@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
-from tests.browser.stage import back_to_live, start_transfer
+from tests.browser.stage import back_to_live, open_view, send_transfer
 
 Visit = Callable[..., Visitor]
 
@@ -17,7 +17,7 @@ Visit = Callable[..., Visitor]
 def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit) -> None:
     page = visit().open_live_page()
     # Send a transfer and open its details.
-    start_transfer(page, "2101", "5101")
+    send_transfer(page, "2101", "5101")
     result = page.locator("[data-result=committed]")
     result.get_by_role("link", name="Details").click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("1 from account 2101 to 5101")
@@ -37,13 +37,13 @@ def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit)
     new_leader = cluster.locator(f"[data-node][data-lead]:not([data-node='{old_leader_id}'])")
     expect(new_leader).to_have_count(1)
     new_leader_id = str(new_leader.get_attribute("data-node"))
+    open_view(page, "Events")
     feed = page.locator("[data-feed-list]")
     expect(feed).to_contain_text(f"n{new_leader_id} stood for election: no heartbeat from n{old_leader_id}")
     leader_event = feed.locator("[data-kind='paxos.leader']").first
     expect(leader_event).to_contain_text(f"n{new_leader_id} leads")
-    start_transfer(page, "2102", "2103")
-    # The result shows the ballot, whose second number is the leader's id.
-    expect(page.locator("[data-result=committed]")).to_contain_text(re.compile(rf"\(\d+,{new_leader_id}\)"))
+    open_view(page, "Nodes")
+    send_transfer(page, "2102", "2103")
 
     # Start a benchmark and watch it.
     choose(page, "Benchmarks")
@@ -59,6 +59,7 @@ def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit)
     expect(cluster.locator(f"[data-node='{new_leader_id}'][data-lead]")).to_have_count(1)
     page.get_by_role("button", name="Rewind").click()
     page.get_by_role("button", name="Previous election").click()
+    open_view(page, "Events")
     # On a loaded machine other clusters may have had elections since; they are in the feed as well.
     leader_events = page.locator("[data-feed-list] [data-kind='paxos.leader']").filter(
         has_text=f"n{new_leader_id} leads"
@@ -70,6 +71,7 @@ def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit)
     page.locator("body[data-replay-ready]").wait_for()
     expect(page.locator("#live")).to_contain_text("REPLAY")
     expect(cluster.locator(f"[data-node='{new_leader_id}'][data-lead]")).to_have_count(1)
+    open_view(page, "Events")
     expect(page.locator("[data-feed-list]")).to_contain_text(f"n{new_leader_id} leads")
 
     # Restart the killed node, because later tests share this bank.

@@ -16,14 +16,13 @@ pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
 CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 PAGES_BY_SECTION = {
-    "Bank": ("Stage", "Consensus", "Transactions", "Recordings"),
+    "Bank": ("Stage", "Transactions", "Recordings"),
     "Shards": ("Map", "My graph", "Partitioner by hand"),
     "Learn": ("Stories", "Sandbox", "Help"),
     "Measure": ("Benchmarks", "Compare", "Verify"),
     "Course": ("Test sets", "Report"),
 }
 PAGE_BY_KEY = {
-    "x": "Consensus",
     "t": "Transactions",
     "v": "Recordings",
     "m": "Map",
@@ -121,7 +120,7 @@ def test_keys_and_buttons_pause_and_step_the_view_and_list_the_shortcuts(visit: 
 
 
 def test_action_shows_a_toast_that_can_be_dismissed(visit: Visit) -> None:
-    page = visit().open_live_page()
+    page = visit().open_live_page("/?view=figures")
     page.get_by_role("button", name="Break a link").click()
     page.get_by_role("dialog").get_by_role("button", name="Heal").click()
     toast = page.locator(".toast")
@@ -151,20 +150,22 @@ def test_why_dialog_links_to_the_recorded_moment_of_a_cause(visit: Visit) -> Non
     page = visit().open_live_page()
     dialog = page.get_by_role("dialog")
     send_transfer(page, "733", "734")
-    page.locator("[data-result-slot] a").click()
-    page.locator("[data-panel=slot] [data-why]").click()
+    slot = page.locator("[data-pick=slot]", has_text="733→734")
+    slot.click()
+    page.locator("[data-slot-menu] [data-why]").click()
     expect(dialog.get_by_role("heading", level=2)).to_have_text(
         re.compile(r"^Why is slot [\d,]+ of cluster 1 as it is")
     )
     expect(dialog.locator("[data-why-links]")).to_contain_text("and so a majority")
     dialog.get_by_role("button", name="Close").click()
     expect(dialog).to_be_hidden()
-    page.locator("[data-panel=slot] [data-why]").click()
+    slot.click()
+    page.locator("[data-slot-menu] [data-why]").click()
     dialog.locator("[data-why-links] a").first.click()
     page.locator("body[data-replay-ready]").wait_for()
-    expect(page).to_have_url(re.compile(r"/consensus/1/\?recording=live-.*&t=\d+"))
+    expect(page).to_have_url(re.compile(r"/\?recording=live-.*&t=\d+"))
 
-    page.get_by_role("link", name="To the live bank").click()
+    page.get_by_role("link", name="Stage").first.click()
     page.locator("#live[data-link=live]").wait_for()
     page.locator("[data-node='7']").click()
     page.get_by_role("button", name="Why is n7 as it is?").click()

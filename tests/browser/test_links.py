@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.stage import beats, send_transfer
+from tests.browser.stage import beats, open_view, send_transfer
 
 Visit = Callable[..., Visitor]
 
@@ -31,10 +31,12 @@ def test_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, axe
     dialog.get_by_label("and back").uncheck()
     dialog.get_by_role("button", name="Delay").click()
     expect(page.locator("#faults")).to_contain_text("n4 → n5 delayed by 150 ms")
+    open_view(page, "Figures")
     page.get_by_role("button", name="Break a link").click()
     dialog.get_by_label("and back").check()
     dialog.get_by_role("button", name="Heal").click()
     expect(page.locator("#faults")).to_be_hidden()
+    open_view(page, "Nodes")
     expect(link).to_have_accessible_name("Link n4 to n5")
 
 

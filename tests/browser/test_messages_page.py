@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import msgspec
@@ -50,18 +51,14 @@ def test_diagram_shows_each_message_with_its_sender_and_receiver(
         page.goto(file.as_uri())
         wait_for_replay(page)
         page.get_by_role("slider", name="Time", exact=True).press("End")
-        expect(page.locator("[data-at]")).to_contain_text("n1 lacks 1 of 1 values: 7")
-        expect(page.locator(".st-name")).to_have_text(["n0", "n1", "c1"])
-        expect(page.locator("[data-spacetime=legend]")).to_contain_text("gossip")
-        page.locator("[data-spacetime=frame]").focus()
-        page.keyboard.press("Home")
-        expect(page.locator("[data-spacetime=said]")).to_contain_text(
-            'add, c1 to n0: 3.00 ms on the way. {"type"'
+        expect(page.locator("[data-caption]")).to_contain_text("n1 lacks 1 of 1 values: 7")
+        expect(page.locator(".lane .node-name")).to_have_text(["n0", "n1", "c1"])
+        expect(page.locator(".pill > text")).to_have_text(["add", "add_ok", "gossip"])
+        expect(page.locator(".pill[data-lost]")).to_have_accessible_name(
+            re.compile("^gossip, n0 to n1: lost: cut")
         )
-        page.keyboard.press("End")
-        expect(page.locator("[data-spacetime=said]")).to_contain_text("gossip, n0 to n1: lost: cut")
-        page.get_by_text("The messages as a table").click()
-        expect(page.locator("[data-spacetime=rows]")).to_contain_text("n0 → c1")
+        page.locator(".pill").first.press("Enter")
+        expect(page.locator("[data-caption]")).to_contain_text('add, c1 to n0: 3.00 ms on the way. {"type"')
         assert serious_violations(page, axe) == []
         assert script_errors == []
     finally:

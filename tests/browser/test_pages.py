@@ -5,7 +5,6 @@ A page must be accessible, log no error, request nothing from another origin, an
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
 import pytest
@@ -17,7 +16,7 @@ from tests.browser.conftest import Visitor
 Visit = Callable[..., Visitor]
 PATH_BY_PAGE = {
     "cluster": "/",
-    "consensus": "/consensus/1/",
+    "figures": "/?view=figures",
     "transactions": "/transactions/",
     "shards": "/shards/",
     "redistributions": "/redistributions/",
@@ -48,7 +47,7 @@ DUPLICATE_IDS_JS = (
 def test_page_has_unique_ids_fits_the_screen_and_is_accessible(visit: Visit, axe: str, name: str) -> None:
     page = visit().open_live_page(PATH_BY_PAGE[name])
     expect(page.locator("main h1")).to_have_count(1)
-    if name == "cluster":
+    if name == "figures":
         page.locator("[data-chart=latency] canvas").wait_for()
     assert page.evaluate(DUPLICATE_IDS_JS) == []
     assert problems_by_layout(page, axe) == {}
@@ -81,8 +80,6 @@ def test_unknown_url_shows_a_404_page_that_links_to_the_cluster(visit: Visit) ->
 
 def test_messages_are_drawn_as_dots_or_as_rates_under_reduced_motion(visit: Visit) -> None:
     page = visit().open_live_page()
-    page.get_by_text("Message rates as a table").click()
-    expect(page.locator("[data-rates]")).to_contain_text(re.compile(r"n\d → n\d"))
     rate, dots = page.locator(".link .rate").first, page.locator(".link .dots").first
     expect(rate).to_be_visible()
     expect(dots).to_be_hidden()  # ``visit`` asks for reduced motion by default

@@ -17,6 +17,7 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.bank import ROOT
 from tests.browser.conftest import Visitor
 from tests.browser.map import expect_dots
+from tests.browser.stage import open_view
 from tests.browser.test_recordings import wait_for_replay
 
 Visit = Callable[..., Visitor]
@@ -31,18 +32,7 @@ EVENTS = (
     {"k": "mig.start", **MIGRATION_BATCH},
     {"k": "mig.flip", **MIGRATION_BATCH, "epochs": [1, 1]},
     {"k": "map.epoch", "n": 4, "cl": 2, "inc": 1, "epoch": 1, "accounts": [7, 8], "epochs": [1, 1]},
-    # Access counts over 2 s: "heat" by range of accounts, "topk" for the busiest accounts.
-    {"k": "agg", "n": 4, "inc": 1, "window": 2000, "heat": {"5": 40, "82": 5}, "topk": [[8, 40], [110, 5]]},
 )
-ACCOUNT_COLOUR_JS = """(canvas, account) => {
-  const columns = Math.ceil(Math.sqrt(120 * 10 / 6));
-  const size = canvas.width / columns;
-  const [x, y] = [(account - 1) % columns, Math.floor((account - 1) / columns)];
-  const copy = new OffscreenCanvas(1, 1).getContext("2d", { willReadFrequently: true });
-  copy.drawImage(canvas, -Math.round((x + 0.5) * size), -Math.round((y + 0.5) * size));
-  return [...copy.getImageData(0, 0, 1, 1).data].join();
-}"""
-"""Returns the colour at the centre of an account's cell on a map of 120 accounts."""
 SCRIPT_BYTES_MAX = 200_000
 """The budget of a page. A recording with its map has more script than any other."""
 
@@ -87,71 +77,33 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     recording_name = re.findall("recording=([^&]+)", page.url)[0]
     page.goto(f"/recordings/{recording_name}/?t={START_US}")
     wait_for_replay(page)
-    canvas = page.locator("[data-map=canvas]")
-
-    def expect_map(away: int, moving: int, c1: int, c2: int) -> None:
-        """Check the map's account counts. ``away`` counts those outside their original cluster."""
-        pattern = rf"120 accounts at this moment: C1 {c1}, C2 {c2}\. {away} outside .* {moving} moving"
-        expect(canvas).to_have_attribute("aria-label", re.compile(pattern))
-
-    def colour_of(account: int) -> str:
-        return str(canvas.evaluate(ACCOUNT_COLOUR_JS, account))
-
-    expect_map(away=0, moving=0, c1=60, c2=60)
-    c1_colour, c2_colour = colour_of(7), colour_of(110)
-    assert c1_colour != c2_colour
+    open_view(page, "Map")
+    expect_dots(page, [1] * 60 + [2] * 60)
     step_forward = page.get_by_role("button", name="One event forward")
     step_forward.click()
-    expect_map(away=1, moving=0, c1=61, c2=59)
     step_forward.click()
-    expect_map(away=1, moving=2, c1=61, c2=59)
-    assert colour_of(7) not in (c1_colour, c2_colour), "a moving account is hatched"
-    page.get_by_role("button", name="Map of the accounts").click()
-    expect_dots(page, [1] * 60 + [2] * 39 + [1] + [2] * 20)
-    page.evaluate("import('bank/panels/steps.js').then(() => {})")  # as when a transaction is opened too
+    before_the_flip = [1] * 60 + [2] * 39 + [1] + [2] * 20
+    expect_dots(page, before_the_flip)
+    # As when a transaction's steps are opened too.
+    page.evaluate(
+        "Promise.all(['steps', 'recordedlist'].map((name) => import(`bank/panels/${name}.js`))).then(() => {})"
+    )
     assert script_bytes(page) <= SCRIPT_BYTES_MAX
     step_forward.click()
-    expect_dots(page, [1] * 6 + [2, 2] + [1] * 52 + [2] * 39 + [1] + [2] * 20)
-    expect_map(away=3, moving=0, c1=59, c2=61)
-    assert (colour_of(7), colour_of(8), colour_of(9)) == (c2_colour, c2_colour, c1_colour)
-    canvas.focus()
-    for _ in range(7):
-        page.keyboard.press("ArrowRight")
-    expect(page.locator("#map-cursor")).to_have_text("Account 7: C2, originally in C1.")
-    page.get_by_text("3 outside their original cluster").click()
-    # The cells of a row are: account, original cluster, current cluster.
-    expect(page.locator("[data-map=away] tr")).to_have_text(
-        [re.compile(pattern) for pattern in ("^7C1C2", "^8", "^100C2C1")]
-    )
+    after_the_flip = [1] * 6 + [2, 2] + before_the_flip[8:]
+    expect_dots(page, after_the_flip)
     assert serious_violations(page, axe) == []
     expect(page).to_have_url(re.compile(r"[?&]q=3(&|$)"))
     page.reload()
     wait_for_replay(page)
-    expect_map(away=3, moving=0, c1=59, c2=61)
+    expect_dots(page, after_the_flip)
     page.get_by_role("button", name="One event back").click()
-    expect_map(away=1, moving=2, c1=61, c2=59)
+    expect_dots(page, before_the_flip)
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
     assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
-    check_access_counts(page)
     check_paused_live_map(page)
-
-
-def check_access_counts(page: Page) -> None:
-    """The access counts appear only when the replay reaches the event that reports them."""
-    access_history = page.get_by_role("img", name="Accesses by time and account")
-    expect(access_history).to_be_hidden()
-    page.get_by_role("slider", name="Time").press("End")
-    expect(access_history).to_have_attribute("aria-label", re.compile(r"Brightest: 40 accesses in 2 s"))
-    expect(page.locator("[data-map=hottest]")).to_contain_text("8 (40), 110 (5)")
-    canvas = page.locator("[data-map=canvas]")
-    for _ in range(8):
-        canvas.press("ArrowRight")
-    expected_text = (
-        "Account 8: C2, originally in C1, 40 accesses to the 2 accounts around it in the last 10 s."
-    )
-    expect(page.locator("#map-cursor")).to_have_text(expected_text)
 
 
 def check_paused_live_map(page: Page) -> None:

@@ -14,7 +14,7 @@ from consensus.protocol.types import AMBIENT_PREFIX
 from consensus.trace.events import header
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.stage import moment_url, send_transfer, step_to
+from tests.browser.stage import moment_url, open_view, send_transfer, step_to
 from tests.browser.test_recordings import wait_for_replay
 
 Visit = Callable[..., Visitor]
@@ -29,6 +29,7 @@ def test_recorded_transaction_is_found_and_played_in_slow_motion(visit: Visit, a
     wait_for_replay(page)
     page.goto(f"/recordings/{re.findall('recording=([^&]+)', page.url)[0]}/")
     wait_for_replay(page)
+    open_view(page, "Transfers")
     rows = page.locator("[data-recorded-rows] tr")
     row = rows.filter(has_text="3808")
     expect(row).to_contain_text("committed")
@@ -74,6 +75,7 @@ def check_playing_and_stepping(page: Page) -> None:
     page.locator("[data-recorded-rows]").get_by_role("button", name="Play").click()
     step_to(page, "vote")
     expect(page.locator("[data-account='3808'][data-locked]")).to_be_in_viewport()
+    page.get_by_role("button", name="Back to the recording").click()
     page.locator("[data-waterfall-rows] tr").last.click()
     page.get_by_role("group", name=re.compile("^Waterfall; the arrow keys")).press("Home")
     expect(step_caption).to_contain_text("Step 1 of")
@@ -85,9 +87,7 @@ def check_playing_and_stepping(page: Page) -> None:
     page.get_by_role("button", name="Jump to this moment").click()
     expect(step_caption).to_contain_text("Step 1 of")
     page.locator("[data-recorded-rows] tr a").first.click()
-    expect(page.locator("[data-at]")).to_contain_text(
-        re.compile(r"^event [\d,]+: Transfer of 1 from 808 to 3808")
-    )
+    expect(page.locator("[data-caption]")).to_contain_text("Transfer of 1 from 808 to 3808")
 
 
 def write_recording(file: Path) -> Path:
@@ -120,6 +120,7 @@ def test_long_transaction_list_loads_older_rows_on_request(visit: Visit, tmp_pat
     wait_for_replay(page)
     page.goto(f"/recordings/{re.findall('recording=([^&]+)', page.url)[0]}/")
     wait_for_replay(page)
+    open_view(page, "Transfers")
     rows = page.locator("[data-recorded-rows] tr")
     expect(rows).to_have_count(50)
     page.get_by_role("button", name="Older transactions").click()

@@ -13,7 +13,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose, choose_level
-from tests.browser.stage import moment_url, send_transfer
+from tests.browser.stage import moment_url, open_about, open_view, send_transfer
 from tests.browser.test_consensus import api_post, force_election
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
@@ -27,13 +27,14 @@ def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit
     choose(page, "Recordings")
     page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
     wait_for_replay(page)
-    event_list = page.locator("[data-told]")
+    open_view(page, "Events")
+    event_list = page.locator("[data-feed-list]")
     slider = page.get_by_role("slider", name="Time", exact=True)
     slider.focus()
     page.keyboard.press("End")
     expect(event_list).to_contain_text("712")
     expect(page.locator("[data-node-row]")).to_have_count(9)
-    current_event = page.locator("[data-at]")
+    current_event = page.locator("[data-live=where]")
     last_event_text = current_event.inner_text()
     page.get_by_role("button", name="One event back").click()
     expect(current_event).not_to_have_text(last_event_text)
@@ -83,6 +84,7 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
     page.keyboard.press("End")
     page.keyboard.press(",")  # one event back
     expect(page.locator("[data-live=where]")).to_contain_text("at event")
+    open_view(page, "Events")
     expect(page.locator("[data-feed-list]")).to_contain_text("714")
     # The link opens this moment of the recording on the same page. The link and the displayed position are
     # read in one call, because the step back may not have been drawn yet.
@@ -149,6 +151,7 @@ def test_moment_is_exported_as_picture_trace_and_test_set(visit: Visit, axe: str
     assert width > 1_000 and height > 500
     # A picture of only the background colour would compress to less than this.
     assert len(picture) > 50_000
+    open_about(page)
     page.get_by_label("Which part").select_option(label="the minute before this moment")
     page.locator("select[name=format]").select_option("chrome")
     assert json.loads(download_bytes("Export"))["traceEvents"]
@@ -172,37 +175,25 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
     wait_for_replay(page)
     expect(page.locator("[data-node]")).to_have_count(9)
 
-    recording_panel = page.get_by_role("region", name="The recording shown")
+    open_about(page)
     with page.expect_download() as download:
-        recording_panel.get_by_role("link", name="Download").click()
+        page.get_by_role("link", name="Download the recording").click()
     assert download.value.suggested_filename.startswith(name)
-    recording_panel.get_by_role("link", name="All recordings").click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("Recordings")
-    page.goto(f"/?recording={name}")
-    wait_for_replay(page)
-    cluster_link = page.get_by_role("link", name="Cluster 3", exact=True)
-    cluster_link.click()
-    wait_for_replay(page)
-    expect(page.locator("main h1")).to_have_text("Consensus of cluster 3")
-    page.goto(f"/?recording={name}")
-    wait_for_replay(page)
-    recording_panel.get_by_role("link", name="About this recording").click()
-    wait_for_replay(page)
-    expect(page.locator(".page-head")).to_contain_text(name)
-    page.get_by_text("Rename", exact=True).click()
     page.get_by_label("Name", exact=True).fill("Two leaders")
-    page.get_by_role("button", name="Keep this name").click()
+    page.get_by_role("button", name="Rename").click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Two leaders")
     wait_for_replay(page)
 
     page.get_by_role("slider", name="Time", exact=True).focus()
     page.keyboard.press("End")
-    event_list = page.locator("[data-told]")
+    open_view(page, "Events")
+    event_list = page.locator("[data-feed-list]")
     leader_event = event_list.locator("li").filter(has_text="leads cluster").first
     choose_level(page, "paper")
     expect(leader_event).to_contain_text("[Lamport, Paxos Made Simple")
     choose_level(page, "plain")
     expect(leader_event).not_to_contain_text("[Lamport")
+    open_about(page)
     page.get_by_label("Which part").select_option(label="the whole recording")
     page.locator("select[name=format]").select_option("testset")
     page.get_by_role("button", name="Copy").click()
@@ -211,28 +202,16 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
     with page.expect_download() as download:
         page.get_by_role("button", name="Export").click()
     assert download.value.suggested_filename.endswith(".csv")
-    event_text = page.locator("[data-at]").inner_text()
-    page.get_by_role("link", name="This moment with charts").click()
-    wait_for_replay(page)
-    expect(page.locator("[data-live=where]")).to_have_text(f"at {event_text}")
-    page.goto(f"/recordings/{name}/")
-    wait_for_replay(page)
+    open_view(page, "Transfers")
     page.locator("[data-recorded-rows] [data-account='719']").first.click()
     expect(page.get_by_label("Account", exact=True)).to_have_value("719")
+    open_view(page, "Nodes")
     page.locator("#stage [data-node='2']").click()
     expect(page.locator("#node-2")).to_be_visible()
     page.keyboard.press("Escape")
+    open_view(page, "Figures")
     page.get_by_role("link", name="n3", exact=True).click()
     expect(page.locator("#node-3")).to_be_visible()
-    page.keyboard.press("Escape")
-    page.get_by_role("link", name="Cluster 2", exact=True).click()
-    wait_for_replay(page)
-    expect(page.locator("main h1")).to_have_text("Consensus of cluster 2")
-    page.goto(f"/recordings/{name}/")
-    with page.expect_download():
-        page.locator(".page-head").get_by_role("link", name="download").click()
-    page.locator(".page-head").get_by_role("link", name="all recordings").click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("Recordings")
 
 
 @pytest.mark.controls
@@ -242,6 +221,7 @@ def test_replay_on_the_cluster_page_can_be_copied_as_a_test_set(visit: Visit) ->
     send_transfer(page, "717", "718")
     page.goto(moment_url(page))
     wait_for_replay(page)
+    open_about(page)
     page.get_by_label("Which part").select_option(label="ten seconds around this moment")
     page.locator("select[name=format]").select_option("testset")
     page.get_by_role("button", name="Copy").click()

@@ -203,7 +203,7 @@ def _watch_the_recording(visitor: Visitor, run: Any, sorted_owners: list[int], f
     (folder / "recording.html").write_bytes(visitor.context.request.get(export).body())
     saved = visitor.context.new_page()
     saved.goto((folder / "recording.html").as_uri() + f"?t={ended + 100_000}")
-    click(saved, "Map of the accounts")
+    click(saved, "Map")
     expect_state(saved, "result")
     expect_dots(saved, sorted_owners)
 

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
-from tests.browser.stage import send_transfer, step_to
+from tests.browser.stage import open_about, open_view, send_transfer, step_to
 from tests.browser.test_recordings import wait_for_replay
 
 Visit = Callable[..., Visitor]
@@ -28,6 +28,7 @@ def test_saved_page_supports_playing_stepping_and_the_why_dialog(
     page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
     wait_for_replay(page)
     page.get_by_role("slider", name="Time", exact=True).press("End")
+    open_about(page)
     page.locator("select[name=format]").select_option("page")
     page.locator("[data-export-span]").select_option(label="the minute before this moment")
     with page.expect_download() as download:
@@ -53,10 +54,11 @@ def _check_saved_page(page: Page, file: Path, axe: str) -> None:
     page.goto(file.as_uri())
     wait_for_replay(page)
     page.get_by_role("slider", name="Time", exact=True).press("End")
-    event_list = page.locator("[data-told]")
+    open_view(page, "Events")
+    event_list = page.locator("[data-feed-list]")
     expect(event_list).to_contain_text("732")
-    current_event = page.locator("[data-at]")
-    last_event_text = current_event.inner_text()
+    current_event = page.locator("[data-live=where]")
+    last_event_text = str(current_event.text_content())
     page.get_by_role("button", name="One event back").click()
     expect(current_event).not_to_have_text(last_event_text)
     page.get_by_role("slider", name="Time", exact=True).press("Home")
@@ -68,6 +70,7 @@ def _check_saved_page(page: Page, file: Path, axe: str) -> None:
     event_list.locator("li", has_text="732").first.get_by_role("button", name="Play").click()
     step_to(page, "chosen")
     page.get_by_role("button", name="Back to the recording").click()
+    open_view(page, "Nodes")
     page.locator(".node[data-lead]").first.click()
     page.locator("[data-drawer]:visible").get_by_role("button", name=re.compile("^Why")).click()
     expect(page.locator("#why-dialog [data-why-links] li").first).to_be_visible()

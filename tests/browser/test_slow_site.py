@@ -59,13 +59,13 @@ def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, 
     assert page.evaluate(PANEL_TOPS_JS) == tops_before_scripts
 
 
-@pytest.mark.parametrize("script", ["main.js", "pages/consensus.js"])
+@pytest.mark.parametrize("script", ["main.js", "pages/cluster.js"])
 def test_click_before_the_scripts_arrive_takes_effect_once_they_have(visit: Visit, script: str) -> None:
     page = visit().page
     delayed_requests: list[Route] = []
     page.route(re.compile(f"/js/{script}"), lambda route: delayed_requests.append(route))
-    page.goto("/consensus/1/", wait_until="commit")
-    button = page.get_by_role("button", name="Last messages")
+    page.goto("/", wait_until="commit")
+    button = page.get_by_role("button", name="Messages")
     button.click()
     while not delayed_requests:
         page.wait_for_timeout(50)

@@ -16,6 +16,7 @@ from tests.browser.stage import (
     back_to_live,
     beats,
     moment_url,
+    open_view,
     pills,
     save,
     send_transfer,
@@ -68,9 +69,6 @@ def test_first_screen_is_the_picture_and_grows_with_the_window(visit: Visit) -> 
     page.keyboard.press("p")
     assert page.evaluate(FIRST_SCREEN_JS)["controls"] == 0
     expect(page.locator("[data-caption]")).to_be_in_viewport(ratio=1)
-    page.keyboard.press("Escape")
-    page.get_by_role("link", name="Charts and tables").click()
-    expect(page.locator("[data-chart=throughput]")).to_be_in_viewport()
 
 
 def test_one_click_plays_two_phase_commit_and_its_paxos_rounds(visit: Visit, axe: str) -> None:
@@ -249,12 +247,14 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
     assert save(page, tmp_path).stat().st_size < 500_000
     leave.click()
 
-    page.locator("[data-feed-list] li, [data-told] li").filter(has_text="leads cluster 3").first.get_by_role(
+    open_view(page, "Events")
+    page.locator("[data-feed-list] li").filter(has_text="leads cluster 3").first.get_by_role(
         "button", name="Play"
     ).click()
     assert in_order(["fault", "stand", "promise", "elected"], list(beats(page)))
     leave.click()
 
+    open_view(page, "Nodes")
     # Paused on the sending of an Accept, the message is drawn and its slot is not yet chosen.
     page.locator("#main").focus()
     where = page.locator("[data-live=where]")
@@ -268,20 +268,3 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
     expect(column.locator("[data-cell=chosen]")).to_have_count(0)
     page.get_by_role("button", name="Play in beats").click()
     step_to(page, "chosen")
-    leave.click()
-    page.get_by_role("button", name="Cluster 1: open").press("Enter")
-    column.click()
-    menu.get_by_role("link", name="Space-time diagram").click()
-    expect(page).to_have_url(re.compile(rf"/consensus/1/\?.*slot={number}"))
-
-
-@pytest.mark.controls
-def test_slots_and_elections_of_the_consensus_page_open_on_the_stage(visit: Visit) -> None:
-    visitor = visit()
-    force_election(visitor, 1)
-    send_transfer(visitor.page, "859", "860")
-    slot_link = str(visitor.page.locator("[data-result-slot] a").get_attribute("href"))
-    for panel, kind in (("slot", "chosen"), ("views", "elected")):
-        page = visitor.open_live_page(slot_link)
-        page.locator(f"[data-panel={panel}]").get_by_role("link", name="Play").first.click()
-        step_to(page, kind)

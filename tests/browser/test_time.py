@@ -90,7 +90,7 @@ def test_time_bar_moves_the_view_on_live_pages_and_in_a_recording(visit: Visit) 
     for _ in range(2):
         force_election(visitor, cluster=3)
     transaction = api_post(visitor, "/api/transactions/", sender=741, receiver=742, amount=1)
-    for path in ("/consensus/3/", "/shards/", f"/transactions/{transaction['id']}/"):
+    for path in ("/shards/", f"/transactions/{transaction['id']}/"):
         page = visitor.open_live_page(path)
         bar = page.get_by_role("region", name="Time", exact=True)
         expect(bar.locator(".mark-of-election").nth(1)).to_be_attached()

@@ -25,17 +25,14 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
     visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
 
     start_transfer(page, "101", "102")
-    result = page.locator("[data-result=committed]")
-    expect(result.locator("[data-result-slot]")).to_have_text(re.compile(r"^\s*\d+\s*$"))
-    expect(result.locator("[data-result-ballot]")).to_have_text(re.compile(r"^\s*\(\d+,\d+\)\s*$"))
-    slot = result.locator("[data-result-slot]").inner_text().strip()
-    expect(page.locator("[data-feed-list]")).to_contain_text(f"committed in slot {slot}")
+    expect(page.locator("[data-result=committed]")).to_contain_text(re.compile(r"101 has \d+\s+102 has \d+"))
     back_to_live(page)
 
     start_transfer(page, "301", "302", "1000000")
     result = page.locator("[data-result=aborted]")
     expect(result).to_contain_text("the sender has too little money")
-    expect(result.locator("[data-result-slot]")).to_be_visible()
+    back_to_live(page)
+    expect(result).to_be_in_viewport()
 
 
 def test_enter_submits_and_the_list_updates_live_and_can_be_filtered(visit: Visit) -> None:
@@ -67,7 +64,7 @@ def test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript(v
     expect(page.get_by_role("button", name="Redistribute")).to_be_visible()
     page.goto("/")
     start_transfer(page, "601", "602")
-    expect(page.locator("[data-result=committed] [data-result-ballot]")).to_be_visible()
+    expect(page.locator("[data-result=committed]")).to_be_visible()
     page.get_by_role("link", name="n9", exact=True).click()
     drawer = page.locator("#node-9")
     expect(drawer).to_be_visible()

@@ -121,7 +121,7 @@ async def test_message_trace_of_another_program_is_imported(
     upload = await site.post("/api/recordings/", trace, headers={"content-type": "application/x-ndjson"})
     assert upload.status == 200, upload.text
     page = await site.get(f"/recordings/{upload.json['id']}/")
-    assert page.status == 200 and 'data-panel="spacetime"' in page.text
+    assert page.status == 200 and 'data-view="messages"' in page.text and 'data-view="log"' not in page.text
     path = f"/api/recordings/{upload.json['id']}"
     for export_format in ("page", "chrome", "shiviz"):
         assert (await site.get(f"{path}/export?format={export_format}")).status == 200, export_format

@@ -67,8 +67,9 @@ export function startStageViews(bankStage, onView) {
     beat: (index) => player.step(Number(index) - player.index),
     arrow: (title) => player.say(title),
   });
-  let [lastPicture, release] = ["nodes", null];
+  let [shown, lastPicture, interrupted, release] = ["", "nodes", "", null];
   const choose = startViews((view) => {
+    [shown, interrupted] = [view, ""];
     attribute(root, "data-shows", view in drawings ? "picture" : "layer");
     release?.();
     release = DETAILED.has(view) ? store.ask?.("transactions") : null;
@@ -79,9 +80,14 @@ export function startStageViews(bankStage, onView) {
     bankStage.sayWhenCalm(CAPTIONS[view]);
     onView(view);
   });
+  // Beats need a picture. The layer from which they were started comes back after them.
   root.addEventListener("following", () => {
-    if (root.dataset.shows === "layer") choose(lastPicture);
+    if (shown in drawings) return;
+    const layer = shown;
+    choose(lastPicture);
+    interrupted = layer;
   });
+  player.addEventListener("close", () => interrupted && choose(interrupted));
   openLink(bankStage);
 }
 

@@ -1,0 +1,31 @@
+/** What the space-time diagram shows. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { exchangeOfBeats, exchangeOfState } from "../../static/js/stage/exchange.js";
+
+const clustersWith = (states) => [{ id: 1, nodes: states.map((state, index) => ({ id: index + 1, state })) }];
+const beat = (messages, states = ["up", "up", "up"]) => ({ scene: { clusters: clustersWith(states), messages } });
+const trips = ({ arrows }) => arrows.map(({ start, end, isFlying, lost }) => [start, end, isFlying ? "flies" : lost ? "lost" : "arrived"]);
+
+test("an arrow runs from the beat in which a message leaves to the one in which it is gone", () => {
+  const [fast, slow] = [{ id: "a", from: 1, to: 2 }, { id: "b", from: 1, to: 3 }];
+  const beats = [beat([fast, slow]), beat([{ ...slow, isOld: true }]), beat([])];
+  assert.deepEqual(trips(exchangeOfBeats(beats, 0)), [[0, 1, "flies"], [0, 1, "flies"]]);
+  assert.deepEqual(trips(exchangeOfBeats(beats, 2)), [[0, 1, "arrived"], [0, 2, "arrived"]]);
+});
+
+test("a message to a node that has died does not arrive", () => {
+  const beats = [beat([{ id: "a", from: 1, to: 2 }]), beat([], ["up", "down", "up"])];
+  assert.deepEqual(trips(exchangeOfBeats(beats, 1)), [[0, 1, "lost"]]);
+});
+
+test("recorded messages keep their order, and none arrives before it leaves, whatever the clocks say", () => {
+  const message = (m, n, to, sent, got) => ({ mid: `${n}.${sent}`, m, n, to, s: 4, b: [1, 1], sent, got, lost: "" });
+  const messages = [message("accept", 1, 2, 100, 90), message("accept", 1, 3, 100, 900), message("accepted", 2, 1, 300, 400)];
+  const state = { paxos: { 1: { messages, elections: [] } }, clusters: { 1: {} } };
+  const exchange = exchangeOfState(state, beat([]).scene, 1);
+  assert.deepEqual(trips(exchange), [[0, 1, "arrived"], [0, 2, "arrived"], [1, 2, "arrived"]]);
+  assert.deepEqual(exchange.arrows.map(({ label }) => label), ["Accept 4", "Accept 4", "Accepted 4"]);
+});
