@@ -20,7 +20,7 @@ async def consensus_first(request: HttpRequest) -> HttpResponse:
 
 
 async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
-    """``/consensus/<cluster>/`` leads to the stage: to the cluster's log, or the messages that the query names."""
+    """``/consensus/<cluster>/`` leads to the stage: the cluster's log, or a slot's or ballot's messages."""
     if "recording" not in request.GET and cluster not in topology().cluster_by_id:
         raise Http404(f"there is no cluster {cluster}")
     view = "messages" if request.GET.keys() & {"slot", "ballot", "show"} else "log"

@@ -234,7 +234,6 @@ def context_from_description(about: dict[str, Any], topology: dict[str, Any]) ->
         "topology": topology,
         "begun": _to_datetime(about["start"]),
         "ended": _to_datetime(about["end"]),
-        "badge": "SIM" if is_simulation else "REPLAY",
         "exports": EXPORTS,
         "mode": "sim" if is_simulation else "replay",
         "judged": is_judged,

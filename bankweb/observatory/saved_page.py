@@ -39,7 +39,8 @@ ENTRIES: Final = (
     "pages/judgedrun.js",
     "panels/momentmap.js",
     "panels/scenariosteps.js",
-    "stage/beats.js",
+    "stage/episodes.js",
+    "panels/drawings.js",
 )
 """The JavaScript modules that the page loads directly. All others are found by following their imports."""
 JSON_FILES: Final = ("base/sentences.json", "shell/glossary.json")

@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, Page, expect
+from playwright.sync_api import Browser, BrowserContext, Error, Page, expect
 
 from tests.browser.bank import ROOT, chromium, running_bank, write_long_timeout_config
 from tests.browser.controls import ControlTracker
@@ -157,9 +157,25 @@ class Visitor:
         """Report the page's visible controls, close the test's tabs, and keep the context for reuse."""
         if CONTROL_TRACKER.folder is not None and not self.page.is_closed():
             self.page.evaluate("window.lookForControls?.()")
-        for page in self.context.pages[1:]:  # the first tab keeps the renderer process running
-            page.close()
+        keeper, *tabs = self.context.pages  # the first tab keeps the renderer process running
+        for tab in tabs:
+            close_tab(tab, keeper)
         _idle_contexts_by_key[self._context_key].append(self.context)
+
+
+def close_tab(tab: Page, other_tab: Page) -> None:
+    """Chromium forgets a request to close a tab that is just loading another page, and ``close`` waits for ever.
+
+    With ``run_before_unload`` it does not wait, so the request can be made until it has taken effect.
+    """
+    while not tab.is_closed():
+        try:
+            tab.close(run_before_unload=True)
+        except Error:
+            other_tab.wait_for_timeout(200)
+            if not tab.is_closed():
+                raise
+        other_tab.wait_for_timeout(20)
 
 
 @pytest.fixture

@@ -85,9 +85,8 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     before_the_flip = [1] * 60 + [2] * 39 + [1] + [2] * 20
     expect_dots(page, before_the_flip)
     # As when a transaction's steps are opened too.
-    page.evaluate(
-        "Promise.all(['steps', 'recordedlist'].map((name) => import(`bank/panels/${name}.js`))).then(() => {})"
-    )
+    for name in ("steps", "recordedlist"):
+        page.evaluate(f"import('bank/panels/{name}.js').then(() => {{}})")
     assert script_bytes(page) <= SCRIPT_BYTES_MAX
     step_forward.click()
     after_the_flip = [1] * 6 + [2, 2] + before_the_flip[8:]

@@ -195,3 +195,4 @@ def test_a_batch_plays_as_four_paxos_rounds(visit: Visit) -> None:
     assert kinds.count("chosen") == 4
     assert list(dict.fromkeys(tags)) == ["owner", "frozen", "copy", "given up"]
     page.get_by_role("button", name="Cancel").click()
+    expect_verdict(page, "cancelled")

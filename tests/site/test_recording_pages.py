@@ -55,7 +55,7 @@ async def test_cluster_page_shows_the_nodes_of_the_recording_not_the_live_ones(
     assert page.status == 200, page.text
     assert f'data-replay="/api/recordings/{upload.json["id"]}/"' in page.text
     assert 'data-node-row="44"' in page.text and 'data-node-row="5"' not in page.text
-    assert "SIM" in page.text and "4 nodes in 1 cluster" in page.text
+    assert "A simulated run" in page.text and "4 nodes in 1 cluster" in page.text
     for live_only_text in ('data-live="/ws', "Send a transfer", "Ambient traffic", "/nodes/44/fail/"):
         assert live_only_text not in page.text, live_only_text
     assert (await site.get("/?recording=nothing")).status == 404
@@ -102,7 +102,7 @@ async def test_recording_of_a_judged_test_set_is_imported_without_node_events(
     )
     assert (upload.status, upload.json["name"], upload.json["src"]) == (200, "Set 3 of my-bank", "judged")
     page = await site.get(f"/recordings/{upload.json['id']}/")
-    assert page.status == 200 and 'class="drawers is-judged"' in page.text
+    assert page.status == 200 and 'data-page="judged"' in page.text
     path = f"/api/recordings/{upload.json['id']}"
     (row,) = (await site.get(f"{path}/transactions")).json["transactions"]
     assert (row["from"], row["to"], row["amt"], row["outcome"]) == (1, 9000, 3, "aborted")

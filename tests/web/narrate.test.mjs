@@ -19,7 +19,7 @@ test("an event's fields select the variant of its sentence", () => {
     narrate({ ...ballotEvent, since_ms: 143.26 }),
     "n2 stood for election: no heartbeat for 143.3 ms",
   );
-  assert.equal(narrate({ ...ballotEvent, n: 3 }), "n3 promised ballot (2,2)");
+  assert.equal(narrate({ ...ballotEvent, n: 3 }), "n3 promised ballot (2, n2)");
 });
 
 test("a migration's sentence names both batch and plan, and shortens a long list of accounts", () => {
@@ -44,7 +44,7 @@ test("more detailed levels of narration extend the plain sentence", () => {
   const plain = "n2 stood for election: no heartbeat from n1 for 143.3 ms";
   assert.equal(narrate(candidacy, "plain"), plain);
   assert.equal(narrate(candidacy, "paper"),
-    `${plain}. Phase 1a: prepare with (2,2), a number above all others [Lamport, Paxos Made Simple, §2.2]`);
+    `${plain}. Phase 1a: prepare with (2, n2), a number above all others [Lamport, Paxos Made Simple, §2.2]`);
   assert.equal(narrate({ k: "mark", ts: 1, text: "here" }, "course"), "here");
   assert.equal(candidacy.plain, undefined);
 });

@@ -14,8 +14,8 @@ import { preview } from "../../static/js/panels/transfer.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
 import {
-  actionsFor, activeFaults, chartSeries, clusterOf, faultOf, figures, hasMajority, isElecting, lagOf, leaderNews,
-  leaderOf, leaderSentence, linkRates, percentile, rangeWords, sampling, stateWord,
+  actionsFor, activeFaults, chartSeries, clusterOf, faultOf, figures, hasMajority, isElecting, lagOf,
+  leaderOf, leaderSentence, linkRates, percentile, rangeWords, stateWord,
 } from "../../static/js/feed/select.js";
 import { load } from "./fixtures.mjs";
 
@@ -26,15 +26,6 @@ const failover = finalStateOf("failover");
 /** A copy of `failover` in which one node has the given status, such as "down". */
 const withNodeStatus = (id, status) => ({
   ...failover, nodes: { ...failover.nodes, [id]: { ...failover.nodes[id], up: status } },
-});
-
-test("sampling() estimates what share of the answered transactions is traced individually", () => {
-  // An "agg" event counts all transactions, whereas only a traced transaction has a "tx.reply" event.
-  const counters = (committed) => ({ k: "agg", tx: { committed, aborted: 0 } });
-  const reply = (tx) => ({ k: "tx.reply", tx });
-  assert.deepEqual(sampling([]), { share: "none", of: 0 });
-  assert.deepEqual(sampling([counters(2), reply("a"), reply("b"), { k: "agg", links: {} }]), { share: "all", of: 1 });
-  assert.deepEqual(sampling([counters(60), counters(40), reply("a"), reply("a"), reply("b")]), { share: "some", of: 50 }); // 1 in 50
 });
 
 test("a link fault is described separately for each direction", () => {
@@ -58,7 +49,7 @@ test("nodes of an external program under test show a status but no role", () => 
 test("the node with the highest ballot is the leader, as long as it is up", () => {
   assert.equal(leaderOf(failover, 1), 2);
   assert.equal(stateWord(failover, failover.nodes[2]), "leader");
-  assert.equal(leaderSentence(failover, failover.clusters[1]), "n2 leads, ballot (2,2)");
+  assert.equal(leaderSentence(failover, failover.clusters[1]), "n2 leads, ballot (2, n2)");
   const leaderDown = withNodeStatus(2, "down");
   assert.equal(leaderOf(leaderDown, 1), NO_LEADER);
   assert.equal(stateWord(leaderDown, leaderDown.nodes[2]), "down");
@@ -90,7 +81,7 @@ test("an election is shown while in progress, and expires if it produces no lead
   const candidacy = { k: "paxos.ballot", ts: failover.ts, n: 3, inc: 1, b: [3, 3] };
   const electing = foldAll(failover, [candidacy]);
   assert.equal(isElecting(electing, electing.clusters[1]), true);
-  assert.equal(leaderSentence(electing, electing.clusters[1]), "n3 stands for election with ballot (3,3)");
+  assert.equal(leaderSentence(electing, electing.clusters[1]), "n3 stands for election with ballot (3, n3)");
   const fourSecondsLater = { ...electing, ts: electing.ts + 4_000_000 };
   assert.equal(isElecting(fourSecondsLater, fourSecondsLater.clusters[1]), false);
 });
@@ -193,25 +184,4 @@ test("a moved account belongs to its new cluster, and range descriptions count t
   assert.equal(rangeWords(state, clusters[1]), "accounts 1–30, 2 moved out, 1 moved in");
   assert.equal(rangeWords({ clusters, owners: {} }, clusters[2]), "accounts 31–60");
   assert.equal(rangeWords({ owners: { 5: [3, 1] } }, { id: 3, first: 61, last: 60 }), "began without accounts, 1 moved in");
-});
-
-test("a new leader is announced for 30 seconds, with the reason for the election", () => {
-  // One entry per ballot. `n` is the candidate, `led` is when it won (0 if it did not), and `silent` is the node that
-  // it blamed for sending no heartbeat for `since_ms`.
-  const views = [{ n: 1, led: 1_000_000 }, { n: 3, led: 0, silent: 1 }, { n: 2, led: 5_000_000, silent: 1, since_ms: 156.4 }];
-  const newsFor = (state, ts = 6_000_000) => leaderNews({ ...state, ts, paxos: { 1: { views } } }, { id: 1 });
-  assert.equal(newsFor(withNodeStatus(1, "down")), "n2 leads now, because n1 was silent for 156 ms");
-  assert.equal(newsFor({ ...failover, feed: [] }), "n2 leads now: n1 was too slow, silent for 156 ms");
-  // A node that was stopped or cut off was not slow, even if the fault has ended since.
-  const becauseSilent = "n2 leads now, because n1 was silent for 156 ms";
-  const withFeed = (event) => ({ ...failover, feed: [event] });
-  assert.equal(newsFor(withFeed({ k: "node.recover", n: 1, ts: 5_500_000 })), becauseSilent);
-  assert.equal(newsFor(withFeed({ k: "link.heal", a: 1, b: 2, ts: 5_500_000 })), becauseSilent);
-  assert.equal(newsFor({ ...failover, feed: [], cuts: { "1>2": { a: 1, b: 2 } } }), becauseSilent);
-  assert.match(newsFor(withFeed({ k: "node.recover", n: 1, ts: 2_000_000 })), /too slow/, "it was back long before");
-  assert.equal(newsFor(withNodeStatus(1, "down"), 36_000_000), "");
-  assert.equal(newsFor(withNodeStatus(2, "failed")), "", "n2 no longer leads");
-  views.splice(2, 0, { n: 2, led: 4_000_000 });
-  assert.equal(newsFor(withNodeStatus(1, "down")), "", "the blamed node n1 was not the most recent leader");
-  assert.equal(leaderNews({ ...failover, paxos: {} }, { id: 1 }), "");
 });

@@ -81,8 +81,8 @@ test("a slot's chain names the majority that chose it, and why the new leader pr
   // The arguments after `state` are the cluster and the slot.
   assert.deepEqual(sentencesOf(whySlot(state, 1, 1)), [
     "n3 applied it, after all slots before it",
-    "Chosen in ballot (2,3): n1, n2, n3 accepted it, 3 of 3 and so a majority",
-    "n3 proposed it again in ballot (2,3), because a promise reported it: it may have been chosen before",
+    "Chosen in ballot (2, n3): n1, n2, n3 accepted it, 3 of 3 and so a majority",
+    "n3 proposed it again in ballot (2, n3), because a promise reported it: it may have been chosen before",
     "n3 stood for election: no heartbeat from n1 for 143.2 ms",
     "n1 is down: its control connection ended",
     "ada asked to kill n1",

@@ -79,7 +79,7 @@ function formatField(labels, name, value) {
   if (name === "bulk" || name === "paid") return value.toLocaleString("en-US");
   if (name === "plan") return value.slice(0, PLAN_CHARS);
   if (name === PLAIN_FIELD) return value;
-  if (Array.isArray(value)) return `(${value.join(",")})`;
+  if (Array.isArray(value)) return `(${value.join(", n")})`;
   const text = String(value);
   return labels[text] ?? text;
 }

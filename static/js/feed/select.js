@@ -209,9 +209,6 @@ export function rangeWords(state, { id, first, last }) {
     .filter(Boolean).join(", ");
 }
 
-/** How long a new leader is announced, in microseconds. */
-const NEWS_US = 30_000_000;
-
 /**
  * The id of the leader whose missing heartbeats caused an election. Returns 0 if the candidate blamed no node, or
  * blamed one that was not the most recent leader.
@@ -222,42 +219,4 @@ const NEWS_US = 30_000_000;
 export function silentLeaderId(views, view) {
   const previousLeader = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
   return previousLeader && previousLeader.n !== view.silent ? 0 : (view.silent ?? 0);
-}
-
-/** Why a cluster has a new leader, in a few words; "" unless the change is recent. */
-export function leaderNews(state, cluster) {
-  const views = state.paxos?.[cluster.id]?.views ?? [];
-  const view = views.at(-1);
-  if (!view?.led || state.ts - view.led > NEWS_US || leaderOf(state, cluster.id) !== view.n) return "";
-  const silentId = silentLeaderId(views, view);
-  if (!silentId) return "";
-  const silence = `silent for ${count(view.since_ms)} ms`;
-  const silentSince = view.led - view.since_ms * 1_000;
-  if (hadFault(state, silentId, silentSince)) return `n${view.n} leads now, because n${silentId} was ${silence}`;
-  return `n${view.n} leads now: n${silentId} was too slow, ${silence}`;
-}
-
-/** Whether a node or one of its links has a fault, or had one that ended after the time `since`. */
-function hadFault(state, id, since) {
-  const touchesNode = ({ a, b }) => a === id || b === id;
-  const endsFault = (event) =>
-    event.k === "link.heal" ? touchesNode(event) : ["node.up", "node.recover"].includes(event.k) && event.n === id;
-  return state.nodes[id].up !== "up" || Object.values(state.cuts).some(touchesNode) ||
-    state.feed.some((event) => event.ts >= since && endsFault(event));
-}
-
-/**
- * Estimate from `events` what share of the answered transactions is traced individually. In the result, `share` is
- * "all", "some" (about one in every `of`), or "none" if no transaction was answered or traced.
- */
-export function sampling(events) {
-  const tracedIds = new Set();
-  let answeredCount = 0;
-  for (const event of events) {
-    if (event.k === "tx.reply") tracedIds.add(event.tx);
-    else if (event.k === "agg" && event.tx) answeredCount += (event.tx.committed ?? 0) + (event.tx.aborted ?? 0);
-  }
-  if (answeredCount === 0 || tracedIds.size === 0) return { share: "none", of: 0 };
-  const of = Math.round(answeredCount / tracedIds.size);
-  return of <= 1 ? { share: "all", of: 1 } : { share: "some", of };
 }

@@ -3,7 +3,6 @@
 import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { jsonOf } from "../base/json.js";
 import { stepAt, stepsOf } from "../feed/recordedstory.js";
-import { AFTERMATH_US, sentenceOf, slice, stepBeats, stillBeat } from "../stage/episodes.js";
 import { toast } from "../shell/toasts.js";
 
 /** The maximum number of `mark` events to fetch. They hold the captions and results of the steps. */
@@ -20,6 +19,7 @@ export async function startStory(bankStage) {
   const current = () => stepAt(steps, store.timeline.clock);
 
   async function play(index) {
+    const { AFTERMATH_US, sentenceOf, slice, stepBeats, stillBeat } = await import("bank/stage/episodes.js");
     const { ts, over, result } = steps[index];
     await shell.moves.goto(ts, null);
     shell.moves.play(false);

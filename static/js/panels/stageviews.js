@@ -5,16 +5,10 @@
 
 import { attribute } from "../base/dom.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
-import { diagramOf } from "../stage/draw/diagram.js";
-import { longLogOf } from "../stage/draw/longlog.js";
-import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
-import { clustersOf } from "../stage/scene.js";
-import { worldOf } from "../stage/world.js";
 import { toast } from "../shell/toasts.js";
 import { startViews } from "./views.js";
 
-/** The room above a drawing, for the form and for a replay's buttons. */
-const BAND = 62;
+const PICTURES = new Set(["nodes", "messages", "log"]);
 const DETAILED = new Set(["messages", "log", "events"]);
 
 /** What is said while the bank has nothing to report. */
@@ -25,64 +19,36 @@ const CAPTIONS = {
   figures: "How fast the bank is, and how far each node has come.",
 };
 
-const pickerOf = (picks) => (kind, id, title) =>
-  picks.has(kind) ? { "data-pick": kind, "data-id": id, role: "button", title } : { title };
-
-/** Every slot that the state remembers, and the next free one. */
-function recordedSlots(_, nodes) {
-  const slots = [...new Set(nodes.flatMap(({ log }) => Object.keys(log).map(Number)))].sort((a, b) => a - b);
-  return [...slots, Math.max(0, ...slots, ...nodes.map(({ chosen }) => chosen)) + 1];
-}
-
-function drawingsOf({ store, player }) {
-  const topOf = (scene) => (scene.hasBand || player.isOpen ? BAND : 0);
-  const messages = (scene, width, height, { opened, picks }) => {
-    const exchange = player.isOpen
-      ? exchangeOfBeats(player.beats, player.index)
-      : exchangeOfState(store.view, scene, opened ?? scene.active ?? scene.clusters[0].id);
-    const room = {
-      width,
-      height,
-      top: topOf(scene),
-      hasClient: player.beats.some((beat) => beat.scene.requests?.length > 0),
-      opens: !player.isOpen,
-    };
-    return diagramOf(exchange, room, pickerOf(picks));
-  };
-  const log = (scene, width, height, { opened, picks }) => {
-    const clusters = player.isOpen ? scene.clusters : clustersOf(store.view, worldOf(store.view), recordedSlots);
-    return longLogOf({ ...scene, clusters }, { top: topOf(scene), width, height, opened }, pickerOf(picks));
-  };
-  return { nodes: undefined, messages, log };
-}
-
 /**
  * @param {import("./bankstage.js").BankStage} bankStage
  * @param {(view: string) => void} onView
  */
 export function startStageViews(bankStage, onView) {
   const { store, player, root, stage } = bankStage;
-  const drawings = drawingsOf(bankStage);
   Object.assign(stage.picture.onPick, {
     beat: (index) => player.step(Number(index) - player.index),
     arrow: (title) => player.say(title),
   });
   let [shown, lastPicture, interrupted, release] = ["", "nodes", "", null];
+  const draw = async () => {
+    const drawings = lastPicture === "nodes" ? {} : (await import("bank/panels/drawings.js")).drawingsOf(bankStage);
+    stage.picture.drawWith(drawings[lastPicture]);
+  };
   const choose = startViews((view) => {
     [shown, interrupted] = [view, ""];
-    attribute(root, "data-shows", view in drawings ? "picture" : "layer");
+    attribute(root, "data-shows", PICTURES.has(view) ? "picture" : "layer");
     release?.();
     release = DETAILED.has(view) ? store.ask?.("transactions") : null;
-    if (view in drawings) {
+    if (PICTURES.has(view)) {
       lastPicture = view;
-      stage.picture.drawWith(drawings[view]);
+      draw().catch((error) => toast(`This view cannot be drawn: ${error.message}`, "bad"));
     } else if (player.isOpen) bankStage.close();
     bankStage.sayWhenCalm(CAPTIONS[view]);
     onView(view);
   });
   // Beats need a picture. The layer from which they were started comes back after them.
   root.addEventListener("following", () => {
-    if (shown in drawings) return;
+    if (PICTURES.has(shown)) return;
     const layer = shown;
     choose(lastPicture);
     interrupted = layer;

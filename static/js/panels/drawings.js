@@ -1,0 +1,41 @@
+/** The stage's other drawings (stage/drawing.js is the first), of its beats or else of the store's view. */
+
+import { diagramOf } from "../stage/draw/diagram.js";
+import { longLogOf } from "../stage/draw/longlog.js";
+import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
+import { clustersOf } from "../stage/scene.js";
+import { worldOf } from "../stage/world.js";
+
+/** The room above a drawing, for the form and for a replay's buttons. */
+const BAND = 62;
+
+const pickerOf = (picks) => (kind, id, title) =>
+  picks.has(kind) ? { "data-pick": kind, "data-id": id, role: "button", title } : { title };
+
+/** Every slot that the state remembers, and the next free one. */
+function recordedSlots(_, nodes) {
+  const slots = [...new Set(nodes.flatMap(({ log }) => Object.keys(log).map(Number)))].sort((a, b) => a - b);
+  return [...slots, Math.max(0, ...slots, ...nodes.map(({ chosen }) => chosen)) + 1];
+}
+
+export function drawingsOf({ store, player }) {
+  const topOf = (scene) => (scene.hasBand || player.isOpen ? BAND : 0);
+  const messages = (scene, width, height, { opened, picks }) => {
+    const exchange = player.isOpen
+      ? exchangeOfBeats(player.beats, player.index)
+      : exchangeOfState(store.view, scene, opened ?? scene.active ?? scene.clusters[0].id);
+    const room = {
+      width,
+      height,
+      top: topOf(scene),
+      hasClient: player.beats.some((beat) => beat.scene.requests?.length > 0),
+      opens: !player.isOpen,
+    };
+    return diagramOf(exchange, room, pickerOf(picks));
+  };
+  const log = (scene, width, height, { opened, picks }) => {
+    const clusters = player.isOpen ? scene.clusters : clustersOf(store.view, worldOf(store.view), recordedSlots);
+    return longLogOf({ ...scene, clusters }, { top: topOf(scene), width, height, opened }, pickerOf(picks));
+  };
+  return { messages, log };
+}
