@@ -110,6 +110,10 @@ def shoot_stage(site: Site, folder: Path) -> list[bytes]:
     page.set_viewport_size(PHONE)
     site.shoot("stage-phone")
     page.set_viewport_size(LAPTOP)
+    stage.open_view(page, "Messages")
+    page.get_by_role("button", name="Decide", exact=True).click()
+    site.shoot("consensus")
+    stage.open_view(page, "Nodes")
     transfer = stage.save(page, folder).read_bytes()
     stage.back_to_live(page)
 
@@ -222,9 +226,6 @@ def film_map(page: Page, steps: dict[str, tuple[int, int]]) -> Frames:
 
 
 def shoot_other_pages(site: Site) -> None:
-    site.page.set_viewport_size({**LAPTOP, "height": 960})
-    site.open("/consensus/1/")
-    site.shoot("consensus")
     site.page.set_viewport_size(LAPTOP)
     site.open("/transactions/")
     site.shoot("transactions")

@@ -1,6 +1,6 @@
 """Computes the state that a page shows by folding (reducing) trace events, as a pure function.
 
-``static/js/feed/reducer.js`` is the same function for the browser, which folds live events. The Python version
+``static/js/feed/reducer.js`` is the same function for the browser, which folds live events. This version
 computes keyframes (snapshots of the state inside a recording), the state after a seek, and the state that the
 REST API returns.
 

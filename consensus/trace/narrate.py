@@ -97,7 +97,7 @@ def _format_field(name: str, value: Any) -> str:
     if name == "plan":
         return str(value)[:PLAN_CHARS]
     if isinstance(value, list | tuple):  # a ballot
-        return f"({', n'.join(str(element) for element in value)})"
+        return f"({','.join(str(element) for element in value)})"
     if name == PLAIN:
         return str(value)
     text = str(value)

@@ -164,7 +164,7 @@ class Visitor:
 
 
 def close_tab(tab: Page, other_tab: Page) -> None:
-    """Chromium forgets a request to close a tab that is just loading another page, and ``close`` waits for ever.
+    """Chromium forgets a request to close a tab that is just loading a page, and ``close`` waits for ever.
 
     With ``run_before_unload`` it does not wait, so the request can be made until it has taken effect.
     """

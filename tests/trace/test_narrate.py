@@ -89,7 +89,7 @@ def test_variant_is_chosen_by_the_fields_of_the_event() -> None:
     ballot = {"k": "paxos.ballot", "ts": 1, "n": 2, "b": [2, 2]}
     assert narrate(ballot) == "n2 stood for election"
     assert narrate({**ballot, "since_ms": 143.26}) == ("n2 stood for election: no heartbeat for 143.3 ms")
-    assert narrate({**ballot, "n": 3}) == "n3 promised ballot (2, n2)"
+    assert narrate({**ballot, "n": 3}) == "n3 promised ballot (2,2)"
 
 
 def test_batches_and_plans_have_different_sentences_and_long_lists_are_shortened() -> None:
@@ -129,10 +129,10 @@ def test_levels_add_to_the_plain_sentence() -> None:
     plain_sentence = "n2 stood for election: no heartbeat from n1 for 143.3 ms"
     assert narrate(candidacy) == plain_sentence
     assert str(narrate(candidacy, "course")).startswith(
-        f"{plain_sentence}. Its ballot (2, n2) is (round, node)"
+        f"{plain_sentence}. Its ballot (2,2) is (round, node)"
     )
     assert narrate(candidacy, "paper") == (
-        f"{plain_sentence}. Phase 1a: prepare with (2, n2), a number above all others"
+        f"{plain_sentence}. Phase 1a: prepare with (2,2), a number above all others"
         " [Lamport, Paxos Made Simple, §2.2]"
     )
     assert narrate({"k": "mark", "ts": 1, "text": "here"}, "paper") == "here"
@@ -149,12 +149,12 @@ def test_election_is_narrated_with_its_cause_quorum_and_reproposed_slots() -> No
     plain_sentence = "n2 leads cluster 1: n2, n3 promised to follow it"
     assert narrate({**election_won, "quorum": [2, 3], "again": [41, 42]}) == plain_sentence
     assert narrate({**election_won, "quorum": [2, 3], "again": [41, 42]}, "course") == (
-        f"{plain_sentence}. All slots up to 40 were already chosen. In its own ballot (2, n2) it"
+        f"{plain_sentence}. All slots up to 40 were already chosen. In its own ballot (2,2) it"
         " proposes slot 41, 42 again, because a promise reported it:"
         " what may have been chosen stays chosen"
     )
     send_event = {"k": "msg.send", "ts": 1, "n": 1, "to": 2, "m": "accept", "mid": "x", "bytes": 9}
-    assert narrate({**send_event, "s": 41, "b": [2, 2]}) == "n1 sent Accept of slot 41, ballot (2, n2), to n2"
+    assert narrate({**send_event, "s": 41, "b": [2, 2]}) == "n1 sent Accept of slot 41, ballot (2,2), to n2"
 
 
 def test_browser_has_the_same_sentence_file() -> None:

@@ -27,5 +27,5 @@ test("recorded messages keep their order, and none arrives before it leaves, wha
   const state = { paxos: { 1: { messages, elections: [] } }, clusters: { 1: {} } };
   const exchange = exchangeOfState(state, beat([]).scene, 1);
   assert.deepEqual(trips(exchange), [[0, 1, "arrived"], [0, 2, "arrived"], [1, 2, "arrived"]]);
-  assert.deepEqual(exchange.arrows.map(({ label }) => label), ["Accept 4", "Accept 4", "Accepted 4"]);
+  assert.deepEqual(exchange.arrows.map(({ label }) => label), ["Accept slot 4", "Accept slot 4", "Accepted slot 4"]);
 });

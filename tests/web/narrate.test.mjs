@@ -52,7 +52,7 @@ test("more detailed levels of narration extend the plain sentence", () => {
 test("lists of nodes and slots are joined with commas", () => {
   const victory = { k: "paxos.leader", ts: 1, n: 2, cl: 1, b: [2, 2], leader: 2, w: 40, quorum: [2, 3], again: [41, 42] };
   assert.equal(narrate(victory), "n2 leads cluster 1: n2, n3 promised to follow it");
-  assert.match(narrate(victory, "course"), /In its own ballot \(2,2\) it proposes slot 41, 42 again/);
+  assert.match(narrate(victory, "course"), /In its own ballot \(2, n2\) it proposes slot 41, 42 again/);
 });
 
 test("elections are notable, but routine steps and statistics are not", () => {
