@@ -14,13 +14,18 @@ export function followWordOf(event, state) {
   if (!cluster || state.src === "judged") return "";
   if (event.k === "link.heal") return state.nodes[event.b]?.cluster === cluster ? `heal:${cluster}@${event.ts}` : "";
   if (event.k?.startsWith("mig.") && "batch" in event) return followWordOfMove({ ...event, from: cluster });
-  if (event.move) return `move:${event.move}@${event.ts}`;
-  if (event.read) return `read:${event.read}@${event.ts}`;
-  if (event.k in FAULTS || RETURNS.has(event.k)) return `node:${event.n}@${event.ts}`;
-  if (typeof event.tx === "string") return `tx:${event.tx}@${event.ts}`;
-  if (event.s) return `slot:${cluster}.${event.s}@${event.ts}`;
+  const name = subjectNameOf(event, cluster);
+  return name && `${name}@${event.ts}`;
+}
+
+function subjectNameOf({ k, n, move, read, tx, s, b }, cluster) {
+  if (move) return `move:${move}`;
+  if (read) return `read:${read}`;
+  if (k in FAULTS || RETURNS.has(k)) return `node:${n}`;
+  if (typeof tx === "string") return `tx:${tx}`;
+  if (s) return `slot:${cluster}.${s}`;
   // The first leader of a bank is not elected.
-  return event.b?.[0] > 1 ? `election:${cluster}.${event.b.join(".")}@${event.ts}` : "";
+  return b?.[0] > 1 ? `election:${cluster}.${b.join(".")}` : "";
 }
 
 /** @returns {{subject: object | null, ts: number}} */
@@ -29,8 +34,13 @@ export function parseFollowWord(word) {
   const ts = Number(time);
   const [first, ...rest] = id.split(".").map(Number);
   const subjects = new Map([
-    ["tx", { tx: id }], ["slot", { cluster: first, slot: rest[0] }], ["election", { cluster: first, ballot: rest }], ["node", { node: first, since: ts }],
-    ["heal", { cluster: first, healed: ts }], ["move", { move: id }], ["read", { read: id }],
+    ["tx", { tx: id }],
+    ["slot", { cluster: first, slot: rest[0] }],
+    ["election", { cluster: first, ballot: rest }],
+    ["node", { node: first, since: ts }],
+    ["heal", { cluster: first, healed: ts }],
+    ["move", { move: id }],
+    ["read", { read: id }],
   ]);
   return { subject: subjects.get(kind) ?? null, ts };
 }

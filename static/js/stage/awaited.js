@@ -8,7 +8,10 @@ import { foldAll } from "../feed/reducer.js";
 import { followWordOf, parseFollowWord } from "./address.js";
 
 /** The parts of a recording that are tried for a subject, in microseconds around its time. */
-const WINDOWS_US = [[-1e6, 2e6], [-6e6, 25e6]];
+const WINDOWS_US = [
+  [-1e6, 2e6],
+  [-6e6, 25e6],
+];
 const LEAD_US = 1e6;
 const EVENTS_MAX = 100_000;
 
@@ -53,13 +56,17 @@ export class Awaited {
     if (this.#isFull()) throw new Error("too much has happened since it began");
     let isBehind = false;
     if (store.keyframes !== this.keyframes) {
-      if (!store.source || store.head.run !== this.run) throw new Error("this page has missed events, and has no recording of them");
+      if (!store.source || store.head.run !== this.run)
+        throw new Error("this page has missed events, and has no recording of them");
       const { events, next } = await store.source.after(this.q);
       this.#add(events);
       isBehind = next !== null;
     }
     const { state, events } = this.trace;
-    return { ...(this.word ? beatsOf(state, events, parseFollowWord(this.word).subject) : { beats: [], isOver: false }), isBehind };
+    return {
+      ...(this.word ? beatsOf(state, events, parseFollowWord(this.word).subject) : { beats: [], isOver: false }),
+      isBehind,
+    };
   }
 
   #isFull() {
@@ -77,6 +84,7 @@ export class Awaited {
     // Under load, a request can take long to reach the bank. What happens until then is not kept.
     const from = (first ?? arrived.at(-1)).ts - LEAD_US;
     const start = this.trace.events.findIndex(({ ts }) => ts >= from);
-    if (start > 0) this.trace = { state: foldAll(state, this.trace.events.slice(0, start)), events: this.trace.events.slice(start) };
+    if (start > 0)
+      this.trace = { state: foldAll(state, this.trace.events.slice(0, start)), events: this.trace.events.slice(start) };
   }
 }

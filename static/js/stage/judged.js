@@ -4,8 +4,11 @@
  */
 
 const FAULTS = {
-  "node.fail": ["failed", "fails"], "node.recover": ["up", "recovers"],
-  "node.down": ["down", "is killed"], "node.pause": ["paused", "is paused"], "node.up": ["up", "resumes"],
+  "node.fail": ["failed", "fails"],
+  "node.recover": ["up", "recovers"],
+  "node.down": ["down", "is killed"],
+  "node.pause": ["paused", "is paused"],
+  "node.up": ["up", "resumes"],
 };
 const LOST_MARK = "Lost mark: ";
 const ENDED = "The set ended early";
@@ -31,59 +34,101 @@ export function judgedBeats(state, events) {
   const requests = events.filter(({ k, args }) => k === "ctl" && args?.op);
   const beats = [];
   for (const event of events) {
-    let beat = null;
-    if (event.k === "agg") {
-      for (const [id, status] of Object.entries(event.nodes ?? {})) nodes[id] = status.state;
-    } else if (event.k in FAULTS) {
-      const [nodeState, verb] = FAULTS[event.k];
-      nodes[event.n] = nodeState;
-      beat = { phase: `n${event.n} ${verb}`, caption: `n${event.n} ${verb}.`, asked: { main: `n${event.n} ${verb}` }, node: event.n };
-    } else if (event.k === "ctl") {
-      beat = requestBeat(event, requests, beats.at(-1));
-    } else if (event.k === "tx.reply" && requests.length === 0) {
-      // Release 0.2 recorded a transfer only in this form.
-      beat = requestBeat({ cmd: `a transfer of ${event.amt} from ${event.from} to ${event.to}`, result: event.outcome }, [], beats.at(-1));
-    } else if (event.k === "mark" && event.text.startsWith(ENDED)) {
-      beat = endBeat(event, events, beats.at(-1));
-    } else if (event.k === "mark" && !(event.text.startsWith(LOST_MARK) && beats.at(-1)?.verdict === "lost")) {
-      const isLost = event.text.startsWith(LOST_MARK);
-      beat = { phase: isLost ? "Lost" : "End", caption: event.text, verdict: isLost ? "lost" : undefined };
-    }
-    if (beat) beats.push({ place: "", ...beat, q: event.q, ts: event.ts, scene: sceneOf(state, nodes, event.args ?? {}, beat) });
+    if (event.k === "agg") for (const [id, status] of Object.entries(event.nodes ?? {})) nodes[id] = status.state;
+    if (event.k in FAULTS) [nodes[event.n]] = FAULTS[event.k];
+    const beat = beatOf(event, events, requests, beats.at(-1));
+    if (beat)
+      beats.push({
+        place: "",
+        ...beat,
+        q: event.q,
+        ts: event.ts,
+        scene: sceneOf(state, nodes, event.args ?? {}, beat),
+      });
   }
   const runs = [];
   for (const beat of beats) {
     if (beat.phase === runs.at(-1)?.[0].phase) runs.at(-1).push(beat);
     else runs.push([beat]);
   }
-  return runs.flatMap((run) => (run.some(({ verdict }) => verdict === "lost") ? run.map((beat) => ({ ...beat, phase: `${beat.phase} ✗` })) : run));
+  return runs.flatMap((run) =>
+    run.some(({ verdict }) => verdict === "lost") ? run.map((beat) => ({ ...beat, phase: `${beat.phase} ✗` })) : run,
+  );
 }
 
-function requestBeat({ ts, cmd, result = "", args = {} }, requests, previous) {
-  const { place = "", accounts = [], verdict, tries = 1 } = args;
-  const overlaps = requests.filter((other) => other.args !== args && other.args.sent < ts && args.sent < other.ts).length;
-  const asked = {
-    transfer: `${accounts[0]} pays ${args.amount} to ${accounts[1]}`, balance: `the balance of ${accounts[0]}`,
-  }[args.op] ?? cmd;
-  const possible = args.possible ? withReason(args.possible)
-    : { main: "–", reason: args.op === "transfer" || args.op === "balance" ? "judged together with the other answers" : "not judged" };
+function beatOf(event, events, requests, previous) {
+  if (event.k in FAULTS) {
+    const words = `n${event.n} ${FAULTS[event.k][1]}`;
+    return { phase: words, caption: `${words}.`, asked: { main: words }, node: event.n };
+  }
+  if (event.k === "ctl") return requestBeat(event, requests, previous);
+  // Release 0.2 recorded a transfer only in this form.
+  if (event.k === "tx.reply" && requests.length === 0)
+    return requestBeat(
+      { cmd: `a transfer of ${event.amt} from ${event.from} to ${event.to}`, result: event.outcome },
+      [],
+      previous,
+    );
+  if (event.k !== "mark") return null;
+  if (event.text.startsWith(ENDED)) return endBeat(event, events, previous);
+  if (!event.text.startsWith(LOST_MARK)) return { phase: "End", caption: event.text };
+  return previous?.verdict === "lost" ? null : { phase: "Lost", caption: event.text, verdict: "lost" };
+}
+
+function requestBeat({ ts, cmd, result, args = {} }, requests, previous) {
+  const { place = "", accounts = [], verdict, tries, amount } = args;
+  const asked =
+    { transfer: `${accounts[0]} pays ${amount} to ${accounts[1]}`, balance: `the balance of ${accounts[0]}` }[
+      args.op
+    ] ?? cmd;
+  const possible = possibleOf(args);
   const came = withReason(result || "nothing");
   if (tries > 1) came.reason = [came.reason, `${tries} times`].filter(Boolean).join(", ");
-  const caption = {
-    lost: `This costs a mark: the program answered ${came.main}, not ${possible.main}.`,
-    wrong: `The program answered ${came.main}, not ${possible.main}. That may pass, so the judge asks again.`,
-    right: `${capitalized(asked)}: ${came.main}. A correct bank may say that.`,
-  }[verdict] ?? `${capitalized(asked)}: ${came.main}.`;
-  // A request without a place of its own is concurrent, or was asked only for the report.
-  const ownPhase = /command (\d+)/.exec(place)?.[1] ?? (place === AFTERWARDS ? "Afterwards" : null);
-  const isProbe = args.amount === 1 && previous?.place === place && previous.verdict === "wrong" && previous.amount > 1;
-  const remarks = [place, isProbe && "tried again with 1", overlaps > 0 && `overlaps ${overlaps} other${overlaps > 1 ? "s" : ""}`];
+  const caption =
+    {
+      lost: `This costs a mark: the program answered ${came.main}, not ${possible.main}.`,
+      wrong: `The program answered ${came.main}, not ${possible.main}. That may pass, so the judge asks again.`,
+      right: `${capitalized(asked)}: ${came.main}. A correct bank may say that.`,
+    }[verdict] ?? `${capitalized(asked)}: ${came.main}.`;
   return {
-    phase: ownPhase ?? (previous?.phase === "Afterwards" ? "Afterwards" : "Requests"),
-    asked: { main: asked, reason: remarks.filter(Boolean).join(", ") },
+    phase: phaseAt(place, previous),
+    asked: { main: asked, reason: remarksOn(args, ts, requests, previous) },
     caption: args.printed && verdict && verdict !== "right" ? printCaption(args) : caption,
-    place, accounts, amount: args.amount, verdict, possible, came,
+    place,
+    accounts,
+    amount,
+    verdict,
+    possible,
+    came,
   };
+}
+
+function possibleOf({ possible, op }) {
+  if (possible) return withReason(possible);
+  return {
+    main: "–",
+    reason: op === "transfer" || op === "balance" ? "judged together with the other answers" : "not judged",
+  };
+}
+
+/** A request without a place of its own is concurrent, or was asked only for the report. */
+const phaseAt = (place, previous) =>
+  /command (\d+)/.exec(place)?.[1] ??
+  (place === AFTERWARDS || previous?.phase === "Afterwards" ? "Afterwards" : "Requests");
+
+function remarksOn(args, ts, requests, previous) {
+  const { place = "" } = args;
+  const overlaps = requests.filter(
+    (other) => other.args !== args && other.args.sent < ts && args.sent < other.ts,
+  ).length;
+  const isProbe = args.amount === 1 && previous?.place === place && previous.verdict === "wrong" && previous.amount > 1;
+  return [
+    place,
+    isProbe && "tried again with 1",
+    overlaps > 0 && `overlaps ${overlaps} other${overlaps > 1 ? "s" : ""}`,
+  ]
+    .filter(Boolean)
+    .join(", ");
 }
 
 /** The program has exited, or has not carried out a request without which the set cannot go on. */
@@ -91,14 +136,22 @@ function endBeat({ text }, events, previous) {
   const lastError = events.findLast((event) => event.text?.startsWith(STANDARD_ERROR))?.text ?? "";
   const isUnanswered = previous?.came?.main === "late";
   return {
-    phase: "End", caption: `${text}.`, verdict: "lost",
-    ...(isUnanswered && { asked: previous.asked, possible: { main: "any answer" }, came: { main: "nothing", reason: lastError } }),
+    phase: "End",
+    caption: `${text}.`,
+    verdict: "lost",
+    ...(isUnanswered && {
+      asked: previous.asked,
+      possible: { main: "any answer" },
+      came: { main: "nothing", reason: lastError },
+    }),
   };
 }
 
 function printCaption({ accounts, printed, may_print: allowed = {}, verdict }) {
   const id = Object.keys(allowed).find((node) => !allowed[node].includes(Number(printed[node])));
-  const fact = id ? `n${id} printed ${printed[id] ?? "nothing"} for account ${accounts[0]}, not ${either(allowed[id])}.` : "A node is missing.";
+  const fact = id
+    ? `n${id} printed ${printed[id] ?? "nothing"} for account ${accounts[0]}, not ${either(allowed[id])}.`
+    : "A node is missing.";
   return verdict === "lost" ? `This costs a mark: ${fact}` : `${fact} It may lag, so the judge asks again.`;
 }
 
@@ -106,10 +159,21 @@ function sceneOf(state, nodeStates, args, beat) {
   const clusters = Object.values(state.clusters).map(({ id, nodes: ids }) => {
     const nodes = ids.map((node) => nodeOf(node, nodeStates[node], args));
     const hasMajority = 2 * nodes.filter((node) => node.state === "up").length > nodes.length;
-    const accounts = (args.accounts ?? []).flatMap((account, index) => (args.clusters?.[index] === id ? [accountOf(account, index, args, beat)] : []));
-    return { id, nodes, accounts, slots: [], hasCardRow: true, ...(!hasMajority && { note: "no majority", tone: "bad" }) };
+    const accounts = (args.accounts ?? []).flatMap((account, index) =>
+      args.clusters?.[index] === id ? [accountOf(account, index, args, beat)] : [],
+    );
+    return {
+      id,
+      nodes,
+      accounts,
+      slots: [],
+      hasCardRow: true,
+      ...(!hasMajority && { note: "no majority", tone: "bad" }),
+    };
   });
-  const active = clusters.find(({ nodes, accounts }) => accounts.length > 0 || nodes.some(({ id }) => id === beat.node))?.id;
+  const active = clusters.find(
+    ({ nodes, accounts }) => accounts.length > 0 || nodes.some(({ id }) => id === beat.node),
+  )?.id;
   return { clusters, active };
 }
 
@@ -127,12 +191,22 @@ function accountOf(id, index, { op, holds, amount, accounts }, { verdict, came, 
   const values = holds?.[id];
   const isWrong = verdict === "lost" || verdict === "wrong";
   const card = { id, tone: isWrong && op !== "print_balance" ? "bad" : undefined };
-  if (op === "transfer" && came.main === "committed" && !isWrong && accounts[0] !== accounts[1]) {
-    const change = index === 0 ? -amount : amount;
-    return values?.length === 1 ? { id, was: values[0], balance: values[0] + (typeof values[0] === "bigint" ? BigInt(change) : change) } : { id, text: `${index === 0 ? "−" : "+"}${amount}` };
-  }
-  if (op === "balance" && /^-?\d+$/.test(came.main)) {
-    return { ...card, text: isWrong && /^\d+$/.test(possible.main) ? `${came.main} ≠ ${possible.main}` : came.main };
-  }
-  return values ? { ...card, text: values.length > 2 ? `${values[0]} … ${values.at(-1)}` : either(values) } : { ...card, text: "uncertain" };
+  if (op === "transfer" && came.main === "committed" && !isWrong && accounts[0] !== accounts[1])
+    return { id, ...changeOf(values, amount, index === 0) };
+  const isBalance = op === "balance" && /^-?\d+$/.test(came.main);
+  return { ...card, text: isBalance ? answerText(came, possible, isWrong) : holdingText(values) };
+}
+
+function changeOf(values, amount, pays) {
+  if (values?.length !== 1) return { text: `${pays ? "−" : "+"}${amount}` };
+  const change = pays ? -amount : amount;
+  return { was: values[0], balance: values[0] + (typeof values[0] === "bigint" ? BigInt(change) : change) };
+}
+
+const answerText = (came, possible, isWrong) =>
+  isWrong && /^\d+$/.test(possible.main) ? `${came.main} ≠ ${possible.main}` : came.main;
+
+function holdingText(values) {
+  if (!values) return "uncertain";
+  return values.length > 2 ? `${values[0]} … ${values.at(-1)}` : either(values);
 }
