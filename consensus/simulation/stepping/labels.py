@@ -4,23 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from consensus.protocol.codec import decode_batch
-from consensus.protocol.messages import entries, paxos, txn
+from consensus.protocol.messages import paxos, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.types import Ballot
+from consensus.simulation.scene import deeds_of
 
 CARGO_MAX: Final = 2
-_ENTRY_LABELS: Final[dict[type, str]] = {
-    entries.OpenSession: "session",
-    entries.EvictSessions: "session",
-    entries.Abort: "abort",
-    entries.Resolve: "resolve",
-    entries.CrossPrepare: "prepare",
-    entries.PartPrepare: "prepare",
-    entries.Finish: "finish",
-    entries.Audit: "audit",
-}
 _MESSAGE_LABELS: Final = {
     "NewViewNotice": "NEW-VIEW",
     "TxPrepare": "can commit?",
@@ -68,27 +57,10 @@ def of_ballot(ballot: Ballot) -> str:
 
 
 def of_value(value: bytes) -> str:
-    batch = decode_batch(value).entries
-    if not batch:
-        return "no-op"
-    return _of_entry(batch[0]) + (f" +{len(batch) - 1}" if len(batch) > 1 else "")
-
-
-def _of_entry(entry: Message) -> str:
-    match entry:
-        case entries.Transact(items=[item]):
-            return f"pay {sum(change for change in item.legs[1::2] if change > 0)}"
-        case entries.Transact():
-            return f"{len(entry.items)} transfers"
-        case Bulk():
-            return f"bulk of {len(entry.amounts)}"
-        case entries.NewView():
-            return f"n{entry.ballot.node} leads"
-        case entries.Decide():
-            return _either({not row.status for row in entry.rows}, "commit", "abort", "decisions")
-        case entries.PartDecide():
-            return _either({row.commit for row in entry.rows}, "commit", "abort", "decisions")
-    return _ENTRY_LABELS.get(type(entry), "move")
+    """As its cell reads on the stage."""
+    deed, *others = deeds_of(value)
+    words = {"transfer": f"pay {deed.amount:,}", "prepare": "lock"}.get(deed.word, deed.word)
+    return f"{words} and {len(others)} more" if others else words
 
 
 def _either(answers: set[bool], yes: str, no: str, mixed: str) -> str:
@@ -107,11 +79,11 @@ def of_message(message: Message, is_short: bool = False) -> str:
         case paxos.Prepare() | paxos.Promise() if not is_short:
             return f"{kind} {of_ballot(message.ballot)}"
         case paxos.Accept():
-            return f"Accept {message.slot}" + ("" if is_short else f": {of_value(message.value)}")
+            return f"Accept slot {message.slot}"
         case paxos.Accepted():
-            return f"Accepted {message.slot}"
+            return f"Accepted slot {message.slot}"
         case paxos.Commit():
-            return f"Commit {message.watermark}"
+            return f"Chosen to slot {message.watermark}"
         case txn.TxVote():
             return _either({not row.status for row in message.rows}, "vote: yes", "vote: no", "votes")
         case txn.TxDecision():

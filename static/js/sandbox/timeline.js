@@ -21,7 +21,7 @@ const NODE_DEEDS = {
   wait: "10 s at",
 };
 
-export function deedOf({ move, scene }) {
+function deedOf({ move, scene }) {
   const [verb, first, second] = move.split(" ");
   if (["pay", "read", "peek"].includes(verb))
     return `${verb === "pay" ? "send" : "read"} ${scene.requests?.at(-1)?.tx ?? ""}`.trim();

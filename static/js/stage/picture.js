@@ -10,7 +10,7 @@ import { markOf, patch } from "./patch.js";
 import { Tip } from "./tip.js";
 import { pointOn } from "./ways.js";
 
-export const ARRIVE_MS = 380;
+const ARRIVE_MS = 380;
 const LEAVE_MS = 520;
 const TRIP_POINTS = 8;
 const DIRECTIONS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
