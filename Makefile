@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test controls deep sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution docs screenshots requirements clean
+.PHONY: help setup run start stop status lint check test controls deep sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution playground docs screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -52,6 +52,9 @@ stop: $(RUN) ## Stop the background bank
 
 status: $(RUN) ## Show what runs in the background
 	@exec $(PY) scripts/background.py status "$(DATA)"
+
+playground: $(RUN) $(NODE) ## Learn and the sandbox as static files, in dist/playground: ARGS="--stories mine.txt"
+	@exec $(PY) -m playground.build $(ARGS)
 
 # --- check ------------------------------------------------------------------
 
@@ -133,5 +136,5 @@ requirements: $(DEV) ## Compile requirements*.txt from pyproject.toml
 	@exec $(PY) scripts/requirements.py compile
 
 clean: ## Remove what was built and installed here; banks (var/) stay
-	rm -rf .venv node_modules staticfiles .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
+	rm -rf .venv node_modules dist staticfiles .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
 	find bankweb consensus scripts tests -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -31,7 +31,7 @@ step "import rules" "$bin/lint-imports" --no-logo
 step "requirements are up to date" "$bin/python" scripts/requirements.py check
 step "documentation" "$bin/python" scripts/check_docs.py
 if [ -n "$(find templates -name '*.html' -print -quit 2>/dev/null)" ]; then
-  step "templates" "$bin/djlint" --quiet --check --lint templates
+  step "templates" "$bin/djlint" --quiet --check --lint templates playground/templates
 fi
 if [ -f package.json ]; then
   step "static" npm run --silent lint

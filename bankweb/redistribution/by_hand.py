@@ -62,6 +62,12 @@ async def page(request: HttpRequest) -> HttpResponse:
     return render(request, "by_hand.html", context, status=422 if problem else 200)
 
 
+async def example() -> dict[str, Any]:
+    """The page's context for the built-in example, without its forms."""
+    lesson = await _lesson(EXAMPLE)
+    return {"lesson": lesson, "moves": _moves(lesson)}
+
+
 async def _lesson(query: QueryDict | dict[str, str]) -> dict[str, Any]:
     """What ``static/js/partitioner/passes.js`` plays."""
     async with _stepping:

@@ -13,6 +13,7 @@ class ByHand {
     this.lesson = JSON.parse(find("#hand-lesson").textContent);
     /** While it is the visitor's turn: where they started, and what they moved. */
     this.own = null;
+    this.turnEnds = "Let FM go on";
     Object.assign(this, play(root, beatsOf(this.lesson), { account: (id) => this.wasDragged || this.move(Number(id)) }));
     this.picture.svg.addEventListener("pointerdown", (event) => this.#drag(event));
     addEventListener("popstate", () => location.search !== this.search && location.reload());
@@ -37,7 +38,7 @@ class ByHand {
     this.own = own;
     const beats = own ? ownBeats(this.lesson, own.start, own.moved) : beatsOf(this.lesson);
     this.player.open(beats, { index: own?.moved.length ?? 0, plays: false });
-    text(find("[data-do=turn]"), own ? "Let FM go on" : "Try it yourself");
+    text(find("[data-do=turn]"), own ? this.turnEnds : "Try it yourself");
   }
 
   move(account) {
@@ -117,4 +118,5 @@ class ByHand {
 export function start({ actions }) {
   const page = new ByHand(find("#stage"));
   Object.assign(actions, { turn: () => page.turn(), save: () => page.save(), next: () => page.player.step(1) });
+  return page;
 }

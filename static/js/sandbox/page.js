@@ -80,9 +80,9 @@ export class SandboxPage {
   }
 
   #begin(branches, shown, isTold) {
-    const { link, story, sandbox } = this;
+    const { link, sandbox } = this;
     const own = isTold ? branches[0] : shown;
-    const isStory = Boolean(story) || Object.keys({ ...link.captions, ...link.questions }).length > 0;
+    const isStory = Boolean(this.listed) || Object.keys({ ...link.captions, ...link.questions }).length > 0;
     for (const branch of branches) branch.seen = branch === shown || (isStory && branch === own) ? 0 : Infinity;
     own.isGiven = isStory;
     this.telling.begin(...this.#wordsFor(own));
@@ -133,11 +133,17 @@ export class SandboxPage {
     if (story?.scenario) parts.real.href = story.scenario;
   }
 
+  /** The story as the shelf has it. A playground also lists a teacher's stories, whose links hold all of them. */
+  get listed() {
+    const { story, title } = this.link;
+    return this.shelf.stories.find((each) => (each.link ? each.title === title : each.name === story));
+  }
+
   #onBeat() {
-    const { sandbox, parts, story, puzzle, link } = this;
+    const { sandbox, parts, listed, puzzle, link } = this;
     const { beat, player, branches } = sandbox;
     const isOver = player.index === player.beats.length - 1 && beat.end;
-    if (link.story && isOver && branches.current.isGiven) noteSeen(story.name);
+    if (listed && isOver && branches.current.isGiven) noteSeen(listed.name);
     if (puzzle && beat.end === "broken") noteSeen(puzzle.name);
     text(find("[data-live=note]"), beat.state ? `state ${beat.state}` : `simulated time, ${count(beat.ms)} ms`);
     show(parts.others, Boolean(beat.offers?.others));
@@ -154,12 +160,11 @@ export class SandboxPage {
   #leadOn({ end, next }, isOver) {
     const {
       shelf: { stories, puzzles, board },
-      story,
+      listed,
       puzzle,
-      link,
       sandbox,
     } = this;
-    const go = (fields) => () => location.assign(`${this.root.dataset.address}${linkText(fields)}`);
+    const go = (fields, link) => () => location.assign(`${this.root.dataset.address}${link ?? linkText(fields)}`);
     if (next) {
       sandbox.point(next);
       return ["Make that move", () => sandbox.make(next)];
@@ -168,8 +173,8 @@ export class SandboxPage {
       return ["With the rule", go({ rule: puzzle.name, kept: "1", moves: movesOf(sandbox.path, true) })];
     if (end === "kept")
       return ["Next puzzle", go({ rule: puzzles[(puzzles.indexOf(puzzle) + 1) % puzzles.length].name })];
-    const following = link.story && stories[stories.indexOf(story) + 1];
-    return following && isOver ? ["Next story", go({ story: following.name })] : [];
+    const following = listed && stories[stories.indexOf(listed) + 1];
+    return following && isOver ? ["Next story", go({ story: following.name }, following.link)] : [];
   }
 
   #offerLead(words, action) {
@@ -254,6 +259,11 @@ function lastBeatOf(moves, { beats }) {
 }
 
 async function copyLink() {
-  await navigator.clipboard.writeText(location.href);
-  toast("The link to this beat is in the clipboard.", "good");
+  try {
+    await navigator.clipboard.writeText(location.href);
+    toast("The link to this beat is in the clipboard.", "good");
+  } catch {
+    // Plain HTTP has no clipboard, and neither has a frame of another site.
+    prompt("The link to this beat:", location.href);
+  }
 }

@@ -1,0 +1,145 @@
+"""Write the playground: Learn, the sandbox, the map and the partitioner by hand, as static files."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import gzip
+import json
+import os
+import shutil
+import sys
+from collections import Counter
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from hashlib import sha256
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+from bankweb.light_command import load_site_without_data
+from consensus.simulation.sandbox.play import play_json
+from playground import pages, runtime
+from playground.record import RECORDING
+from playground.shelf import card_requests, opening_requests, own_stories
+from playground.tools import ROOT, BuildError, node
+
+STAMP: Final = "playground.txt"
+"""A folder that has this file may be replaced."""
+UNUSED: Final = ("plotly", "uplot", "htmx.org", "vendor.json")
+
+
+def build(out: Path, stories: Iterable[Path] = (), source: str = "") -> None:
+    """``out`` is replaced only once the new folder is whole."""
+    if out.exists() and any(out.iterdir()) and not (out / STAMP).exists():
+        raise BuildError(f"{out} holds other files than a playground. Choose an empty folder.")
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
+    load_site_without_data()
+    shelf = _shelf(stories)
+    out.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(dir=out.parent, prefix=".playground-") as scratch:
+        folder = Path(scratch, "new")
+        _write(folder, shelf, source)
+        if out.exists():
+            out.rename(Path(scratch, "old"))
+        folder.rename(out)
+
+
+def _shelf(files: Iterable[Path]) -> dict[str, Any]:
+    from bankweb.lab.shelf import shelf  # needs Django's apps
+
+    listed = shelf()
+    built_in = [story | {"scenario": ""} for story in listed["stories"]]
+    stories = built_in + [story for file in files for story in own_stories(file)]
+    for field in ("title", "name"):
+        ((value, count),) = Counter(story[field] for story in stories).most_common(1)
+        if count > 1:
+            raise BuildError(f"Two stories have the {field} “{value}”.")
+    return listed | {"stories": stories}
+
+
+def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
+    from bankweb.redistribution import by_hand  # needs Django's apps
+
+    engine = folder / "engine"
+    engine.mkdir(parents=True)
+    with ThreadPoolExecutor() as pool:
+        packing = pool.submit(runtime.write_engine, engine)
+        shutil.copytree(ROOT / "static", folder / "static", ignore=shutil.ignore_patterns(*UNUSED))
+        shutil.copy(ROOT / "playground" / "playground.css", folder / "static" / "css")
+        shutil.copy(ROOT / "LICENSE", folder)
+        (folder / STAMP).write_text(
+            "Written by make playground, which replaces this folder.\n", encoding="utf-8"
+        )
+        contexts: dict[str, dict[str, Any]] = {
+            "lab": {"shelf": shelf},
+            "step": {"shelf": shelf, "mode": "sandbox"},
+            "shards": {"tale": json.loads(gzip.decompress(RECORDING.read_bytes()))},
+            "by-hand": asyncio.run(by_hand.example()),
+        }
+        prepared = {
+            "lab": _prepare(folder, card_requests(shelf)),
+            "step": _prepare(folder, opening_requests(shelf)),
+        }
+        packing.result()
+    # Named by their content, because a cache must not mix the files of two builds.
+    files = [*sorted(engine.iterdir()), ROOT / "playground" / "js" / "worker.js"]
+    engine = engine.rename(folder / f"engine-{_digest(b''.join(file.read_bytes() for file in files))}")
+    size = sum(file.stat().st_size for file in engine.glob("*.packed"))
+    rendered = {}
+    for page in pages.PAGES:
+        loading = {"root": pages.root_from(page), "worker": f"{engine.name}/worker.js", "bytes": size}
+        context = {"source": source, "loading": loading | {"prepared": prepared.get(page.name)}}
+        rendered[page] = pages.render(page, contexts[page.name] | context)
+    entries = sorted({module for html in rendered.values() for module in pages.modules_in(html)})
+    bundles = node("bundle", {"folder": str(folder), "entries": entries, "engine": str(engine)})
+    for page, html in rendered.items():
+        (folder / page.path).mkdir(parents=True, exist_ok=True)
+        html = pages.relocated(page, pages.with_bundles(html, bundles), folder)
+        (folder / page.path / "index.html").write_text(html, encoding="utf-8")
+
+
+def _prepare(folder: Path, requests: Iterable[dict[str, Any]]) -> list[tuple[dict[str, Any], str]]:
+    """Write the engine's answers. Returns each request with the file of its answer."""
+    (folder / "beats").mkdir(exist_ok=True)
+    prepared = []
+    for request in requests:
+        answer = play_json(json.dumps(request))
+        file = f"beats/{_digest(answer)}.json"
+        (folder / file).write_bytes(answer)
+        prepared.append((request, file))
+    return prepared
+
+
+def _digest(content: bytes) -> str:
+    return sha256(content).hexdigest()[:12]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="make playground", description=__doc__)
+    parser.add_argument(
+        "--stories",
+        type=Path,
+        nargs="+",
+        action="extend",
+        default=[],
+        metavar="FILE",
+        help="add your stories to the shelf: a link on each line, or YAML like stories.yaml",
+    )
+    parser.add_argument("--source", default="", metavar="URL", help="where visitors can get the real bank")
+    parser.add_argument("--out", type=Path, default=ROOT / "dist" / "playground", metavar="FOLDER")
+    options = parser.parse_args()
+    if options.source and not options.source.startswith(("https://", "http://")):
+        parser.error("--source must begin with https:// or http://")
+    out = options.out.resolve()
+    try:
+        build(out, options.stories, options.source)
+    except (BuildError, OSError) as error:
+        print(f"playground: {error}", file=sys.stderr)
+        return 1
+    print(f"The playground is in {out}. To try it: python3 -m http.server --directory {out}")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,94 @@
+/**
+ * Takes the place of static/js/sandbox/engine.js. What a page opens with was answered by the build; all else goes to
+ * the same Python function in a worker, which loads while the story plays.
+ */
+
+import { attribute, find, show, text } from "bank/base/dom.js";
+import { jsonOf, parseJson } from "bank/base/json.js";
+
+/** A story that plays has the network and the processor to itself for so long, unless the visitor acts. */
+const HEAD_START_MS = 2_000;
+
+const keyOf = (request) =>
+  JSON.stringify(
+    Object.entries(request)
+      .filter(([, value]) => value !== undefined && value !== false && value !== "")
+      .sort(),
+  );
+
+class PythonWorker {
+  /** @param {number} bytes of all that it downloads */
+  constructor(address, bytes) {
+    Object.assign(this, { address, bytes, status: find("[data-loading]") });
+    /** The requests without an answer, in the order in which the worker gives them. */
+    this.waiting = [];
+  }
+
+  start() {
+    if (this.worker) return;
+    if (!globalThis.WebAssembly) return this.#fail("this browser has no WebAssembly, so stories only play");
+    this.worker = new Worker(this.address, { type: "module" });
+    this.worker.addEventListener("message", ({ data }) => this.#onMessage(data));
+    this.worker.addEventListener("error", ({ message }) =>
+      this.#fail(`the engine did not load${message ? `: ${message}` : ""}`),
+    );
+    this.#showProgress(0);
+  }
+
+  ask(request) {
+    return new Promise((resolve, reject) => {
+      this.waiting.push({ resolve, reject });
+      this.start();
+      this.worker?.postMessage(JSON.stringify(request));
+      if (this.status.dataset.loading === "loading") this.#showProgress();
+    });
+  }
+
+  #onMessage({ loaded, isReady, failure, answer, error }) {
+    if (loaded) this.#showProgress(loaded / this.bytes);
+    else if (isReady) this.#show("ready", "");
+    else if (failure) this.#fail(`the engine did not load: ${failure}`);
+    else if (error) this.waiting.shift().reject(new Error(error));
+    else this.waiting.shift().resolve(parseJson(answer));
+  }
+
+  #showProgress(share = this.share) {
+    this.share = share;
+    find("progress", this.status).value = share;
+    const words = share < 1 ? `Loading the engine, ${(this.bytes / 1e6).toFixed(1)} MB` : "Starting the engine";
+    this.#show("loading", words);
+  }
+
+  /** The next request starts another worker. */
+  #fail(reason) {
+    this.worker?.terminate();
+    this.worker = null;
+    for (const { reject } of this.waiting.splice(0)) reject(new Error(`${reason}.`));
+    this.#show("failed", globalThis.WebAssembly ? "No engine. A move tries again." : "No WebAssembly: watch only");
+  }
+
+  #show(state, words) {
+    attribute(this.status, "data-loading", state);
+    attribute(this.status, "data-awaited", this.waiting.length > 0 && "");
+    text(find("span", this.status), words);
+    show(this.status, state !== "ready");
+  }
+}
+
+export function engineAt() {
+  const { root, worker, bytes, prepared } = JSON.parse(find("#engine").textContent);
+  const files = new Map(prepared.map(([request, file]) => [keyOf(request), root + file]));
+  const python = new PythonWorker(root + worker, bytes);
+  const stage = find("#stage");
+  const load = () => python.status.dataset.loading || python.start();
+  for (const type of ["pointerdown", "keydown"]) stage?.addEventListener(type, load);
+  return async (request) => {
+    const file = files.get(keyOf(request));
+    if (!file) return python.ask(request);
+    const response = await fetch(file);
+    if (!response.ok) throw new Error(`the server answered ${response.status}`);
+    const answer = await jsonOf(response);
+    if (stage) setTimeout(() => setTimeout(load, stage.hasAttribute("data-playing") ? HEAD_START_MS : 0));
+    return answer;
+  };
+}

@@ -1,0 +1,70 @@
+"""Renders the site's templates, and makes their addresses relative to the page."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from django.template import Context, Engine
+from django.template.backends.django import get_installed_libraries
+
+from playground.tools import ROOT, BuildError
+
+
+class Page(NamedTuple):
+    """``path`` is the same as on the site, where the site has the page. ``mark`` says what is shown."""
+
+    name: str
+    path: str
+    words: str
+    mark: str
+
+
+PAGES: Final = (
+    Page("lab", "", "Learn", "SIMULATED"),
+    Page("step", "lab/step/", "Sandbox", "SANDBOX"),
+    Page("shards", "shards/", "Map", "RECORDED"),
+    Page("by-hand", "shards/by-hand/", "Partitioner", "SIMULATED"),
+)
+_MODULE: Final = re.compile(r'<script type="module" src="/([^"]+)"></script>')
+_ADDRESS: Final = re.compile(r'\b(href|src|action|data-icons|data-address)="/([^"#]*)')
+_IMPORT_MAP: Final = re.compile(r'<script type="importmap".*?</script>', re.DOTALL)
+
+
+def render(page: Page, context: dict[str, Any]) -> str:
+    """A template of ``playground/templates`` extends the site's of the same name."""
+    folders = [ROOT / "playground" / "templates", ROOT / "templates"]
+    engine = Engine(dirs=folders, libraries=get_installed_libraries())
+    template = engine.get_template(f"{page.name.replace('-', '_')}.html")
+    return str(template.render(Context({"page": page.name, "here": page, "pages": PAGES, **context})))
+
+
+def modules_in(html: str) -> list[str]:
+    """The paths of the page's scripts in the checkout."""
+    return _MODULE.findall(html)
+
+
+def with_bundles(html: str, bundles: dict[str, list[str]]) -> str:
+    def scripts(module: re.Match[str]) -> str:
+        entry, *imported = bundles[module[1]]
+        hints = "".join(f'<link rel="modulepreload" href="/{file}">' for file in imported)
+        return f'{hints}<script type="module" src="/{entry}"></script>'
+
+    return _MODULE.sub(scripts, _IMPORT_MAP.sub("", html))
+
+
+def root_from(page: Page) -> str:
+    return "../" * page.path.count("/") or "./"
+
+
+def relocated(page: Page, html: str, folder: Path) -> str:
+    """Refuses an address that leads to nothing in ``folder``."""
+
+    def relative(address: re.Match[str]) -> str:
+        attribute, path = address[1], "" if address[2] == "lab/" else address[2]  # Learn is the first page
+        if all(path != other.path for other in PAGES) and not (folder / path).is_file():
+            raise BuildError(f"The page {page.words} refers to /{path}, which the playground does not have.")
+        return f'{attribute}="{root_from(page)}{path}'
+
+    return _ADDRESS.sub(relative, html)

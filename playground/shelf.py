@@ -1,0 +1,95 @@
+"""A teacher's own stories, and the requests with which the pages open."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+import yaml
+from django.utils.text import slugify
+
+from consensus.simulation.sandbox.play import Request, play
+from consensus.simulation.sandbox.stories import Story
+from consensus.text_files import strict_yaml
+from playground.tools import BuildError, node
+
+EMPTY_BANK: Final = Request().bank
+_LINKED: Final = ("bank", "title", "about", "moves", "captions", "questions")
+
+
+def own_stories(file: Path) -> list[dict[str, Any]]:
+    """The stories of a file like ``stories.yaml``, or of one with a link on each line.
+
+    Each gets a ``link`` that holds all of it, so that it also opens where it is not on the shelf.
+    """
+    try:
+        text = file.read_text(encoding="utf-8-sig")
+        is_yaml = file.suffix.lower() in (".yaml", ".yml")
+        stories = msgspec.convert(strict_yaml.load(text)[0] if is_yaml else _of_links(text), list[Story])
+        if not stories:
+            raise ValueError("it has no story")
+        listed = msgspec.to_builtins(stories, str_keys=True)
+        fields = [{name: story[name] for name in _LINKED} for story in listed]
+        links = node("links", fields)
+        for story, written, read in zip(stories, fields, node("links", links), strict=True):
+            _check(story)
+            if lost := [name for name in _LINKED if written[name] and written[name] != read.get(name)]:
+                raise ValueError(f"“{story.title}”: a link cannot hold its {lost[0]} unchanged")
+    except OSError as error:
+        raise BuildError(f"{file}: {error.strerror}") from None
+    except (ValueError, yaml.YAMLError) as error:
+        raise BuildError(f"{file}: {error}") from None
+    return [story | {"link": link, "scenario": ""} for story, link in zip(listed, links, strict=True)]
+
+
+def _of_links(text: str) -> list[dict[str, Any]]:
+    """The beat at which a link was copied becomes its card."""
+    lines = {number: line.strip() for number, line in enumerate(text.splitlines(), 1) if line.strip()}
+    stories = []
+    links = node("links", [line.partition("#")[2] for line in lines.values()])
+    for number, link in zip(lines, links, strict=True):
+        if not link.get("title") or "rule" in link or "story" in link:
+            raise ValueError(f"line {number} is no link to a story of your own with a title")
+        stories.append(
+            {
+                "name": f"own-{slugify(link['title'], allow_unicode=True)}",
+                "title": link["title"],
+                "about": link.get("about", ""),
+                "bank": link.get("bank", EMPTY_BANK),
+                "moves": link.get("told", link.get("moves", [])),
+                "card": 0 if "told" in link else link.get("at", 0),
+                "captions": {int(beat): words for beat, words in link["captions"].items()},
+                "questions": {int(beat): question for beat, question in link["questions"].items()},
+            }
+        )
+    return stories
+
+
+def _check(story: Story) -> None:
+    answer = play(Request(story.bank, tuple(story.moves)))
+    beyond = [
+        beat for beat in (story.card, *story.captions, *story.questions) if not 0 <= beat < len(answer.beats)
+    ]
+    if not story.title.strip() or story.name != slugify(story.name, allow_unicode=True) or not story.name:
+        raise ValueError(f"“{story.name}”: a story needs a title, and a name such as my-story")
+    if answer.refused:
+        raise ValueError(f"“{story.title}”: {answer.refused}")
+    if beyond:
+        raise ValueError(
+            f"“{story.title}” has the beats 0 to {len(answer.beats) - 1}, but no beat {beyond[0]}"
+        )
+
+
+def card_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    for story in shelf["stories"]:
+        yield {"bank": story["bank"], "moves": story["moves"], "first": story["card"], "last": story["card"]}
+
+
+def opening_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    yield {"bank": EMPTY_BANK, "moves": []}
+    for story in shelf["stories"]:
+        yield {"bank": story["bank"], "moves": story["moves"]}
+    for puzzle in shelf["puzzles"]:
+        yield {"bank": puzzle["bank"], "moves": puzzle["moves"], "rule": puzzle["name"]}

@@ -1,0 +1,43 @@
+"""Runs in Pyodide during the build, and packs the modules that the engine needs, compiled.
+
+A browser would otherwise download the whole standard library, and compile all that it imports at every visit.
+``/out`` is the engine's folder.
+"""
+
+from __future__ import annotations
+
+import marshal
+import sys
+from importlib.util import MAGIC_NUMBER, cache_from_source
+from pathlib import Path
+from zipfile import ZipFile, ZipInfo
+
+from consensus.simulation.sandbox.play import play_json
+
+UNCHECKED_HEADER = MAGIC_NUMBER + b"\1" + bytes(11)
+"""With this, Python takes compiled code without comparing it with its source (PEP 552)."""
+
+
+def compiled(source: bytes, name: str) -> bytes:
+    return UNCHECKED_HEADER + marshal.dumps(compile(source, name, "exec", dont_inherit=True))
+
+
+def main() -> None:
+    play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
+    loaded = {getattr(module, "__file__", None) or "" for module in sys.modules.values()} - {__file__}
+    library = next(path for path in sys.path if path.endswith(".zip"))
+    with (
+        ZipFile(library) as whole_library,
+        ZipFile("/out/library.zip", "w") as needed_library,
+        ZipFile("/out/packages.zip", "w") as packages,
+    ):
+        for path in sorted(loaded):
+            root = next((root for root in sys.path if root and path.startswith(f"{root}/")), "")
+            name = path.removeprefix(f"{root}/")
+            if root == library:
+                needed_library.writestr(ZipInfo(f"{name}c"), compiled(whole_library.read(name), name))
+            elif root and name.endswith(".py"):
+                packages.writestr(ZipInfo(cache_from_source(name)), compiled(Path(path).read_bytes(), name))
+                packages.writestr(ZipInfo(name), "")  # consensus.renamed needs the file, but not its text
+            elif root:
+                packages.writestr(ZipInfo(name), Path(path).read_bytes())

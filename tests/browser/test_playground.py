@@ -1,0 +1,143 @@
+"""The playground, built once and served below a path by the standard library's web server."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import random
+import subprocess
+import sys
+import threading
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import urlencode
+
+import pytest
+from playwright.sync_api import expect
+
+from consensus.simulation.sandbox.play import play_json
+from consensus.simulation.sandbox.stories import puzzles, stories
+from consensus.simulation.stepping.rules import SOLUTIONS
+from tests.browser.stage import play_to_the_end, settled
+from tests.simulation.sandbox_moves import BANKS, random_moves
+
+ROOT = Path(__file__).parents[2]
+PATH = "course/week-3/"
+ENGINE_MS = 90_000
+FIRST_STORY_BYTES_MAX = 400_000
+HOSTILE = '</script><img src="http://localhost:9/x" onerror="alert(1)">'
+OWN_LINK = "#" + urlencode({"bank": "1x1", "title": HOSTILE, "moves": "pay 1 1-2 5", "say": f"0:{HOSTILE}"})
+ASK_WORKER_JS = """(requests) => new Promise((resolve, reject) => {
+  const { root, worker } = JSON.parse(document.querySelector("#engine").textContent);
+  const python = new Worker(root + worker, { type: "module" });
+  const answers = [];
+  python.onerror = ({ message }) => reject(new Error(message));
+  python.onmessage = ({ data: { answer, failure, error } }) => {
+    if (failure || error) reject(new Error(failure || error));
+    if (answer && answers.push(answer) === requests.length) resolve(answers);
+  };
+  for (const request of requests) python.postMessage(request);
+})"""
+
+
+@pytest.fixture(scope="session")
+def served(tmp_path_factory):
+    """The server's folder. The processes of one run share it."""
+    base = tmp_path_factory.getbasetemp()
+    folder = (base.parent if "PYTEST_XDIST_WORKER" in os.environ else base) / "playground"
+    folder.mkdir(exist_ok=True)
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (folder / PATH).exists():
+            (folder / "mine.txt").write_text(f"http://127.0.0.1:8000/lab/step/{OWN_LINK}\n")
+            options = ["--out", folder / PATH, "--stories", folder / "mine.txt"]
+            subprocess.run([sys.executable, "-m", "playground.build", *options], cwd=ROOT, check=True)
+    return folder
+
+
+@pytest.fixture
+def page(browser, served):
+    server = ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=served))
+    threading.Thread(target=server.serve_forever).start()
+    base_url = f"http://127.0.0.1:{server.server_port}/{PATH}"
+    with server, browser.new_context(base_url=base_url, reduced_motion="reduce") as context:
+        yield context.new_page()
+        server.shutdown()
+
+
+@pytest.mark.timeout(300)
+def test_the_browsers_engine_answers_exactly_as_native_python(page):
+    requests = [{"bank": story.bank, "moves": story.moves} for story in stories()]
+    for seed in range(50):
+        bank = BANKS[seed % len(BANKS)]
+        requests.append({"bank": bank, "moves": random_moves(bank, random.Random(seed))})
+    for puzzle in puzzles():
+        moves = [*puzzle.moves, *SOLUTIONS[puzzle.name]]
+        requests.append({"bank": puzzle.bank, "rule": puzzle.name, "moves": moves, "ahead": 0})
+    requests += [requests[-1] | {"kept": True}, requests[-1] | {"hint": True}, {"moves": ["kill 99"]}]
+    texts = [json.dumps(request) for request in requests]
+    page.goto(".")
+    answers = page.evaluate(ASK_WORKER_JS, texts)
+    assert [
+        text for text, answer in zip(texts, answers, strict=True) if answer.encode() != play_json(text)
+    ] == []
+    assert sum(len(json.loads(answer)["beats"]) for answer in answers) > 1_000
+
+
+@pytest.mark.timeout(300)
+def test_every_page_works_and_no_request_leaves_the_folder(page, served):
+    requested, problems = [], []
+    page.context.on("request", lambda request: requested.append(request.url))
+    page.context.on("response", lambda response: response.status >= 400 and problems.append(response.url))
+    page.on("console", lambda message: message.type in ("error", "warning") and problems.append(message.text))
+    page.on("pageerror", lambda error: problems.append(error))
+    page.goto(".")
+    base = page.url
+    expect(page.locator("[data-story] svg")).to_have_count(len(stories()) + 1)
+    page.locator("[data-story]").first.click()
+    settled(page)
+    page.keyboard.press(".")
+    expect(page.locator("[data-message]").first).to_be_visible()
+    files = [served / PATH / url.removeprefix(base) for url in set(requested) if "/engine-" not in url]
+    sizes = [(file / "index.html" if file.is_dir() else file).stat().st_size for file in files]
+    assert sum(sizes) < FIRST_STORY_BYTES_MAX
+
+    page.keyboard.press(",")
+    page.locator("[data-node='1']").click()
+    page.get_by_role("menuitem", name="Kill").click()
+    expect(page.locator("[data-node='1'][data-state=down]")).to_be_visible(timeout=ENGINE_MS)
+    settled(page)
+    play_to_the_end(page)
+    expect(page.locator("[data-lead]:not([data-node='1'])")).to_be_visible()
+    page.get_by_role("button", name="Save as slides").click()
+    with page.expect_download():
+        page.get_by_role("button", name="Web page").click()
+
+    # From here on without WebAssembly.
+    page.add_init_script("delete globalThis.WebAssembly")
+    page.goto(".")
+    page.locator("[data-story]").last.click()
+    settled(page)
+    expect(page.get_by_role("heading", level=1)).to_have_text(HOSTILE)
+    play_to_the_end(page)
+    expect(page.locator("[data-outcome-shown=committed]")).to_be_visible()
+    page.locator("[data-node='1']").click()
+    page.get_by_role("menuitem", name="Kill").click()
+    expect(page.locator("[data-toast]")).to_contain_text("no WebAssembly")
+    page.get_by_role("link", name="Learn").click()
+    expect(page.locator("[data-story]").last).to_have_attribute("data-seen", "")
+
+    page.get_by_role("link", name="Map").click()
+    page.get_by_role("button", name="Result").click()
+    expect(page.locator("[data-caption]")).to_contain_text("% across clusters")
+    page.get_by_role("link", name="Partitioner").click()
+    page.get_by_role("button", name="Result").click()
+    expect(page.locator("[data-caption]")).to_contain_text("With coarsening it reached")
+    page.get_by_role("button", name="Try it yourself").click()
+    expect(page.get_by_role("button", name="Back to FM’s moves")).to_be_visible()
+
+    assert any(url.endswith(".wasm.packed") for url in requested), "the worker's requests are seen too"
+    assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
+    assert problems == []
