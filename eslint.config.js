@@ -30,8 +30,7 @@ export default [
     },
   },
   {
-    files: ["static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{learn,step}.js", "static/js/panels/replay.js"],
-    ignores: ["static/js/stage/{address,awaited,beats,episodes,judged,subject,world}.js"],
+    files: ["static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{cluster,judgedrun,learn,step}.js", "static/js/panels/{drawings,recordedviews,replay,stageviews,views}.js"],
     rules: { complexity: ["error", 14] },
   },
   ...roomRules,
