@@ -7,7 +7,9 @@ import { clustersOf } from "../stage/scene.js";
 import { worldOf } from "../stage/world.js";
 
 /** The room above a drawing, for the form and for a replay's buttons. */
-const BAND = 62;
+const BAND = 66;
+/** On a phone, those buttons are below the sentence. */
+const PHONE_WIDTH = 700;
 
 const pickerOf = (picks) => (kind, id, title) =>
   picks.has(kind) ? { "data-pick": kind, "data-id": id, role: "button", title } : { title };
@@ -19,7 +21,7 @@ function recordedSlots(_, nodes) {
 }
 
 export function drawingsOf({ store, player }) {
-  const topOf = (scene) => (scene.hasBand || player.isOpen ? BAND : 0);
+  const topOf = (scene, width) => ((player.isOpen ? width >= PHONE_WIDTH : scene.hasBand) ? BAND : 0);
   const messages = (scene, width, height, { opened, picks }) => {
     const exchange = player.isOpen
       ? exchangeOfBeats(player.beats, player.index)
@@ -27,7 +29,7 @@ export function drawingsOf({ store, player }) {
     const room = {
       width,
       height,
-      top: topOf(scene),
+      top: topOf(scene, width),
       hasClient: player.beats.some((beat) => beat.scene.requests?.length > 0),
       opens: !player.isOpen,
     };
@@ -35,7 +37,7 @@ export function drawingsOf({ store, player }) {
   };
   const log = (scene, width, height, { opened, picks }) => {
     const clusters = player.isOpen ? scene.clusters : clustersOf(store.view, worldOf(store.view), recordedSlots);
-    return longLogOf({ ...scene, clusters }, { top: topOf(scene), width, height, opened }, pickerOf(picks));
+    return longLogOf({ ...scene, clusters }, { top: topOf(scene, width), width, height, opened }, pickerOf(picks));
   };
   return { messages, log };
 }

@@ -29,7 +29,16 @@ export function exchangeOfBeats(beats, index) {
     for (const message of scene.messages ?? []) {
       // A message that shared another's pill left with it.
       const start = (arrows.get(message.id) ?? flying.find((arrow) => message.isOld && isAlike(arrow, message)))?.start;
-      arrows.set(message.id, { ...message, isOld: false, start: start ?? column, end: column + 1, isFlying: true });
+      // The cells on the lanes say which slot it is.
+      const label = message.type?.startsWith("accept") ? message.short : message.label;
+      arrows.set(message.id, {
+        ...message,
+        label,
+        isOld: false,
+        start: start ?? column,
+        end: column + 1,
+        isFlying: true,
+      });
     }
   }
   const columns = past.map(({ scene, phase, ms, caption }, column) => ({

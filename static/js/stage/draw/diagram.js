@@ -29,7 +29,7 @@ export function diagramOf(exchange, room, pick) {
   const { first, x } = layOutColumns(exchange, left, right);
   const grid = { lanes, first, left, right, x };
   const shown = arrows
-    .filter(({ from, to, start }) => start >= first && lanes.has(from) && lanes.has(to))
+    .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .map((arrow) => ({ ...arrow, way: wayOf(arrow, grid) }));
   return [
     ...bands.map((band) => bandOf(band, room, pick)),
@@ -188,13 +188,17 @@ function changeOf(id, columns, column, place) {
   );
 }
 
-function wayOf({ from, to, start, end }, { lanes, x }) {
+/** An arrow that left before the first column comes in from the edge. */
+function wayOf({ from, to, start, end }, { lanes, left, x }) {
   const [a, b] = [
     { x: x(start), y: lanes.get(from).y },
     { x: x(end), y: lanes.get(to).y },
   ];
   const rim = Math.min(0.2, RIM / Math.abs(b.y - a.y));
-  return [rim, 1 / 3, 2 / 3, 1 - rim].map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
+  const [head, tail] = [1 - rim, Math.min(0.9 - rim, Math.max(rim, (left - 16 - a.x) / (b.x - a.x)))];
+  return [0, 1, 2, 3]
+    .map((third) => tail + ((head - tail) * third) / 3)
+    .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
 }
 
 function arrowsOf(arrows, { lanes, left, right }, pick) {
