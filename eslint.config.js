@@ -17,7 +17,7 @@ const roomRules = FLOORS.flatMap((floor, level) =>
 export default [
   js.configs.recommended,
   {
-    files: ["static/js/**/*.js"],
+    files: ["static/js/**/*.js", "playground/js/*.js"],
     languageOptions: { ecmaVersion: 2024, sourceType: "module", globals: globals.browser },
     rules: {
       eqeqeq: "error",
@@ -30,9 +30,9 @@ export default [
     },
   },
   {
-    files: ["static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{cluster,judgedrun,learn,step}.js", "static/js/panels/{drawings,recordedviews,replay,stageviews,views}.js"],
+    files: ["playground/js/*.js", "static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{cluster,judgedrun,learn,step}.js", "static/js/panels/{drawings,recordedviews,replay,stageviews,views}.js"],
     rules: { complexity: ["error", 14] },
   },
   ...roomRules,
-  { files: ["tests/web/**/*.mjs"], languageOptions: { ecmaVersion: 2024, globals: globals.node } },
+  { files: ["tests/web/**/*.mjs", "playground/node/*.mjs"], languageOptions: { ecmaVersion: 2024, globals: globals.node } },
 ];

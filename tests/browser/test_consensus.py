@@ -86,7 +86,9 @@ def test_the_address_of_a_slot_or_an_election_plays_its_messages(visit: Visit) -
     expect(page.locator(f"[data-slot='{slot}'] [data-cell=chosen]", has_text="3913→3914")).to_have_count(3)
     expect(page.locator(".cluster-name")).to_have_text(["Cluster 2"])
     open_view(page, "Messages")
-    page.get_by_role("button", name=re.compile(rf"^Accept slot {slot}, n{node} to")).last.press("Enter")
+    page.get_by_role("button", name=re.compile(rf"^Accept slot \d+, n{node} to .* on the way")).last.press(
+        "Enter"
+    )
     expect(page.locator("[data-caption]")).to_contain_text("ms on the way")
     page.get_by_role("button", name="Cluster 3: open").click()
     expect(page.locator(".lane .node-name")).to_have_text(["n7", "n8", "n9"])
