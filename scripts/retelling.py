@@ -24,7 +24,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.typing import Origin
 
 HOST = "127.0.0.1"
-LIVE_SOCKET_REQUEST = b"GET /ws/live/ "
+LIVE_SOCKET_REQUEST = b"GET /ws/live/"
 CHUNK_BYTES = 1 << 16
 
 

@@ -13,6 +13,8 @@ from typing import Final, Protocol
 
 import msgspec
 
+from consensus.trace.events import SAMPLED_PER_S
+
 QUEUE_FRAMES_MAX: Final = 40
 FRAMES_AHEAD_MAX: Final = 40
 
@@ -29,9 +31,11 @@ class Live(Protocol):
 class Browser:
     """The queue of frames for one browser, which the live feed fills and a websocket consumer empties."""
 
-    def __init__(self, live: Live) -> None:
+    def __init__(self, live: Live, sample: int = SAMPLED_PER_S) -> None:
         self.level = 1
         """The level of detail that this browser has requested: 1, or 2 to include protocol messages."""
+        self.sample = sample
+        """How many transactions a second it wants each cluster to trace under load."""
         self._feed = live
         self._frames: deque[tuple[int, int, int, bytes]] = deque()
         """Entries are (frame number, sequence number of the first event, that of the last event, bytes)."""

@@ -9,7 +9,8 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine
 from functools import cache
-from typing import Any, Final
+from typing import Annotated, Any, Final, Literal
+from urllib.parse import parse_qsl
 
 import msgspec
 from channels.exceptions import StopConsumer
@@ -24,6 +25,7 @@ from bankweb.observatory import bank_identity
 from bankweb.observatory.live import Browser, live_feed
 from bankweb.sockets import BusySocket
 from bankweb.tasks import start
+from consensus.trace.events import SAMPLED_PER_S
 
 CLOSE_MALFORMED: Final = 4400
 MESSAGE_BYTES_MAX: Final = 8_000
@@ -33,6 +35,11 @@ The largest message type, ``seen``, has an entry per cluster. This limit allows 
 """
 HISTORY_RETRY_S: Final = 1.0
 """The pause before asking the nodes again whether the bank has been reset or rolled back."""
+
+
+class _Detail(msgspec.Struct):
+    level: Literal[1, 2] = 1
+    sample: Annotated[int, msgspec.Meta(ge=0, le=SAMPLED_PER_S)] = SAMPLED_PER_S
 
 
 class LiveConsumer(BusySocket):
@@ -49,10 +56,15 @@ class LiveConsumer(BusySocket):
 
     async def connect(self) -> None:
         await self.accept()
+        query = dict(parse_qsl(self.scope["query_string"].decode("latin-1"), keep_blank_values=True))
+        detail = _detail_of({"sample": query.get("sample", SAMPLED_PER_S)}, is_text=True)
+        if detail is None:
+            await self.close(CLOSE_MALFORMED)
+            return
         self._session_key = self.scope["session_key"]
         if self._session_key:
             open_sockets().add(self._session_key, self._on_signed_out)
-        self._browser = live_feed().join()
+        self._browser = live_feed().join(detail.sample)
         self._send_task = asyncio.get_running_loop().create_task(self._send_loop(self._browser))
 
     async def _on_signed_out(self) -> None:
@@ -93,9 +105,11 @@ class LiveConsumer(BusySocket):
         match _decode(text_data):
             case {"type": "ack", "f": int(frame_number)} if frame_number >= 0:
                 self._browser.ack(frame_number)
-            case {"type": "watch", "level": 1 | 2 as level}:
-                self._browser.level = level
-                live_feed().request_reports()  # requests the new level from the nodes
+            case {"type": "watch", **wishes} if detail := _detail_of(
+                {"level": self._browser.level, "sample": self._browser.sample} | wishes
+            ):
+                self._browser.level, self._browser.sample = detail.level, detail.sample
+                live_feed().request_reports()
             case {"type": "seen", "inc": int(incarnation), "slots": dict(slots)} if _is_slot_map(slots):
                 # The browser reports how far the bank had advanced when the page last displayed it.
                 slot_by_cluster = {int(cluster): slot for cluster, slot in slots.items()}
@@ -107,6 +121,13 @@ class LiveConsumer(BusySocket):
                 )
             case _:
                 await self.close(CLOSE_MALFORMED)
+
+
+def _detail_of(fields: dict[Any, Any], *, is_text: bool = False) -> _Detail | None:
+    try:
+        return msgspec.convert(fields, _Detail, strict=not is_text)
+    except msgspec.ValidationError:
+        return None
 
 
 def _is_slot_map(slots: dict[str, Any]) -> bool:

@@ -25,8 +25,9 @@ Browsers send these messages to the site:
   cluster, as the browser last displayed them. The browser sends this when it gets the keyframe of another
   run. If the bank now has a different history, the site answers ``{"type":"history","text":str}`` (see
   :mod:`bankweb.observatory.bank_identity`).
-* ``{"type":"watch","level":1|2}``: sets the level of detail. At level 2, the nodes also report individual
-  protocol messages (``msg.*``).
+* ``{"type":"watch","level":1|2,"sample":0..20}``: sets the detail; either field may be left out. At level 2,
+  the nodes also report individual protocol messages (``msg.*``). ``sample`` is how many transactions a second
+  each cluster traces under load. It begins as the URL's parameter ``sample``, or as 20.
 
 The close code 4401 means that the user is not signed in or has been signed out. 4400 means a malformed
 message.
@@ -263,10 +264,10 @@ class LiveFeed(Listener):
 
     # --- browsers ----------------------------------------------------------
 
-    def join(self) -> Browser:
+    def join(self, sample: int = events.SAMPLED_PER_S) -> Browser:
         """Add a browser. The first one starts the ticker and requests more detailed node reports."""
         self._fold()
-        browser = Browser(self)
+        browser = Browser(self, sample)
         self._browsers.add(browser)
         self.request_reports()
         if self._ticker is None:
@@ -293,13 +294,15 @@ class LiveFeed(Listener):
     def request_reports(self) -> None:
         """Tell the nodes how often to report, and at which level of detail.
 
-        The level is the highest that any browser needs. Without browsers, or while the site is overloaded,
-        the level is 0 and the nodes report less often.
+        Level and sample are the highest that any browser needs. Without browsers, or while the site is
+        overloaded, the level is 0 and the nodes report less often.
         """
         if self._browsers and self._backpressure.on:
             connections().watch(BUSY_HZ, level=0)
         elif self._browsers:
-            connections().watch(LIVE_HZ, max(browser.level for browser in self._browsers))
+            level = max(browser.level for browser in self._browsers)
+            sample = max(browser.sample for browser in self._browsers)
+            connections().watch(LIVE_HZ, level, sample if sample < events.SAMPLED_PER_S else None)
         else:
             connections().watch(IDLE_HZ, level=0)
 

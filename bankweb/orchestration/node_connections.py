@@ -102,7 +102,7 @@ class NodeConnections:
         self.silence_clock = UnblockedClock()
         self._liveness_task: asyncio.Task[None] | None = None
         self._report_hz = IDLE_HZ
-        self._detail_level = 0
+        self._detail: dict[str, int] = {"level": 0}
 
     # --- connections, as opened and closed by the websocket consumer --------
 
@@ -222,17 +222,24 @@ class NodeConnections:
 
     # --- telemetry ---------------------------------------------------------
 
-    def watch(self, hz: float, level: int) -> None:
-        """Set the report rate and level of detail, including for nodes that connect later."""
-        if (hz, level) == (self._report_hz, self._detail_level):
+    def watch(self, hz: float, level: int, sample: int | None = None) -> None:
+        """Set the arguments of the nodes' ``watch`` command, including for nodes that connect later."""
+        detail = {"level": level} if sample is None else {"level": level, "sample": sample}
+        if (hz, detail) == (self._report_hz, self._detail):
             return
-        self._report_hz, self._detail_level = hz, level
+        self._report_hz, self._detail = hz, detail
         for node in self.connected():
             start(self._send_report_settings(node))
 
     async def _send_report_settings(self, node: NodeId) -> None:
         try:
-            await self.call(node, "watch", hz=self._report_hz, level=self._detail_level)
+            try:
+                await self.call(node, "watch", hz=self._report_hz, **self._detail)
+            except Problem as problem:
+                if problem.code != "conflict":
+                    raise
+                # A node of release 0.3 or earlier refuses ``sample``.
+                await self.call(node, "watch", hz=self._report_hz, level=self._detail["level"])
         except Problem as problem:
             # The command is sent again when the node reconnects; until then its status is old.
             _log.info("watch: %s", problem)

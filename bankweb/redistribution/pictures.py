@@ -14,13 +14,15 @@ from bankweb.redistribution.names import names
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.service import redistributions
-from bankweb.redistribution.traffic import coverage_of, gatherer, loads, now_ms, without_ambient
+from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId
 
 REUSE_MIN_S: Final = 2.0
 REUSE_FACTOR: Final = 5
 """The live picture is reused this many times as long as it took, to spare the site of a large bank."""
+REUSE_PER_TRANSACTION_S: Final = 30e-6
+"""A picture of many transactions is slow to change, and making it slows the load that it shows."""
 SPANS_S: Final = (2.0, 10.0)
 """Traffic is measured over the first span that has ``SPAN_TRANSACTIONS_MIN``."""
 SPAN_TRANSACTIONS_MIN: Final = 200
@@ -44,7 +46,7 @@ class _LivePicture:
         async with self._lock:
             await traffic.gather()
             few = traffic.few_transfers()
-            subject = (traffic, traffic.incarnation, _epoch(), few.count)
+            subject = (traffic, traffic.incarnation, _epoch(), few.count, loads().began_ms)
             if subject != self._subject or time.monotonic() > self._reused_until:
                 began, blocks = time.monotonic(), placement.blocks.copy()
                 window = await traffic.window()
@@ -57,7 +59,8 @@ class _LivePicture:
                     ).document()
                 )
                 took_s = time.monotonic() - began
-                self._subject, self._reused_until = subject, began + max(REUSE_MIN_S, REUSE_FACTOR * took_s)
+                reuse_s = max(REUSE_MIN_S, REUSE_FACTOR * took_s, REUSE_PER_TRANSACTION_S * window.count)
+                self._subject, self._reused_until = subject, began + reuse_s
         return self._document
 
 
@@ -128,10 +131,11 @@ async def now() -> dict[str, Any]:
     await traffic.gather()
     placement = traffic.placement
     ended_ago_s = (now_ms() - loads().ended_ms) / 1_000
-    for span_s in SPANS_S if ended_ago_s > SPANS_S[-1] else SPANS_S[:1]:  # a load that is over is not "now"
-        sample = traffic.traffic.since(now_ms(), span_s)
-        if sample.count >= SPAN_TRANSACTIONS_MIN:
-            break
+    span_s, longer_span_s = SPANS_S
+    sample = newest = traffic.traffic.since(now_ms(), span_s)
+    if sample.count < SPAN_TRANSACTIONS_MIN and ended_ago_s > longer_span_s:  # an ended load is not "now"
+        span_s, sample = longer_span_s, traffic.traffic.since(now_ms(), longer_span_s)
+    user_count = 0
     stage = service.planning or service.resting or service.execution
     if stage is not None and stage.load.is_running:
         source = "own"
@@ -140,11 +144,13 @@ async def now() -> dict[str, Any]:
     elif ended_ago_s < span_s:
         source = "own" if loads().is_own else "load"
     else:
-        source = "other" if without_ambient(sample).count else "ambient" if sample.count else "none"
-    few = None if source in ("own", "load") else traffic.few_transfers()
+        user_count = without_ambient(sample).count
+        source = "other" if user_count else "ambient" if sample.count else "none"
+    is_busy = source in ("own", "load") or (sample is newest and user_count > FEW_MAX)
+    few = None if is_busy else traffic.few_transfers()
     crossing = 0 if few is None else int(few.crosses(placement.blocks).sum())
     return {
-        "ties": traffic.ties_of(traffic.traffic.since(now_ms(), SPANS_S[0]), TIES_NOW_MAX),
+        "ties": traffic.ties_of(newest, TIES_NOW_MAX),
         "cross_shard_pct": round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
         "transactions": sample.count,
         "span_s": span_s,

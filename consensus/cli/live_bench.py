@@ -1,8 +1,8 @@
 """``make bench-live``: measures how much throughput the bank loses when a client reads ``/ws/live/``.
 
 A temporary bank runs with its Django site. The site records the bank's events, and sends them in batches
-(frames) over the websocket ``/ws/live/``. The reader is a separate process that receives and acknowledges
-frames as a page does, but renders nothing. A real browser on the same cores would also spend time rendering.
+(frames) over the websocket ``/ws/live/``. The reader is a separate process that subscribes, acknowledges and
+polls as a page does, but renders nothing. A real browser on the same cores would also spend time rendering.
 """
 
 from __future__ import annotations
@@ -13,25 +13,40 @@ import sys
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
+from consensus.cli import live_reader
 from consensus.cli.harness import Figure, Group, Report, run_program, standard_topology
 from consensus.cli.served_bank import served_bank
 from consensus.protocol.topology import Topology
 from consensus.supervisor.launcher import PROJECT
 
 TARGET_PCT: Final = 5.0
-"""The largest acceptable loss of throughput with a reader at level 1 (see ``LEVELS``)."""
+"""The largest acceptable loss of throughput while one page is open."""
 PAGES: Final = 100
 PAGES_LABEL: Final = f"{PAGES} pages are open"
 PAGES_TARGET_PCT: Final = 10.0
 CLIENTS: Final = 100
 NO_READER_LABEL: Final = "without a reader"
-LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
+LEVELS: Final = {"a reader of the full sample": 1, "a reader of every message": 2}
 READER_START_TIMEOUT_S: Final = 60.0
 STOP_TIMEOUT_S: Final = 30.0
+
+
+class Reader(NamedTuple):
+    page: str | None
+    target_pct: float | None
+    level: int = 1
+    sockets: int = 1
+
+
+READERS: Final = {
+    **{f"the {page} is open": Reader(page, TARGET_PCT) for page in live_reader.PAGES},
+    PAGES_LABEL: Reader("stage", PAGES_TARGET_PCT, sockets=PAGES),
+}
+"""With ``--levels``, those of ``LEVELS`` are measured too."""
 
 
 @asynccontextmanager
@@ -63,51 +78,54 @@ async def watching(
             await process.wait()
 
 
-def running_reader(url: str, level: int, sockets: int = 1) -> AbstractAsyncContextManager[list[int]]:
+def running_reader(
+    url: str, level: int, sockets: int = 1, page: str | None = None
+) -> AbstractAsyncContextManager[list[int]]:
     """Its numbers are the frames, their bytes, and the p95 of the events' age on arrival, in ms."""
     arguments = ["-m", "consensus.cli.live_reader", "--level", str(level), "--sockets", str(sockets)]
+    arguments += ["--page", page] if page else []
     failure = RuntimeError("the reader of /ws/live/ did not start; its messages are above")
     return watching(url, arguments, b"reading\n", failure)
 
 
-async def measure(report: Report, topology: Topology, bench: BenchOptions, rounds: int) -> None:
+async def measure(
+    report: Report, topology: Topology, bench: BenchOptions, rounds: int, *, levels: bool = False
+) -> None:
     bench.check()
+    readers = READERS | {label: Reader(None, None, level) for label, level in LEVELS.items() if levels}
     async with served_bank(topology) as bank:
 
         async def measure_without_reader(round_number: int) -> dict[str, Any]:
             return await run_bench(topology, bank.secret, bench)
 
-        async def measure_with_reader(level: int, sockets: int, round_number: int) -> dict[str, Any]:
-            async with running_reader(bank.url, level, sockets) as counts:
+        async def measure_with(reader: Reader, round_number: int) -> dict[str, Any]:
+            async with running_reader(bank.url, reader.level, reader.sockets, reader.page) as counts:
                 result = await run_bench(topology, bank.secret, bench)
             frames, byte_count = counts[:2]
             return {**result, "frames": frames, "mb": byte_count / 1e6}
 
         await measure_without_reader(0)  # a warm-up
-        measurements_by_label = {
-            label: partial(measure_with_reader, level, 1) for label, level in LEVELS.items()
-        }
-        measurements_by_label[PAGES_LABEL] = partial(measure_with_reader, 1, PAGES)
+        watched = {label: partial(measure_with, reader) for label, reader in readers.items()}
+        figures = partial(_figures, readers)
         await report.measure(
-            Group("Live data", {NO_READER_LABEL: measure_without_reader, **measurements_by_label}, _figures),
-            rounds,
+            Group("Live data", {NO_READER_LABEL: measure_without_reader, **watched}, figures), rounds
         )
 
 
-def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
+def _figures(readers: Mapping[str, Reader], results: Mapping[str, Any]) -> Iterator[Figure]:
     tps_without_reader = results[NO_READER_LABEL]["throughput_tps"]
     yield Figure(f"{NO_READER_LABEL}, transfers per second", tps_without_reader)
-    targets = {label: TARGET_PCT if level == 1 else None for label, level in LEVELS.items()}
-    for label, target in {**targets, PAGES_LABEL: PAGES_TARGET_PCT}.items():
+    for label, reader in readers.items():
         result = results[label]
         tps = result["throughput_tps"]
         details = {"per second": tps, "frames": result["frames"], "MB": result["mb"]}
-        yield Figure(f"{label}, cost in %", 100 * (1 - tps / tps_without_reader), target, details=details)
+        cost_pct = 100 * (1 - tps / tps_without_reader)
+        yield Figure(f"{label}, cost in %", cost_pct, reader.target_pct, details=details)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
-    await measure(report, standard_topology(), bench, options.rounds)
+    await measure(report, standard_topology(), bench, options.rounds, levels=options.levels)
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -115,6 +133,7 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--clients", type=int, default=CLIENTS, help=f"operations in flight ({CLIENTS})")
     parser.add_argument("--cross", type=float, default=0.0, help="percent of transfers across clusters (0)")
     parser.add_argument("--duration", type=float, default=4.0, help="seconds of each measurement (4)")
+    parser.add_argument("--levels", action="store_true", help="also measure readers that ask for more")
     return run_program("bench-live", parser, argv, _benchmark, rounds=5)
 
 

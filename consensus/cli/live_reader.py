@@ -12,18 +12,37 @@ import asyncio
 import json
 import sys
 import time
+from collections.abc import Mapping
+from http import HTTPStatus
 from statistics import median
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 import uvloop
 from websockets.asyncio.client import ClientConnection, connect
 
+from consensus.client.rest import RestApi
+
 ACK_EVERY: Final = 10
 FRAME_BYTES_MAX: Final = 64 << 20
 PATH: Final = "/ws/live/"
 CONCURRENT_CONNECTS_MAX: Final = 10
+POLL_TIMEOUT_S: Final = 30.0
+
+
+class Subscription(NamedTuple):
+    """What a page asks of the site while nobody touches it."""
+
+    path: str = PATH
+    polls: Mapping[str, float] = {}
+    """The paths below ``/api/`` that it reads again and again, with the pause in seconds."""
+
+
+PAGES: Final = {
+    "stage": Subscription(f"{PATH}?sample=2"),
+    "map": Subscription(f"{PATH}?sample=0", {"map/now/": 1.0, "map/": 15.0}),
+}
 
 
 class _Event(msgspec.Struct):
@@ -70,7 +89,8 @@ class Counts:
         return ages[int(0.95 * len(ages))] if ages else 0.0
 
 
-async def read(url: str, level: int, sockets: int = 1) -> Counts:
+async def read(url: str, level: int, sockets: int = 1, page: str | None = None) -> Counts:
+    subscription = PAGES[page] if page else Subscription()
     url_parts = urlsplit(url)
     (token,) = parse_qs(url_parts.query)["token"]
     counts = Counts()
@@ -79,7 +99,7 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
     async def read_socket(connected_signal: asyncio.Event) -> None:
         async with connect_slots:
             socket = await connect(
-                f"ws://{url_parts.netloc}{PATH}",
+                f"ws://{url_parts.netloc}{subscription.path}",
                 additional_headers={"Authorization": f"Token {token}"},
                 max_size=FRAME_BYTES_MAX,
                 compression=None,
@@ -91,9 +111,17 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
             connected_signal.set()
             await _receive_frames(socket, counts)
 
+    async def poll(path: str, pause_s: float) -> None:
+        while True:
+            await asyncio.sleep(pause_s)
+            await _get(url, path)
+
+    for path in subscription.polls:  # as the page does while it loads
+        await _get(url, path)
     async with asyncio.TaskGroup() as group:
         connected_signals = [asyncio.Event() for _ in range(sockets)]
         reader_tasks = [group.create_task(read_socket(signal)) for signal in connected_signals]
+        reader_tasks += [group.create_task(poll(*entry)) for entry in subscription.polls.items()]
         for signal in connected_signals:
             await signal.wait()
         print("reading", flush=True)  # noqa: T201  (the parent waits for this line)
@@ -101,6 +129,12 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
         for reader_task in reader_tasks:
             reader_task.cancel()
     return counts
+
+
+async def _get(url: str, path: str) -> None:
+    status = await RestApi(url).status_of(path, POLL_TIMEOUT_S)
+    if status != HTTPStatus.OK:
+        raise RuntimeError(f"GET /api/{path} answered {status or 'nothing'}")
 
 
 async def _receive_frames(socket: ClientConnection, counts: Counts) -> None:
@@ -120,9 +154,10 @@ def main() -> int:
     )
     parser.add_argument("--level", type=int, choices=(1, 2), default=1, help="level of detail (1)")
     parser.add_argument("--sockets", type=int, default=1, help="number of connections (1)")
+    parser.add_argument("--page", choices=PAGES, help="subscribe and poll as this page does")
     options = parser.parse_args()
     url = options.url or sys.stdin.readline().strip()
-    counts = uvloop.run(read(url, options.level, options.sockets))
+    counts = uvloop.run(read(url, options.level, options.sockets, options.page))
     print(counts.frames, counts.bytes, round(counts.age_ms))  # noqa: T201
     return 0
 

@@ -7,7 +7,7 @@ The protocol tells its :class:`Tracer` about every slot and transaction, and the
 * the slots that hold such a transaction or begin a term, which the leader flags in its Accept;
 * at level 1, the slots of some migrations;
 * at level 1 with ``all_slots``, every slot;
-* at level 1, every abort.
+* at level 1 with ``all_aborts``, every abort.
 
 Rare events, such as those of elections and migrations, need no decision and go straight to ``Context.event``.
 The node sets the level and the size of the sample, and limits the rate of what it passes on to its watchers
@@ -105,7 +105,9 @@ class Tracer:
         self.level = 0
         """The highest level among the node's watchers; -1 if there are none."""
         self.sample_every = 1
+        """One transaction in so many is sampled; 0 for none."""
         self.all_slots = True
+        self.all_aborts = True
         self.outcomes_applied = 0
         """Counted since the process started. The node adapts ``sample_every`` to it."""
         self._slots: set[Slot] = set()
@@ -115,8 +117,12 @@ class Tracer:
 
     # --- the decision ------------------------------------------------------------------
 
+    @property
+    def _is_sampling(self) -> bool:
+        return self.level > 0 and self.sample_every > 0
+
     def includes(self, session: SessionId, number: int) -> bool:
-        if self.level > 0 and in_sample(session, number, self.sample_every):
+        if self._is_sampling and in_sample(session, number, self.sample_every):
             return True
         return session.startswith(KEPT_PREFIX)
 
@@ -126,7 +132,7 @@ class Tracer:
         is_sampling_all = self.level > 0 and not mask
         if session.startswith(KEPT_PREFIX) or is_sampling_all:
             return list(range(len(numbers)))
-        if self.level <= 0:
+        if not self._is_sampling:
             return []
         session_offset = crc32(session)
         # Shortcut: find the first number (plus offset) that could be sampled, and see whether it is in range.
@@ -141,7 +147,7 @@ class Tracer:
 
     def included_rows(self, rows: Iterable[RowT]) -> list[RowT]:
         """:meth:`includes` for many rows."""
-        is_sampling = self.level > 0
+        is_sampling = self._is_sampling
         mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN  # as in in_sample()
         traced: list[RowT] = []
         previous_session = b""
@@ -162,7 +168,7 @@ class Tracer:
         return [items[index] for index in self.included_indexes(session, [item.number for item in items])]
 
     def _may_include(self, session: SessionId) -> bool:
-        return self.level > 0 or session.startswith(KEPT_PREFIX)
+        return self._is_sampling or session.startswith(KEPT_PREFIX)
 
     def includes_proposal(self, batch: entries.Batch | None) -> bool:
         """Whether all nodes trace the slot of ``batch``. None stands for a slot that begins a term."""
@@ -296,7 +302,9 @@ class Tracer:
     def _add_events(self, state: BankState, slot: Slot, result: Result, events: list[_TxEvent]) -> None:
         if isinstance(result, Applied):
             self.outcomes_applied += len(result.numbers)
-            if result.numbers and self._may_include(result.session):
+            # The leader has flagged each slot with a sampled transaction.
+            may_be_sampled = self._is_sampling and (self.all_aborts or slot in self._slots)
+            if result.numbers and (may_be_sampled or result.session.startswith(KEPT_PREFIX)):
                 events += self._outcome_events(slot, result)
         elif isinstance(result, CrossPrepared):
             if prepared := self.included_rows(result.prepared):
@@ -314,7 +322,9 @@ class Tracer:
 
     def _outcome_events(self, slot: Slot, applied: Applied) -> Iterator[_TxEvent]:
         included = self.included_indexes(applied.session, applied.numbers)
-        aborted = [i for i, outcome in enumerate(applied.outcomes) if outcome.status]
+        aborted = (
+            [i for i, outcome in enumerate(applied.outcomes) if outcome.status] if self.all_aborts else ()
+        )
         for i in sorted({*included, *aborted}) if aborted else included:
             tx, status = str(TxId(applied.session, applied.numbers[i])), applied.outcomes[i].status
             reason = reason_name(status) if status else None

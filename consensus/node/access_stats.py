@@ -20,6 +20,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from heapq import nlargest
 from itertools import compress, islice
+from operator import le
 from typing import Any, Final
 
 from consensus.protocol.messages.bulk import Bulk
@@ -255,12 +256,17 @@ class AccessRecords:
                 "total": self._reads.position,
                 "data": read_data,
             },
-            "marks": [
-                [time_ms, pair_position, set_position, read_position]
-                for time_ms, pair_position, set_position, read_position in self._marks
-                if pair_position >= first_pair or read_position >= first_read
-            ],
+            "marks": self._marks_from((first_pair, first_set, first_read)),
         }
+
+    def _marks_from(self, first: Position) -> list[list[int]]:
+        """The marks that date the entries from ``first`` on: the last one before them, and all later ones."""
+        marks = []
+        for mark in reversed(self._marks):
+            marks.append(list(mark))
+            if all(map(le, mark[1:], first)):
+                break
+        return marks[::-1]
 
 
 class Heat:

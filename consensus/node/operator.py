@@ -25,6 +25,7 @@ from consensus.node.access_stats import ROWS_MAX, AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
+from consensus.node.sampling import SAMPLED_PER_S
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault, Tampering
@@ -125,6 +126,7 @@ class _LinkArgs(LinkFault, frozen=True, kw_only=True):
 class _WatchArgs(_Args):
     hz: Annotated[float, msgspec.Meta(ge=0)] = 1.0
     level: Annotated[int, msgspec.Meta(ge=0, le=2)] = 0
+    sample: Annotated[int, msgspec.Meta(ge=0, le=SAMPLED_PER_S)] = SAMPLED_PER_S
 
 
 class _AccountsArgs(_Args):
@@ -232,7 +234,10 @@ class CommandHandler:
             "reset": (_ResetArgs, self._reset),
             "link": (_LinkArgs, lambda args, wire: self._set_link(args.to, args.fault)),
             "heal": (_Args, self._heal),
-            "watch": (_WatchArgs, lambda args, wire: node.telemetry.watch(wire, args.hz, args.level)),
+            "watch": (
+                _WatchArgs,
+                lambda args, wire: node.telemetry.watch(wire, args.hz, args.level, args.sample),
+            ),
             "accounts": (_AccountsArgs, self._accounts),
             "summary": (
                 _SummaryArgs,

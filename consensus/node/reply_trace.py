@@ -52,6 +52,10 @@ class ReplyTrace:
         """Arrival times of the traced transactions that await a reply, by session and transaction number."""
         self._arrival_count = 0
 
+    @property
+    def looks_for_slow(self) -> bool:
+        return self.level >= SAMPLE_LEVEL and not self._sampler.is_thin and not self._sampler.includes_all()
+
     def expect(self, tx: TxId) -> None:
         """Store the arrival time of the traced transaction ``tx``, so that its reply is recorded."""
         if self._arrival_count >= SUBMITTED_MAX:
@@ -65,13 +69,13 @@ class ReplyTrace:
 
     def submitted(self, message: Submit, now_us: int) -> None:
         """Store the arrival time of a client's transactions, so that slow replies can be detected."""
-        if self.level >= SAMPLE_LEVEL and not self._sampler.includes_all():
+        if self.looks_for_slow:
             self.slow.submitted(message, now_us)
 
     def replied(self, message: Replies, now_us: int) -> None:
         """Record outgoing replies that are slow or belong to traced transactions."""
         arrivals_by_number = self._arrivals_by_session.get(message.session)
-        if self.level >= SAMPLE_LEVEL and not self._sampler.includes_all():
+        if self.looks_for_slow:
             for index, latency_us in self.slow.replied(message, now_us):
                 if arrivals_by_number is not None and message.numbers[index] in arrivals_by_number:
                     continue  # it is traced anyway, and recorded below
@@ -107,7 +111,8 @@ class ReplyTrace:
     def refused(self, message: Refused) -> None:
         """Record refusals of traced transactions, and others that a migrating account has caused."""
         arrivals_by_number = self._arrivals_by_session.get(message.session, {})
-        is_migrating = self.level >= SAMPLE_LEVEL and message.reason == Refusal.MIGRATING
+        has_classes = self.level >= SAMPLE_LEVEL and not self._sampler.is_thin
+        is_migrating = has_classes and message.reason == Refusal.MIGRATING
         if not arrivals_by_number and not is_migrating:
             return
         for number in message.numbers:

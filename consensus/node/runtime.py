@@ -512,8 +512,8 @@ class Node:
         committed, aborted = counters["transactions_committed"], counters["transactions_failed"]
         return {"committed": committed, "aborted": aborted}
 
-    def _set_sampling(self, one_in: int, all_slots: bool) -> None:
-        self.replica.sample(one_in, all_slots)
+    def _set_sampling(self, one_in: int, all_slots: bool, all_aborts: bool) -> None:
+        self.replica.sample(one_in, all_slots, all_aborts)
 
     def _set_trace_level(self, level: int) -> None:
         self.replica.trace_level = level

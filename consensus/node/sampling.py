@@ -16,17 +16,17 @@ from typing import Any, Final
 
 from consensus.core.tracing import in_sample
 from consensus.protocol.types import KEPT_PREFIX, TxId, parse_tx_id
+from consensus.trace.events import SAMPLED_PER_S as SAMPLED_PER_S
 
 SAMPLE_LEVEL: Final = 1
 """Watchers of this level get the sample. Kept transactions go to all watchers."""
-SAMPLED_PER_S: Final = 20
-"""Target number of sampled transactions per second; with fewer transactions, all are recorded."""
 KEPT_EVENTS_PER_S: Final = 1_000
 """Maximum number of recorded events of kept transactions per second; further events count as dropped."""
 CLASS_PER_S: Final = 20
 """How many transactions of each class are recorded per second at most, in addition to the sample."""
 TIMEOUT_REASONS: Final = frozenset(("lock_timeout", "coordinator_timeout", "participant_unavailable"))
-_SAMPLED_PER_S_MAX: Final = 2 * SAMPLED_PER_S
+_LIGHT_PER_S: Final = 2 * SAMPLED_PER_S
+"""Up to so many transactions a second, all are recorded."""
 _KEPT_PREFIX_HEX: Final = KEPT_PREFIX.hex()
 _CRC32_VALUE_COUNT: Final = 1 << 32
 
@@ -97,10 +97,10 @@ def class_of(fields: Mapping[str, Any]) -> str:
 
 
 class Sampler:
-    """Samples about :data:`SAMPLED_PER_S` transactions per second, within a factor of 1.5.
+    """Under load, samples about ``per_s`` transactions per second, within a factor of 1.5.
 
     It records one transaction in N, selected by a hash of the id. N is the attribute ``every``, and depends
-    on the number of transactions applied in the last second.
+    on the number of transactions applied in the last second. It is 0 if none is sampled.
 
     All nodes of a cluster apply the same transactions, so they compute the same N and select the same
     transactions. N is rounded to a power of two, so that the nodes agree even though they measure slightly
@@ -119,6 +119,8 @@ class Sampler:
         self._read_applied_count = applied
         self._on_change = on_change
         self.every = 1
+        self.per_s = SAMPLED_PER_S
+        self._outcomes_per_s = 0.0
         self._applied_at_second_start = 0
         self._current_second = 0
 
@@ -126,23 +128,34 @@ class Sampler:
         """Adapt ``every`` to the traffic. Called before events are recorded."""
         applied_count = self._read_applied_count()
         second = time.monotonic_ns() // 1_000_000_000
-        every = self.every
         if second != self._current_second:
             elapsed_s = max(1, second - self._current_second)
-            outcomes_per_s = (applied_count - self._applied_at_second_start) / elapsed_s
-            if outcomes_per_s > _SAMPLED_PER_S_MAX:
-                every = 2 ** round(math.log2(outcomes_per_s / SAMPLED_PER_S))
-            else:
-                every = 1
+            self._outcomes_per_s = (applied_count - self._applied_at_second_start) / elapsed_s
             self._applied_at_second_start, self._current_second = applied_count, second
-        while applied_count - self._applied_at_second_start > every * _SAMPLED_PER_S_MAX:
-            every *= 2
+        every = self._every_after(applied_count - self._applied_at_second_start)
         if every != self.every:
             self.every = every
             self._on_change(every)
 
+    def _every_after(self, outcomes_this_second: int) -> int:
+        if max(self._outcomes_per_s, outcomes_this_second) <= _LIGHT_PER_S:
+            return 1
+        if not self.per_s:
+            return 0
+        every = 1
+        if self._outcomes_per_s > _LIGHT_PER_S:
+            every = 2 ** round(math.log2(self._outcomes_per_s / self.per_s))
+        while outcomes_this_second > 2 * self.per_s * every:
+            every *= 2
+        return every
+
+    @property
+    def is_thin(self) -> bool:
+        """Whether the bank is under load and the watchers want less than the full sample and its classes."""
+        return self.every != 1 and self.per_s < SAMPLED_PER_S
+
     def includes(self, tx: str) -> bool:
-        return in_sample(*parse_tx_id(tx), self.every)
+        return self.every > 0 and in_sample(*parse_tx_id(tx), self.every)
 
     def includes_all(self) -> bool:
         return self.every == 1

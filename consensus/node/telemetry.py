@@ -19,7 +19,16 @@ from consensus.net.wire import LamportClock, Wire
 from consensus.node.access_stats import Heat
 from consensus.node.message_trace import MessageTrace
 from consensus.node.reply_trace import ReplyTrace
-from consensus.node.sampling import ClassLimits, KeptLimit, Sampler, class_of, is_kept, level_of
+from consensus.node.sampling import (
+    SAMPLE_LEVEL,
+    SAMPLED_PER_S,
+    ClassLimits,
+    KeptLimit,
+    Sampler,
+    class_of,
+    is_kept,
+    level_of,
+)
 from consensus.protocol import codec
 from consensus.protocol.messages.control import Telemetry as TelemetryMessage
 from consensus.protocol.types import ClusterId, NodeId, parse_tx_id
@@ -38,7 +47,7 @@ BUSY_PERIOD_S: Final = 0.2
 WINDOW_MS: Final = 100
 """Length of a *window*: the period whose traffic counts are reported together in one event."""
 IDLE_WINDOWS: Final = 5
-"""Number of windows that are merged while a node sends only heartbeats."""
+"""Number of windows that are merged while a node answers no client, and little else is asked for."""
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
 _TRANSACTION_EVENTS: Final = frozenset(
     ("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply")
@@ -48,10 +57,12 @@ _TRANSACTION_EVENTS: Final = frozenset(
 class Watcher:
     """A connection (``wire``) that receives telemetry ``hz`` times per second, and its buffered events."""
 
-    def __init__(self, wire: Wire, hz: float, level: int) -> None:
+    def __init__(self, wire: Wire, hz: float, level: int, sample: int = SAMPLED_PER_S) -> None:
         self.wire = wire
         self.period_s = 1.0 / hz
         self.level = level
+        self.sample = sample
+        """How many transactions a second it wants to be sampled under load."""
         self.events: list[dict[str, Any]] = []
         self.dropped = 0
         """Number of events dropped since the last message."""
@@ -67,7 +78,7 @@ class Telemetry:
         on_level: called with the new :attr:`level` when it changes.
         applied: returns the number of transaction outcomes applied so far.
         slot: returns the last applied slot.
-        on_sample: called with the two values of :attr:`sample` when they change; see
+        on_sample: called with the values of :attr:`sample` when they change; see
             :meth:`consensus.core.replica.replica.Replica.sample`.
 
     Attributes:
@@ -90,7 +101,7 @@ class Telemetry:
         on_level: Callable[[int], None],
         applied: Callable[[], int],
         slot: Callable[[], int],
-        on_sample: Callable[[int, bool], None],
+        on_sample: Callable[[int, bool, bool], None],
         heat: Heat,
     ) -> None:
         self.level = -1
@@ -113,7 +124,7 @@ class Telemetry:
         self._read_applied_slot = slot
         self._measured_slot = 0
         """The last applied slot when the traffic was last measured."""
-        self._sampler = Sampler(applied, lambda every: on_sample(every, self._slot_trace.light_traffic))
+        self._sampler = Sampler(applied, lambda every: on_sample(*self.sample))
         self._kept_limit = KeptLimit()
         self._class_limits = ClassLimits()
         self._slot_trace = SlotTrace(node, others, self._record_event, self._count_dropped)
@@ -125,7 +136,7 @@ class Telemetry:
 
     # --- watchers ------------------------------------------------------------------
 
-    def watch(self, wire: Wire, hz: float, level: int) -> None:
+    def watch(self, wire: Wire, hz: float, level: int, sample: int = SAMPLED_PER_S) -> None:
         """Start or change the telemetry on ``wire``; with ``hz`` 0, stop it.
 
         The site changes its subscription when a browser page opens or closes. Buffered events survive such
@@ -133,19 +144,22 @@ class Telemetry:
         """
         old_watcher = self._remove_watcher(wire)
         if hz > 0:
-            watcher = Watcher(wire, min(hz, HZ_MAX), level)
+            watcher = Watcher(wire, min(hz, HZ_MAX), level, sample)
             if old_watcher is not None:
                 watcher.events = old_watcher.events
                 watcher.dropped = old_watcher.dropped
                 watcher.seq = old_watcher.seq
             self._watchers[wire] = watcher
+        self._update_sample()
+        if hz > 0:
             self._send_report(watcher)
         self._update_level()
 
     @property
-    def sample(self) -> tuple[int, bool]:
-        """The sampling settings: N, where one transaction in N is traced, and whether to trace all slots."""
-        return self._sampler.every, self._slot_trace.light_traffic
+    def sample(self) -> tuple[int, bool, bool]:
+        """N, where one transaction in N is traced, and whether to trace all slots and all aborts."""
+        is_full = not self._sampler.is_thin
+        return self._sampler.every, is_full and self._slot_trace.light_traffic, is_full
 
     def set_incarnation(self, incarnation: int) -> None:
         self.incarnation = incarnation
@@ -153,6 +167,7 @@ class Telemetry:
 
     def forget(self, wire: Wire) -> None:
         if self._remove_watcher(wire) is not None:
+            self._update_sample()
             self._update_level()
 
     def _remove_watcher(self, wire: Wire) -> Watcher | None:
@@ -160,6 +175,15 @@ class Telemetry:
         if watcher is not None and watcher.timer is not None:
             watcher.timer.cancel()
         return watcher
+
+    def _update_sample(self) -> None:
+        wishes = (watcher.sample for watcher in self._watchers.values() if watcher.level >= SAMPLE_LEVEL)
+        per_s = max(wishes, default=SAMPLED_PER_S)
+        if per_s != self._sampler.per_s:
+            self._sampler.per_s = per_s
+            self.replies.slow.forget()
+            self._sampler.adapt_to_traffic()
+            self._on_sample(*self.sample)
 
     def _update_level(self) -> None:
         old_level = self.level
@@ -294,7 +318,7 @@ class Telemetry:
         if self.level < 0:
             return
         self._latency_histogram[bucket] += 1
-        if self.level > 0:
+        if self.level > 0 and not self._sampler.is_thin:
             self.replies.slow.add_sample(bucket)
         if self._window_timer is None:
             self._start_window()
@@ -322,8 +346,8 @@ class Telemetry:
     def _close_window(self) -> None:
         """Record the counts of the window as an "agg" (aggregate) event, and start the next window.
 
-        If the only traffic was heartbeats, the window is extended instead, up to ``IDLE_WINDOWS`` times its
-        normal length.
+        If the only traffic was heartbeats, or any messages while the sample is thin, the window is extended
+        instead, up to ``IDLE_WINDOWS`` times its normal length.
         """
         self._window_timer = None
         if self.level < 0:
@@ -341,8 +365,8 @@ class Telemetry:
         if account_usage is not None:
             self._record_event("agg", 0, {"window": HEAT_WINDOW_US // 1_000, **account_usage})
         window_number = round(time.time() * 1e3 / WINDOW_MS)
-        may_extend = window_number % IDLE_WINDOWS != 0
-        if has_traffic and not has_transactions and may_extend and self.messages.only_heartbeats:
+        may_extend = has_traffic and not has_transactions and window_number % IDLE_WINDOWS != 0
+        if may_extend and (self._sampler.is_thin or self.messages.only_heartbeats):
             self._schedule_window_close()
             return
         self._totals_at_window_start = totals

@@ -289,6 +289,9 @@ NODE_STATUS: Final = (
 )
 """The fields of a node's status that events contain (in ``agg.nodes``) and pages show."""
 
+SAMPLED_PER_S: Final = 20
+"""How many transactions a second a cluster traces under load, unless its watchers ask for fewer."""
+
 HIST_BASE_US: Final = 100.0
 HIST_STEPS: Final = 4
 """The number of histogram buckets per doubling of the latency.

@@ -189,9 +189,9 @@ async def check_live_bench(topology: Topology) -> None:
     bench_options = BenchOptions(clients=8, cross_pct=20.0, duration_s=0.5, warmup_s=0.0)
     report = Report()
     await live_bench.measure(report, topology, bench_options, rounds=1)
-    # The first row has no readers of the site's live data. Then one for each level, and many pages.
+    # The first row has no readers of the site's live data. Then one for each page, and many pages.
     unwatched_row, *watched_rows = report.rows
-    assert report.conserved and unwatched_row.value > 0 and len(watched_rows) == len(live_bench.LEVELS) + 1
+    assert report.conserved and unwatched_row.value > 0 and len(watched_rows) == len(live_bench.READERS) == 3
     for row in watched_rows:
         assert row.details["frames"] > 0 and row.details["MB"] > 0 and row.details["per second"] > 0
 

@@ -7,6 +7,7 @@ each class per second, and counts the rest as dropped.
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -41,7 +42,7 @@ class WatchedNode:
             on_level=lambda level: None,
             applied=lambda: self.applied_count,
             slot=lambda: 0,
-            on_sample=lambda below, slots: None,
+            on_sample=lambda every, slots, aborts: None,
             heat=Heat(AccessRecords, 9),
         )
         self.telemetry.watch(self, 1.0, 1)  # type: ignore[arg-type]
@@ -73,6 +74,29 @@ async def node(monkeypatch: pytest.MonkeyPatch) -> WatchedNode:
     watched_node.telemetry.record([])
     watched_node.telemetry._watchers[watched_node].events.clear()  # type: ignore[index]
     return watched_node
+
+
+async def test_smaller_sample_applies_at_once_only_under_load_and_unless_another_watcher_wants_more(
+    node: WatchedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from consensus.node import sampling
+
+    telemetry, full = node.telemetry, node.telemetry.sample
+    assert full == (2**15, True, True)
+    telemetry.watch(node, 1.0, 1, 2)
+    assert telemetry.sample == (2**18, False, False) and not telemetry.replies.looks_for_slow
+    telemetry.watch(node, 1.0, 1, 0)
+    assert telemetry.sample == (0, False, False)
+    other = Mock()
+    telemetry.watch(other, 1.0, 1)
+    assert telemetry.sample == full and telemetry.replies.looks_for_slow
+    telemetry.forget(other)
+    assert telemetry.sample == (0, False, False)
+    for second in (6, 7):
+        monkeypatch.setattr(sampling.time, "monotonic_ns", lambda second=second: second * 10**9)
+        telemetry.record([])
+    assert telemetry.sample == (1, True, True), "in light traffic everything is traced"
+    node.close()
 
 
 async def test_aborts_and_timeouts_have_separate_limits(node: WatchedNode) -> None:

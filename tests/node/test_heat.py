@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 
-from consensus.node.access_stats import PAIR_CAPACITY, TOP_ACCOUNT_COUNT, AccessRecords, Heat
+from consensus.node.access_stats import (
+    MARK_INTERVAL_US,
+    PAIR_CAPACITY,
+    TOP_ACCOUNT_COUNT,
+    AccessRecords,
+    Heat,
+)
 from consensus.protocol.messages.bulk import NOT_RUN, Bulk
 from consensus.protocol.messages.client import Outcome, ReadItem, Refusal, Refused, Replies, Status
 from consensus.protocol.messages.entries import Item
@@ -131,3 +137,11 @@ def test_counting_starts_over_after_a_reset_of_the_bank() -> None:
     node.access = AccessRecords()
     node.transfer(3, 4)
     assert node.collect_after(HEAT_WINDOW_US) == {"heat": {"0": 2}, "topk": [[3, 1], [4, 1]]}
+
+
+def test_reply_to_the_planner_has_only_the_marks_that_date_its_entries() -> None:
+    records = AccessRecords()
+    for number in range(100):
+        records.submitted([Item(number, (1, -1, 2, 1))] * 2, number * MARK_INTERVAL_US)
+    reply = records.document(pairs=195, sets=0, reads=0, limit=100)
+    assert [pairs for _, pairs, _, _ in reply["marks"]] == [194, 196, 198]

@@ -17,7 +17,7 @@ from django.conf import settings
 
 from consensus.client import restored
 from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
-from consensus.client.errors import ClientError
+from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.protocol import codec
 from consensus.protocol.messages import control
@@ -478,7 +478,11 @@ class FakeWorker:
             await self.send(CommandReply(command.id, True, self.status))
         elif command.name in self.answers:
             body = self.answers[command.name]
-            await self.send(CommandReply(command.id, True, body(**command.args) if callable(body) else body))
+            try:
+                reply = CommandReply(command.id, True, body(**command.args) if callable(body) else body)
+            except OperatorError as error:
+                reply = CommandReply(command.id, False, {"error": str(error)})
+            await self.send(reply)
         else:
             await self.send(CommandReply(command.id, False, {"error": f"unknown command {command.name}"}))
 

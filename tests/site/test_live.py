@@ -18,6 +18,7 @@ import pytest
 from channels.testing import WebsocketCommunicator
 
 from bankweb.sockets import TRANSPORT_KEY
+from consensus.client.errors import OperatorError
 from consensus.net.framing import find_frame
 from consensus.trace import fold
 from tests.site.fakes import FakeWorker, Site, until
@@ -111,6 +112,51 @@ async def test_workers_report_faster_and_in_more_detail_only_while_a_page_is_ope
     await until(lambda: workers[1].received("watch")[-1] == {"hz": 1.0, "level": 0})
     assert len(workers[1].received("watch")) == 5
     assert live_feed()._ticker is None, "no page is open, so no frames are made"
+
+
+async def _open_socket_with(site: Site, query: str) -> WebsocketCommunicator:
+    await site.sign_in()
+    socket = WebsocketCommunicator(site.application, f"/ws/live/?{query}", site.live().scope["headers"])
+    assert (await socket.connect())[0]
+    return socket
+
+
+async def test_nodes_trace_the_largest_sample_that_a_socket_wants_and_all_of_it_by_default(
+    site: Site, workers: dict[int, FakeWorker]
+) -> None:
+    async def until_watch(**sample: int) -> None:
+        await until(lambda: workers[1].received("watch")[-1:] == [{"hz": 10.0, "level": 1, **sample}])
+
+    page = await _open_socket_with(site, "sample=0")
+    await until_watch(sample=0)
+    await page.send_to(text_data='{"type":"watch","sample":2}')
+    await until_watch(sample=2)
+    program = await _open_socket(site)
+    await until_watch()  # the very command of earlier releases
+    await program.disconnect()
+    await until_watch(sample=2)
+    await page.disconnect()
+
+
+async def test_node_of_an_earlier_release_is_watched_without_a_sample(
+    site: Site, workers: dict[int, FakeWorker]
+) -> None:
+    def watch(**arguments: Any) -> dict[str, Any]:
+        if "sample" in arguments:
+            raise OperatorError("Object contains unknown field `sample`")
+        return {}
+
+    workers[1].answers["watch"] = watch
+    page = await _open_socket_with(site, "sample=2")
+    await until(lambda: workers[1].received("watch")[-1:] == [{"hz": 10.0, "level": 1}])
+    await page.disconnect()
+
+
+@pytest.mark.parametrize("sample", ["", "x", "-1", "21", "1.5"])
+async def test_invalid_sample_closes_the_connection(site: Site, sample: str) -> None:
+    socket = await _open_socket_with(site, f"sample={sample}")
+    assert (await socket.receive_output(5))["code"] == 4400
+    await socket.disconnect()
 
 
 async def test_browser_that_stops_acknowledging_gets_a_gap_and_a_keyframe(
@@ -227,7 +273,16 @@ async def test_malformed_event_is_dropped(site: Site, workers: dict[int, FakeWor
 
 
 @pytest.mark.parametrize(
-    "text", ["x", "[]", '{"type":"ack","f":-1}', '{"type":"ack"}', '{"type":"watch","level":3}', " " * 1_001]
+    "text",
+    [
+        "x",
+        "[]",
+        '{"type":"ack","f":-1}',
+        '{"type":"ack"}',
+        '{"type":"watch","level":3}',
+        '{"type":"watch","sample":21}',
+        " " * 1_001,
+    ],
 )
 async def test_invalid_message_closes_the_connection(site: Site, text: str) -> None:
     socket = await _open_socket(site)

@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { Live, STALE_MS } from "../../static/js/feed/live.js";
+import { Store } from "../../static/js/feed/store.js";
 
 let sockets;
 let timers;
@@ -52,15 +53,32 @@ beforeEach(() => {
   live.connect();
 });
 
-test("frames after a keyframe are handled and acknowledged", () => {
+test("frames after a keyframe are handled, and every tenth is acknowledged", () => {
   const [socket] = sockets;
   assert.equal(live.status(), "waiting");
   socket.receive(KEYFRAME);
-  socket.receive({ type: "frame", f: 7, events: [], dropped: 0 });
-  socket.receive({ type: "frame", f: 8, events: [], dropped: 0 });
-  assert.deepEqual(handledFrames, ["key", 7, 8]);
-  assert.deepEqual(socket.sent, [{ type: "ack", f: 7 }, { type: "ack", f: 8 }]);
+  for (const f of [9, 10, 11]) socket.receive({ type: "frame", f, events: [], dropped: 0 });
+  assert.deepEqual(handledFrames, ["key", 9, 10, 11]);
+  assert.deepEqual(socket.sent, [{ type: "ack", f: 10 }]);
   assert.equal(live.status(), "live");
+});
+
+test("the site gets the largest sample that is asked for, once, and again after a reconnection", () => {
+  const store = new Store((callback) => callback());
+  store.subscribe(() => live.watch(store.sample));
+  const [socket] = sockets;
+  store.ask("slots");
+  assert.deepEqual(socket.sent, [], "the socket is not open yet");
+  socket.receive(KEYFRAME);
+  const [first, second] = [store.ask("transactions"), store.ask("transactions")];
+  first();
+  first();
+  assert.deepEqual(socket.sent.map(({ sample }) => sample), [2, 20]);
+  second();
+  assert.deepEqual(socket.sent.at(-1), { type: "watch", sample: 2 });
+  live.restart();
+  assert.equal(sockets[1].url, "ws://bank/ws/live/?sample=2");
+  assert.throws(() => store.ask("everything"), RangeError);
 });
 
 test("after a gap, frames are ignored until the next keyframe", () => {

@@ -225,10 +225,11 @@ class Replica:
     def trace_level(self, level: int) -> None:
         self.ctx.trace.level = level
 
-    def sample(self, every: int, slots: bool = True) -> None:
-        """At trace level 1, trace one transaction in ``every``, and with ``slots`` every slot."""
+    def sample(self, every: int, slots: bool = True, aborts: bool = True) -> None:
+        """At level 1, trace one transaction in ``every`` (0: none), and all ``slots`` and ``aborts``."""
         self.ctx.trace.sample_every = every
         self.ctx.trace.all_slots = slots
+        self.ctx.trace.all_aborts = aborts
 
     # --- a step ------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ export const post = (path, form) => read(path, { method: "POST", headers: { "X-C
 /**
  * Call `task` repeatedly while the page is visible, with a pause of `intervalMs` between calls. Polling stops when
  * `task` returns false.
+ * @param {number | (() => number)} intervalMs
  * @param {() => Promise<boolean|void>} task
  * @param {(error: Error) => void} onError called with each failure; polling continues
  */
@@ -30,7 +31,7 @@ export function repeat(task, intervalMs, onError) {
         onError(error);
       }
     }
-    if (shouldContinue) timer = setTimeout(poll, intervalMs);
+    if (shouldContinue) timer = setTimeout(poll, typeof intervalMs === "function" ? intervalMs() : intervalMs);
   }
   poll();
   return () => clearTimeout(timer);

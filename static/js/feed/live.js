@@ -2,11 +2,13 @@
  * The websocket over which the site streams trace events to a page. It reconnects with backoff.
  *
  * The site first sends a keyframe, which is a snapshot of the whole displayed state. Frames of events follow, and the
- * page acknowledges each one. A gap message means that events were skipped and that a new keyframe follows.
+ * page acknowledges some. A gap message means that events were skipped and that a new keyframe follows.
  */
 
 import { parseJson } from "../base/json.js";
 
+/** The site sends up to 40 frames beyond the last acknowledged one. */
+const ACK_EVERY = 10;
 const RETRY_MS_MIN = 500;
 const RETRY_MS_MAX = 8_000;
 /** Close code for an expired session; retrying would not help. */
@@ -39,6 +41,9 @@ export class Live {
     this.phase = "waiting";
     this.lastMessageAt = null;
     this.retryMs = RETRY_MS_MIN;
+    /** The sample that the page wants (store.js), and the one that the site knows of. */
+    this.sample = 0;
+    this.sentSample = 0;
   }
 
   /** Seconds since the last message arrived, or null before the first one. */
@@ -53,7 +58,8 @@ export class Live {
   }
 
   connect() {
-    const socket = new this.Socket(this.url);
+    this.sentSample = this.sample;
+    const socket = new this.Socket(`${this.url}?sample=${this.sample}`);
     this.socket = socket;
     socket.onmessage = (message) => {
       if (socket === this.socket) this.#onMessage(message.data);
@@ -61,6 +67,14 @@ export class Live {
     socket.onclose = (event) => {
       if (socket === this.socket) this.#onClose(event.code);
     };
+  }
+
+  /** Ask for another sample, now or as soon as there is a connection. */
+  watch(sample) {
+    this.sample = sample;
+    if (this.phase !== "live" || sample === this.sentSample) return;
+    this.sentSample = sample;
+    this.send({ type: "watch", sample });
   }
 
   /** Drop the connection and ask for a fresh keyframe. */
@@ -85,10 +99,11 @@ export class Live {
     if (frame.type === "key") {
       this.phase = "live";
       this.retryMs = RETRY_MS_MIN;
+      this.watch(this.sample);
       this.handlers.key(frame);
     } else if (frame.type === "frame" && this.phase === "live") {
       this.handlers.frame(frame);
-      this.send({ type: "ack", f: frame.f });
+      if (frame.f % ACK_EVERY === 0) this.send({ type: "ack", f: frame.f });
     } else if (frame.type === "gap") {
       // No frame can be applied until the next keyframe.
       this.phase = "waiting";

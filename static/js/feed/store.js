@@ -20,6 +20,12 @@ export const AHEAD_EVENTS_MAX = 5_000;
 /** How many frames stay in memory. About 20 arrive per second. */
 const PAST_FRAMES_MAX = 200;
 
+/**
+ * What a page can ask for, as the transactions a second that each cluster traces for it under load. In light traffic
+ * everything is traced. Statuses, counts, faults, elections, moves and users' own transfers always are.
+ */
+const SAMPLES = { counts: 0, slots: 2, transactions: 20 };
+
 /** Stepping skips `agg` events, which carry periodic counters. */
 const isSteppable = (event) => event.k !== "agg";
 
@@ -48,6 +54,8 @@ export class Store {
     this.pastEventCount = 0;
     this.listeners = new Set();
     this.eventListeners = new Set();
+    /** The calls of `ask` that are not released. */
+    this.asked = new Set();
     this.isScheduled = false;
     /** Schedules a call of the listeners. */
     this.wake = () => this.#wake();
@@ -71,6 +79,20 @@ export class Store {
   /** The current event of a held view. */
   get currentEvent() {
     return this.timeline?.event ?? null;
+  }
+
+  /** The largest sample that is asked for. */
+  get sample() {
+    return Math.max(SAMPLES.counts, ...[...this.asked].map(({ sample }) => sample));
+  }
+
+  /** Have the bank trace a `detail` of SAMPLES, until the returned function is called. */
+  ask(detail) {
+    if (!(detail in SAMPLES)) throw new RangeError(`no such detail: ${detail}`);
+    const wish = { sample: SAMPLES[detail] };
+    this.asked.add(wish);
+    this.#wake();
+    return () => this.asked.delete(wish) && this.#wake();
   }
 
   /** Up to `limit` of the events that led to the displayed state, oldest first. */

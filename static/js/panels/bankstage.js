@@ -56,6 +56,7 @@ export class BankStage {
     this.player.addEventListener("beat", () => markSlowMotion(clockOf(this.player)));
     Object.assign(shell.actions, replayActions(this.stage));
     if (!rests) return;
+    this.store.ask("slots");
     this.paced = new Paced(() => this.#rest(), REST_MS);
     this.changes = new Paced((view) => this.paced.update(view, true), CHANGE_MS);
     this.player.addEventListener("close", () => this.close());

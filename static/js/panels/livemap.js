@@ -15,6 +15,8 @@ import { followWordOfMove, isTracedMove } from "../stage/address.js";
 import { toast } from "../shell/toasts.js";
 
 const POLL_MS = 500;
+/** Each poll asks every node for its traffic, so there are fewer while no redistribution is shown. */
+const REST_POLL_MS = 1_000;
 const NEW_TIES_MAX = 70;
 const PARTNERS_MAX = 100_000;
 /** The picture of the present traffic costs the site much more than its figures do. */
@@ -59,7 +61,12 @@ export class LiveMap extends EventTarget {
     this.sightings = new Sightings();
     store.onEvents((events) => this.sightings.note(events, store.head));
     store.subscribe(() => this.#onView());
-    repeat(() => this.#poll(), POLL_MS, (error) => text(this.map.player.parts.note, `The map is not up to date: ${error.message}`));
+    const showError = (error) => text(this.map.player.parts.note, `The map is not up to date: ${error.message}`);
+    repeat(() => this.#poll(), () => this.#pollMs(), showError);
+  }
+
+  #pollMs() {
+    return this.tale.run ? POLL_MS : REST_POLL_MS;
   }
 
   /** The index of the beat at which the page opens. */
@@ -150,7 +157,7 @@ export class LiveMap extends EventTarget {
     this.seenTies = new Set(now.ties.map(String));
     const { owners } = this.map.present ?? picture;
     const fresh = now.ties.filter((tie) => !seen?.has(String(tie))).slice(0, NEW_TIES_MAX);
-    this.map.view.picture.addTies(tiesBetween(picture, owners, fresh), 1.3 * POLL_MS);
+    this.map.view.picture.addTies(tiesBetween(picture, owners, fresh), 1.3 * this.#pollMs());
   }
 
   #onView() {

@@ -66,6 +66,7 @@ export function startLive(path, { store, playback, narrate, openingQuery }) {
   store.onEvents((events) => playback.marks.add(events));
   const announce = startAnnouncements(narrate);
   store.subscribe((view) => {
+    live.watch(store.sample);
     showBadge(store, live);
     showHeld(store, narrate);
     if (!view.run) return;
@@ -79,6 +80,7 @@ export function startLive(path, { store, playback, narrate, openingQuery }) {
     live.restart();
   });
   addEventListener("pagehide", () => past.remember(progressOf(store.head)));
+  live.watch(store.sample);
   live.connect();
   return live;
 }

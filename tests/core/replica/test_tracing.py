@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -138,6 +139,18 @@ def test_leader_flags_accepts_that_hold_sampled_or_kept_transactions() -> None:
     assert (traced_flags(untraced, ALICE), traced_flags(untraced, KEPT_SESSION)) == ({False}, {True}), (
         "other nodes may be tracing"
     )
+
+
+@pytest.mark.parametrize("every", [0, 8])
+def test_thin_sample_has_the_kept_transactions_whole_and_no_further_aborts(every: int) -> None:
+    node = LeaderHarness(sessions=(ALICE, KEPT_SESSION))
+    node.replica.trace_level = 1
+    node.replica.sample(every, slots=False, aborts=False)
+    for session in (ALICE, KEPT_SESSION):
+        node.request(Submit(session, 0, [Item(number, pay(1, 2, 10**9)) for number in range(TX_COUNT)]))
+    sampled = [number for number in range(TX_COUNT) if every and in_sample(ALICE, number, every)]
+    assert traced_numbers(node, ALICE, "tx.submit") == traced_numbers(node, ALICE, "tx.apply") == sampled
+    assert traced_numbers(node, KEPT_SESSION, "tx.apply") == list(range(TX_COUNT))
 
 
 def test_every_rollback_is_traced_but_only_some_flips() -> None:
