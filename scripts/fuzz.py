@@ -35,14 +35,13 @@ sys.path.insert(0, str(ROOT))
 
 from consensus.cli.served_bank import runbank  # noqa: E402
 from consensus.client.rest import RestApi  # noqa: E402
+from consensus.protocol.faults import NODE_ACTIONS  # noqa: E402
 from consensus.redistribution.plans import compile_first  # noqa: E402
 from consensus.supervisor.temporary_bank import to_stderr  # noqa: E402
 
 HEAL_TIMEOUT_S: Final = 60.0
 POLL_S: Final = 0.1
-FAULT_PATHS: Final = (
-    r"/api/nodes/\{node\}/(fail|recover|kill|restart|pause|resume)/|/api/(links|reset|faults/heal)/"
-)
+FAULT_PATHS: Final = rf"/api/nodes/\{{node\}}/({'|'.join(NODE_ACTIONS)})/|/api/(links|reset|faults/heal)/"
 LONG_JOB_PATHS: Final = r"/api/(benchmarks|verdicts|testsets|scenarios|redistributions|partitions)/$"
 
 

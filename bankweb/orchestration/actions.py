@@ -28,20 +28,10 @@ from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import finish
 from consensus.client.exclusive import BankBusyError, Claim
 from consensus.client.rest import SCENARIO_HEADER
-from consensus.protocol.faults import LinkFault
+from consensus.protocol.faults import ENDING, NODE_ACTIONS, LinkFault, NodeAction
 from consensus.protocol.types import NodeId
 
 RESET_DEADLINE_S: Final = 10.0
-_RESULT_TEXTS: Final = {
-    "fail": "is cut off from all others; it keeps its data",
-    "recover": "takes part again",
-    "kill": "is killed and stays down until restart",
-    "restart": "is being started",
-    "pause": "is paused",
-    "resume": "is running again",
-}
-_EVENT_KIND_BY_ACTION: Final = {"pause": "node.pause", "resume": "node.up"}
-"""The trace events that the site emits itself, because a paused process cannot report them."""
 SCENARIO_TITLE_MAX: Final = 100
 
 
@@ -51,7 +41,7 @@ def scenario_of(request: HttpRequest) -> str:
 
 
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
-    """Fail, recover, kill, restart, pause or resume a node. Return a sentence that says what happened."""
+    """Begin or end a fault of a node. Return a sentence that says what happened."""
     if node not in connections().nodes:
         raise Problem("not_found", f"there is no node {node}")
     if action not in ACTIONS:
@@ -64,12 +54,17 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
     await _run_logged(actor, action, {"node": node}, operation, scenario)
     if action in ("kill", "restart"):
         faults.forget_links(node)
-    if action in ("fail", "recover"):
-        # Update the cached status, so that pages show the new state before the node's next report.
-        connections().nodes[node].status |= {"state": "failed" if action == "fail" else "up"}
-    if action in _EVENT_KIND_BY_ACTION:
-        connections().on_event({"k": _EVENT_KIND_BY_ACTION[action], "n": node})
-    return f"Node {node} {_RESULT_TEXTS[action]}."
+    _show_effect(node, NODE_ACTIONS[action])
+    return f"Node {node} {NODE_ACTIONS[action].words.result}."
+
+
+def _show_effect(node: NodeId, action: NodeAction) -> None:
+    if not action.is_on_process:
+        # Pages then show the new state before the node's next report.
+        connections().nodes[node].status |= {"state": action.state}
+    elif action.fault.name != "kill":
+        # A stopped process cannot report. A death shows by itself, as the end of its connection.
+        connections().on_event({"k": action.event, "n": node})
 
 
 async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> str:
@@ -117,11 +112,12 @@ async def _heal() -> None:
     nodes_with_link_faults = {link.source for link in faults.links()}
     for node in connections().nodes:
         state = state_of(node)
-        if state in ("paused", "killed"):
-            repairs.append(_revive(node, "resume" if state == "paused" else "restart"))
+        ending = ENDING.get(state)
+        if ending is not None and ending.is_on_process:
+            repairs.append(_revive(node, ending))
         # Skip a node that is down, unless it has link faults. Those could still apply once it reconnects.
         elif state != "down" or node in nodes_with_link_faults:
-            repairs.append(_heal_node(node, is_failed=state == "failed"))
+            repairs.append(_heal_node(node, ending))
     await _confirm_all(repairs)
 
 
@@ -132,22 +128,21 @@ async def _confirm_all(commands: Iterable[Awaitable[Any]]) -> None:
         raise Problem("unconfirmed", "; ".join(failures))
 
 
-async def _revive(node: NodeId, action: str) -> None:
-    await processes.act(action, node)
-    if action in _EVENT_KIND_BY_ACTION:
-        connections().on_event({"k": _EVENT_KIND_BY_ACTION[action], "n": node})
-    if action == "restart":
+async def _revive(node: NodeId, action: NodeAction) -> None:
+    await processes.act(action.name, node)
+    _show_effect(node, action)
+    if action.name == "restart":
         _report_links_healed(node)  # a new process has no link faults
     elif any(link.source == node for link in faults.links()):
-        await _heal_node(node, is_failed=False)
+        await _heal_node(node)
 
 
-async def _heal_node(node: NodeId, *, is_failed: bool) -> None:
+async def _heal_node(node: NodeId, ending: NodeAction | None = None) -> None:
     await connections().call(node, "heal")
     _report_links_healed(node)
-    if is_failed:
-        await connections().call(node, "recover")
-        connections().nodes[node].status |= {"state": "up"}
+    if ending is not None:
+        await connections().call(node, ending.name)
+        _show_effect(node, ending)
 
 
 def _report_links_healed(node: NodeId) -> None:

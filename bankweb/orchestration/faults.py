@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from bankweb.orchestration import nodes
 from bankweb.orchestration.bank import topology
-from consensus.protocol.faults import LinkFault
+from consensus.protocol.faults import ENDING, LinkFault
 from consensus.protocol.types import NodeId
 
 
@@ -48,7 +48,7 @@ def active() -> list[dict[str, Any]]:
     node_faults: list[dict[str, Any]] = []
     for node in topology().nodes:
         state = nodes.state_of(node)
-        if state in ("failed", "paused", "killed"):
+        if state in ENDING:
             node_faults.append({"kind": state, "node": node, "to": None, "text": f"node {node} {state}"})
     return node_faults + [
         {"kind": "link", "node": link.source, "to": link.target, "text": link.sentence()} for link in links()

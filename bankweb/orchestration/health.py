@@ -29,11 +29,12 @@ from bankweb.orchestration.nodes import cluster_rows, node_rows
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
+from consensus.protocol.node_status import FIGURES
 from consensus.protocol.types import majority
 
 _log = logging.getLogger(__name__)
 
-_GAUGE_FIELDS = ("watermark", "applied", "lag", "queue", "in_flight", "sessions", "journal_bytes", "uptime_s")
+_GAUGE_FIELDS = (*(figure.name for figure in FIGURES if figure.is_gauge), "uptime_s")
 
 
 class Live(BankView):

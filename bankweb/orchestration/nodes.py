@@ -9,47 +9,22 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
-from consensus.protocol.faults import BY_HAND, FAULTS, NODE, PROCESS
+from consensus.protocol.faults import ENDING, NODE_ACTIONS, REPORTED_STATES, actions_in
+from consensus.protocol.node_status import FIGURES
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId
 
-_INTEGER_FIELDS: Final = (
-    "leader",
-    "watermark",
-    "applied",
-    "proposed",
-    "checkpoint",
-    "lag",
-    "queue",
-    "in_flight",
-    "sessions",
-    "epoch",
-    "incarnation",
-    "journal_bytes",
-)
-ACTIONS: Final = tuple(
-    action
-    for fault in FAULTS
-    if BY_HAND in fault.where and fault.target_kind in (PROCESS, NODE)
-    for action in (fault.name, fault.ended_by)
-)
-"""The faults that a user can inject into a node or its process, each followed by the action that ends it."""
-_ACTIONS_BY_STATE: Final[dict[str, tuple[str, ...]]] = {
-    "up": ("fail", "kill", "restart", "pause"),
-    "failed": ("recover", "kill", "restart"),
-    "paused": ("kill", "restart", "resume"),
-    "killed": ("restart",),
-    "down": ("kill", "restart"),
-}
+ACTIONS: Final = tuple(NODE_ACTIONS)
 
 
 def state_of(node: NodeId) -> str:
     process_state = processes.state(node)
-    if process_state in ("paused", "killed"):
+    if process_state in ENDING:
         return process_state
     if not connections().is_up(node):
         return "down"
-    return "failed" if connections().nodes[node].status.get("state") == "failed" else "up"
+    reported_state = connections().nodes[node].status.get("state")
+    return str(reported_state) if reported_state in REPORTED_STATES else "up"
 
 
 def node_row(node: NodeId) -> dict[str, Any]:
@@ -69,10 +44,10 @@ def node_row(node: NodeId) -> dict[str, Any]:
         "state": state,
         "role": "" if state in ("down", "killed") else str(view.status.get("role", "")),
         "ballot": list(ballot) if ballot else None,
-        **{name: int(view.status.get(name) or 0) for name in _INTEGER_FIELDS},
+        **{figure.name: int(view.status.get(figure.name) or 0) for figure in FIGURES},
         "uptime_s": float(view.status.get("uptime_s") or 0.0),
         "clock": None if clock_reading is None else clock_reading.document(),
-        "actions": list(_ACTIONS_BY_STATE[state]),
+        "actions": actions_in(state),
         "reason": _why_down(node) if state == "down" else "",
     }
 
@@ -112,7 +87,7 @@ def best_node(cluster: ClusterId) -> NodeId:
     row = cluster_row(topology().cluster_by_id[cluster])
     if row["leader"]:
         return int(row["leader"])
-    reachable = [node for node in row["nodes"] if node["connected"] and node["state"] in ("up", "failed")]
+    reachable = [node for node in row["nodes"] if node["connected"] and node["state"] in REPORTED_STATES]
     if not reachable:
         raise Problem("unavailable", f"no node of cluster {cluster} is connected to the site")
     best_row = max(reachable, key=lambda node: (node["state"] == "up", node["applied"]))

@@ -16,7 +16,7 @@ from bankweb.rest.fields import Param, read_query
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
-from consensus.protocol.faults import BY_NAME as FAULTS_BY_NAME
+from consensus.protocol import faults
 
 SLOT: Final = Param(
     "slot",
@@ -174,24 +174,15 @@ def account_document(row: list[int]) -> dict[str, int]:
     return {"id": number, "balance": balance, "version": version, "epoch": epoch}
 
 
-def _node_action(action: str, summary: str, description: str) -> Any:
+def _node_action(action: faults.NodeAction) -> Any:
 
     async def post(self: BankView, request: HttpRequest, node: int) -> HttpResponse:
-        result = await actions.act_on_node(actor_of(request), node, action, actions.scenario_of(request))
+        result = await actions.act_on_node(actor_of(request), node, action.name, actions.scenario_of(request))
         return answer({"result": result})
 
-    post.__doc__ = description
-    documented_post = documented(summary, schemas.Done, errors=(404, 409, 413, 503))(post)
-    return type(f"Node{action.title()}", (BankView,), {"post": documented_post})
+    post.__doc__ = action.words.about or action.fault.about
+    documented_post = documented(action.words.summary, schemas.Done, errors=(404, 409, 413, 503))(post)
+    return type(f"Node{action.name.title()}", (BankView,), {"post": documented_post})
 
 
-NODE_ACTIONS: Final = {
-    "fail": _node_action("fail", "Fail a node (F)", FAULTS_BY_NAME["fail"].about),
-    "recover": _node_action("recover", "Recover a failed node (R)", "The node communicates again."),
-    "kill": _node_action("kill", "Kill a node's process", FAULTS_BY_NAME["kill"].about),
-    "restart": _node_action(
-        "restart", "Start a node's process", "If the process is still running, it is stopped first."
-    ),
-    "pause": _node_action("pause", "Pause a node's process", FAULTS_BY_NAME["pause"].about),
-    "resume": _node_action("resume", "Resume a paused process", "Sends SIGCONT to the process."),
-}
+NODE_ACTIONS: Final = {name: _node_action(action) for name, action in faults.NODE_ACTIONS.items()}

@@ -16,13 +16,14 @@ from django.conf import settings
 
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem, Unanswered
+from consensus.protocol.faults import NODE_ACTIONS
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.supervisor import DISK_FAILURE
 
 _log = logging.getLogger(__name__)
 
-OPERATIONS: Final = ("kill", "restart", "pause", "resume")
+OPERATIONS: Final = tuple(name for name, action in NODE_ACTIONS.items() if action.is_on_process)
 FRESH_S: Final = 1.0
 """The supervisor's answer is cached for this long."""
 STATUS_TIMEOUT_S: Final = 1.0

@@ -2,36 +2,36 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
-from msgspec import Meta, field
+from msgspec import Meta, defstruct, field
 
 from bankweb.rest.bodies import Ballot, Body, Document, RequestBody, about, example, page_of
-from consensus.protocol.faults import LinkFault
+from consensus.protocol.faults import STATES, LinkFault
+from consensus.protocol.node_status import FIGURES
 
 
-class Node(Body):
+class _NodeInBrief(Body):
     id: int
     cluster: int
     host: str
     port: int
     connected: Annotated[bool, about("Whether its control connection to the site is open.")]
     age_s: Annotated[float | None, about("Seconds since its last report.")]
-    state: Literal["up", "failed", "paused", "killed", "down"]
+    state: Literal[STATES]  # type: ignore[valid-type]
     role: Annotated[str, about("One of leader, follower, candidate and learner; empty if unknown.")]
     ballot: Ballot | None
-    leader: Annotated[int, about("The node that it follows; 0 if unknown.")]
-    watermark: Annotated[int, about("Highest slot up to which all slots are chosen.")]
-    applied: Annotated[int, about("Last slot that it has applied.")]
-    proposed: Annotated[int, about("Last slot that it has proposed; on a follower, last slot in its log.")]
-    checkpoint: Annotated[int, about("Slot of its last checkpoint.")]
-    lag: Annotated[int, about("Chosen slots that it has not applied.")]
-    queue: Annotated[int, about("Transactions, prepares and decisions that wait to be proposed.")]
-    in_flight: Annotated[int, about("Slots that it has proposed as leader and that are not chosen yet.")]
-    sessions: Annotated[int, about("Number of client sessions.")]
-    epoch: Annotated[int, about("How many batches of accounts have moved into or out of its cluster.")]
-    incarnation: Annotated[int, about("A number that grows with each reset of the bank.")]
-    journal_bytes: int
+
+
+_NodeWithFigures: Any = defstruct(
+    "_NodeWithFigures",
+    [(name, Annotated[int, about(text)] if text else int) for name, text, *_ in FIGURES],
+    bases=(_NodeInBrief,),
+    module=__name__,
+)
+
+
+class Node(_NodeWithFigures):
     uptime_s: float
     clock: Annotated[
         Document | None,

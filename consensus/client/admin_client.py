@@ -18,6 +18,7 @@ from consensus.client.errors import OperatorError, SecretError
 from consensus.client.exclusive import Claim
 from consensus.client.operator import CALL_TIMEOUT_S, Operator
 from consensus.client.outage import SECRET_REFUSED
+from consensus.protocol.faults import ENDING
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
@@ -220,8 +221,8 @@ class AdminClient:
             raise OperatorError(f"nodes {unreachable_nodes} do not reply; start them before a reset")
         if not incarnation:
             incarnation = 1 + max(status["incarnation"] for status in statuses.values())
-        # ``heal`` clears a node's link faults, and ``recover`` ends its simulated failure.
-        for command in ("heal", "recover"):
+        # ``heal`` clears a node's link faults, and the others end its simulated outages.
+        for command in ("heal", *(action.name for action in ENDING.values() if not action.is_on_process)):
             await asyncio.gather(*(self.call(node, command, timeout_s=timeout_s) for node in nodes))
         reset_args: dict[str, float] = {"incarnation": incarnation}
         if hold_s:

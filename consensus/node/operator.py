@@ -10,6 +10,7 @@ import logging
 import secrets
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -28,7 +29,7 @@ from consensus.node.faults import Faults
 from consensus.node.sampling import SAMPLED_PER_S
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
-from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault, Tampering
+from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
 from consensus.protocol.messages.control import Command, CommandReply
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
@@ -76,8 +77,6 @@ class Operated(Protocol):
     def counters(self, reset: bool) -> dict[str, float]: ...
     def latency(self) -> dict[str, Any]: ...
     def skew_clock(self, offset_ms: float) -> None: ...
-    def fail(self) -> None: ...
-    def recover(self) -> None: ...
     def stop(self) -> None: ...
     def switch_incarnation(self, incarnation: int, learner: bool) -> None: ...
 
@@ -221,8 +220,11 @@ class CommandHandler:
         self._claim: _Claim | None = None
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
             "status": (_Args, lambda args, wire: node.status()),
-            "fail": (_Args, lambda args, wire: node.fail()),
-            "recover": (_Args, lambda args, wire: node.recover()),
+            **{
+                name: (_Args, partial(self._act, name))
+                for name, action in NODE_ACTIONS.items()
+                if not action.is_on_process
+            },
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, self._formation),
             "allow_formation": (_AllowFormationArgs, self._allow_formation),
@@ -273,6 +275,9 @@ class CommandHandler:
             "latency": (_Args, lambda args, wire: node.latency()),
             "clock": (_Args, lambda args, wire: {"wall_us": time.time_ns() // 1_000}),
         }
+
+    def _act(self, name: str, args: _Args, wire: Wire) -> None:
+        getattr(self._node, name)()
 
     def execute(self, wire: Wire, commands: list[Command]) -> None:
         for command in commands:

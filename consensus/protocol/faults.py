@@ -5,11 +5,12 @@ Django site (pages and REST API), scenario files, the simulator, and ``manage.py
 bank under faults.
 
 To add a link fault, add a field to :class:`LinkFault` and implement its effect in
-``consensus/node/faults.py``.
+``consensus/node/faults.py``. docs/howto/extend.md has patches for that and for a fault of a node.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_type_hints
 
 import msgspec
@@ -133,6 +134,40 @@ class Tampering(msgspec.Struct, forbid_unknown_fields=True):
     """The error to give the wall clock. None changes nothing."""
 
 
+class Words(NamedTuple):
+    """How the site speaks of an action on a node.
+
+    Attributes:
+        summary: the title of its REST route.
+        hint: the sentence beside its button.
+        doing: the start of a caption, which the node's name completes.
+        result: the end of the sentence that confirms it.
+        about: the description of its REST route, if that is not the fault's.
+    """
+
+    summary: str
+    hint: str
+    doing: str
+    result: str
+    about: str = ""
+
+
+class Outage(NamedTuple):
+    """How a fault that a user causes by hand takes a node out of service.
+
+    Attributes:
+        state: the node's state meanwhile.
+        event: the kind of trace event with which it begins.
+        verb: what the node does then, in a caption.
+    """
+
+    state: str
+    event: str
+    verb: str
+    begin: Words
+    end: Words
+
+
 class Fault(NamedTuple):
     """A kind of fault.
 
@@ -142,6 +177,7 @@ class Fault(NamedTuple):
         where: the ways to cause the fault, such as ``BY_HAND`` or ``SIMULATION``.
         about: what happens, as a sentence.
         ended_by: the action with which a user or scenario ends the fault; empty if there is none.
+        outage: with it, a fault of a node or its process gets routes, buttons, a state and an event.
     """
 
     name: str
@@ -149,14 +185,63 @@ class Fault(NamedTuple):
     where: tuple[str, ...]
     about: str
     ended_by: str = ""
+    outage: Outage | None = None
 
 
 FAULTS: Final = (
-    Fault("kill", PROCESS, (BY_HAND, SCENARIO, VERIFY), "SIGKILL; it stays down until `restart`.", "restart"),
+    Fault(
+        "kill",
+        PROCESS,
+        (BY_HAND, SCENARIO, VERIFY),
+        "SIGKILL; it stays down until `restart`.",
+        "restart",
+        Outage(
+            "killed",
+            "node.down",
+            "dies",
+            Words(
+                "Kill a node's process",
+                "Its process is killed and stays down until Restart.",
+                "Killing",
+                "is killed and stays down until restart",
+            ),
+            Words(
+                "Start a node's process",
+                "Its process starts again from its disk.",
+                "Restarting",
+                "is being started",
+                "If the process is still running, it is stopped first.",
+            ),
+        ),
+    ),
     Fault("crash", PROCESS, (SIMULATION,), "A node loses power, and with it what its disk had not synced."),
     Fault("crash_leader", PROCESS, (SIMULATION,), "The leader of the node's cluster loses power."),
     Fault("crash_all", PROCESS, (SIMULATION,), "All nodes of the node's cluster lose power."),
-    Fault("pause", PROCESS, (BY_HAND, VERIFY, SIMULATION), "SIGSTOP; `resume` continues it.", "resume"),
+    Fault(
+        "pause",
+        PROCESS,
+        (BY_HAND, VERIFY, SIMULATION),
+        "SIGSTOP; `resume` continues it.",
+        "resume",
+        Outage(
+            "paused",
+            "node.pause",
+            "freezes",
+            Words(
+                "Pause a node's process",
+                "Its process is suspended without noticing it.",
+                "Pausing",
+                "is paused",
+            ),
+            Words(
+                "Resume a paused process",
+                "Its process continues where it was suspended.",
+                "Resuming",
+                "is running again",
+                "Sends SIGCONT to the process.",
+            ),
+        ),
+    ),
     Fault("pause_leader", PROCESS, (SIMULATION,), "The leader of the node's cluster is paused."),
     Fault(
         "fail",
@@ -164,6 +249,24 @@ FAULTS: Final = (
         (BY_HAND, SCENARIO, VERIFY, SIMULATION),
         "The node acts disconnected from peers and clients. Its timers stop, but it keeps its state.",
         "recover",
+        Outage(
+            "failed",
+            "node.fail",
+            "drops off the network",
+            Words(
+                "Fail a node (F)",
+                "It stops sending and receiving messages. It keeps its data.",
+                "Disconnecting",
+                "is cut off from all others; it keeps its data",
+            ),
+            Words(
+                "Recover a failed node (R)",
+                "It takes part again.",
+                "Reconnecting",
+                "takes part again",
+                "The node communicates again.",
+            ),
+        ),
     ),
     Fault("fail_leader", NODE, (SIMULATION,), "The leader of the node's cluster acts disconnected."),
     Fault("partition", LINK, (VERIFY,), "Links of a node are faulty, in one direction or both."),
@@ -205,6 +308,57 @@ FAULTS: Final = (
 )
 """All kinds of fault. The simulator picks them by index, so a new order changes the run of every seed."""
 BY_NAME: Final = {fault.name: fault for fault in FAULTS}
+
+
+class NodeAction(NamedTuple):
+    """An action that begins or ends an outage. ``state`` and ``event`` are those that it leads to.
+
+    The supervisor carries out an action on a process. Any other is a command to the node, and its method.
+    """
+
+    name: str
+    fault: Fault
+    words: Words
+    state: str
+    event: str
+
+    @property
+    def begins(self) -> bool:
+        return self.name == self.fault.name
+
+    @property
+    def is_on_process(self) -> bool:
+        return self.fault.target_kind == PROCESS
+
+
+def _node_actions() -> Iterator[NodeAction]:
+    for fault in sorted(FAULTS, key=lambda fault: fault.target_kind == PROCESS):
+        if (outage := fault.outage) is not None:
+            return_event = "node.up" if fault.target_kind == PROCESS else "node.recover"
+            yield NodeAction(fault.name, fault, outage.begin, outage.state, outage.event)
+            yield NodeAction(fault.ended_by, fault, outage.end, "up", return_event)
+
+
+NODE_ACTIONS: Final = {action.name: action for action in _node_actions()}
+"""In the order of their buttons."""
+OUTAGES: Final = {fault.name: fault.outage for fault in reversed(FAULTS) if fault.outage}
+ENDING: Final = {outage.state: NODE_ACTIONS[BY_NAME[name].ended_by] for name, outage in OUTAGES.items()}
+"""The action that ends each state that a user has caused."""
+OUT_STATES: Final = (*ENDING, "down")
+"""A node is "down" if the site does not hear from it, and nobody has stopped it on purpose."""
+STATES: Final = ("up", *OUT_STATES)
+REPORTED_STATES: Final = ("up", *(state for state, action in ENDING.items() if not action.is_on_process))
+"""The states in which a node's process runs, and names the state in its status."""
+
+
+def actions_in(state: str) -> list[str]:
+    """The actions that are offered for a node in ``state``."""
+    offered = {"restart"} if state == "killed" else {"kill", "restart"}
+    if state == "up":
+        offered |= OUTAGES.keys()
+    elif state in ENDING:
+        offered.add(ENDING[state].name)
+    return [name for name in NODE_ACTIONS if name in offered]
 
 
 def names(where: str, *hits: str) -> tuple[str, ...]:

@@ -9,10 +9,10 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.trace.events import JUDGED, TraceEvent
+from consensus.trace.events import FAULT_STATES, JUDGED, TraceEvent
 from consensus.trace.reader import Recording
 
-FAULT_KINDS: Final = frozenset(("node.down", "node.fail", "node.pause", "link.cut"))
+FAULT_KINDS: Final = frozenset((*FAULT_STATES, "link.cut"))
 NOTABLE_KINDS: Final = FAULT_KINDS | {"paxos.leader", "experiment", "bench.phase", "mig.done"}
 """The kinds of events that the summary examines.
 

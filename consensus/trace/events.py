@@ -27,6 +27,9 @@ import math
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+from consensus.protocol.faults import NODE_ACTIONS, OUTAGES
+from consensus.protocol.node_status import LISTED
+
 SCHEMA_VERSION: Final = 1
 JUDGED: Final = "judged"
 """The source of a recording in which the university course's autograder tests a third-party program."""
@@ -74,6 +77,10 @@ class Kind(NamedTuple):
     notable: bool = False
     step: bool = False
 
+
+FAULT_STATES: Final = {outage.event: outage.state for outage in OUTAGES.values()} | {"node.down": "down"}
+"""A node's state after each kind of event that takes it out of service. A killed node is "down"."""
+RETURN_KINDS: Final = frozenset(action.event for action in NODE_ACTIONS.values() if not action.begins)
 
 # Groups of fields that several kinds share. `mid` is a message's id, and `m` its type, such as "accept".
 _MESSAGE: Final = {"n": "int", "mid": "text", "to": "int", "m": "text", "bytes": "int"}
@@ -182,9 +189,8 @@ KINDS: Final[dict[str, Kind]] = {
     # Processes and faults.
     "node.up": Kind(_NODE, {"why": "text"}, notable=True),
     "node.down": Kind(_NODE, {"why": "text"}, notable=True),
-    "node.fail": Kind(_NODE, notable=True),
     "node.recover": Kind(_NODE, {"why": "text"}, notable=True),
-    "node.pause": Kind(_NODE, notable=True),
+    **{kind: Kind(_NODE, notable=True) for kind in FAULT_STATES if kind != "node.down"},
     # Faults of the link from node `a` to node `b`; here, `b` is not a ballot. `what` describes the fault.
     "link.cut": Kind(_LINK, {"delay": "number", "loss": "number", "what": "text"}, notable=True),
     "link.heal": Kind(_LINK, notable=True),
@@ -272,21 +278,9 @@ def heat_bins(accounts: int) -> int:
     return min(HEAT_BINS, accounts)
 
 
-NODE_STATUS: Final = (
-    "role",
-    "state",
-    "ballot",
-    "leader",
-    "watermark",
-    "applied",
-    "proposed",
-    "checkpoint",
-    "lag",
-    "queue",
-    "in_flight",
-    "timeout_ms",
-    "unchosen",
-)
+COPIED_STATUS: Final = ("ballot", "leader", *(figure.name for figure in LISTED), "timeout_ms", "unchosen")
+"""The fields of a node's status that are copied unchanged into the state."""
+NODE_STATUS: Final = ("role", "state", *COPIED_STATUS)
 """The fields of a node's status that events contain (in ``agg.nodes``) and pages show."""
 
 SAMPLED_PER_S: Final = 20

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import TraceEvent, node_names
+from consensus.trace.events import FAULT_STATES, RETURN_KINDS, TraceEvent, node_names
 from consensus.trace.narrate import narrate
 
 LANES: Final = 40
@@ -31,10 +31,9 @@ _MESSAGE_LANE: Final = LANES + 1
 _THREAD_IDS_PER_NODE: Final = LANES + 10
 MESSAGE_US: Final = 1
 """The duration of the slice that stands for sending or receiving a message."""
-_DOWN_LABELS: Final = {"node.down": "down", "node.fail": "failed", "node.pause": "paused"}
 _INSTANT_KINDS: Final = frozenset(
     (
-        *("paxos.ballot", "paxos.leader", "node.up", "node.recover", *_DOWN_LABELS, "link.cut", "link.heal"),
+        *("paxos.ballot", "paxos.leader", *RETURN_KINDS, *FAULT_STATES, "link.cut", "link.heal"),
         *("map.epoch", "bench.phase", "experiment", "check", "ctl", "mark", "gap"),
     )
 )
@@ -109,7 +108,7 @@ class _Writer:
             "tx.lock": self._on_submit_or_lock,
             "tx.apply": self._on_tx_apply,
             "tx.reply": self._on_reply,
-            **dict.fromkeys(("node.up", "node.recover", *_DOWN_LABELS), self._on_node_state),
+            **dict.fromkeys((*RETURN_KINDS, *FAULT_STATES), self._on_node_state),
         }
 
     def rows(self, events: Iterable[TraceEvent]) -> Iterator[Row]:
@@ -183,8 +182,8 @@ class _Writer:
     def _on_node_state(self, event: TraceEvent) -> Iterator[Row]:
         node = event["n"]
         yield from self._end_downtime(node, event["ts"])
-        if event["k"] in _DOWN_LABELS:
-            self._downtimes[node] = (_DOWN_LABELS[event["k"]], event["ts"])
+        if event["k"] in FAULT_STATES:
+            self._downtimes[node] = (FAULT_STATES[event["k"]], event["ts"])
 
     def _end_downtime(self, node: int, end_ts: int) -> Iterator[Row]:
         if node not in self._downtimes:

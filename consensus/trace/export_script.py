@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
+from consensus.protocol.faults import NODE_ACTIONS, OUTAGES
 from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import TraceError, TraceEvent
@@ -27,9 +28,9 @@ from consensus.trace.schema import Arguments, mismatch
 
 _USER_TX_PREFIX: Final = KEPT_PREFIX.hex()
 """A transaction id starts with its session id in hex, so the ids of users' transfers start with this."""
-_NODE_COMMANDS: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
+_NODE_COMMANDS: Final = tuple(NODE_ACTIONS)
 _EXPORTED_COMMANDS: Final = (*_NODE_COMMANDS, "link", "heal", "reset")
-_NODE_DOWN_COMMANDS: Final = frozenset(("fail", "kill", "pause"))
+_NODE_DOWN_COMMANDS: Final = frozenset(OUTAGES)
 
 
 class Act(NamedTuple):

@@ -17,9 +17,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from consensus.protocol.faults import REPORTED_STATES
 from consensus.trace import fold_heat, fold_moves, fold_paxos, fold_tx
 from consensus.trace.copy_on_write import CopyOnWrite, State
-from consensus.trace.events import KINDS, NODE_STATUS, SCHEMA_VERSION, TraceEvent
+from consensus.trace.events import (
+    COPIED_STATUS,
+    FAULT_STATES,
+    KINDS,
+    RETURN_KINDS,
+    SCHEMA_VERSION,
+    TraceEvent,
+)
+from consensus.trace.events import NODE_STATUS as NODE_STATUS
 
 FEED_MAX: Final = 100
 """Maximum length of the *feed*, the list of recent notable events that pages show."""
@@ -32,8 +41,6 @@ SERIES_BACK: Final = 5
 
 _NO_BALLOT: Final = [0, 0]
 _COUNTER_NAMES: Final = ("committed", "aborted", "reads", "refused")
-_STATUS_FIELDS: Final = tuple(name for name in NODE_STATUS if name not in ("state", "role"))
-"""The fields of a node's status that are copied unchanged into the state."""
 
 
 def empty() -> State:
@@ -252,14 +259,7 @@ def _raise_watermark(draft: CopyOnWrite, cluster_id: int, slot: int) -> None:
         writable_cluster["watermark"] = slot
 
 
-_NODE_STATE_AFTER: Final = {
-    "node.up": "up",
-    "node.recover": "up",
-    "node.fail": "failed",
-    "node.pause": "paused",
-    "node.down": "down",
-}
-
+_NODE_STATE_AFTER: Final = FAULT_STATES | dict.fromkeys(RETURN_KINDS, "up")
 _EXITED_STATES: Final = ("down", "killed")
 
 
@@ -292,11 +292,11 @@ def _update_status(draft: CopyOnWrite, node_key: str, status: dict[str, Any], ts
     node = draft.entry("nodes", node_key)
     if node is None:
         return
-    for name in _STATUS_FIELDS:
+    for name in COPIED_STATUS:
         if name in status and status[name] is not None:
             node[name] = list(status[name]) if name == "ballot" else status[name]
     # A late status must not mark a stopped process as up; only node.up does that.
-    if "state" in status and node["up"] in ("unknown", "up", "failed"):
+    if "state" in status and node["up"] in ("unknown", *REPORTED_STATES):
         node["up"] = status["state"]
     if "role" in status:
         node["role"] = status["role"] if node["up"] not in _EXITED_STATES else ""
@@ -385,11 +385,7 @@ _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "paxos.accepted": fold_paxos.on_slot_accepted,
     "paxos.chosen": _on_chosen,
     "paxos.applied": _on_applied,
-    "node.up": _on_node_state,
-    "node.down": _on_node_state,
-    "node.fail": _on_node_state,
-    "node.recover": _on_node_state,
-    "node.pause": _on_node_state,
+    **dict.fromkeys(_NODE_STATE_AFTER, _on_node_state),
     "link.cut": _on_link_cut,
     "link.heal": _on_link_heal,
     "msg.send": fold_paxos.on_message_event,

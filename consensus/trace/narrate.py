@@ -21,12 +21,15 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from consensus.protocol.faults import OUTAGES
 from consensus.trace.events import TraceEvent
 
 LEVELS: Final = ("plain", "course", "paper")
 SENTENCES: Final[dict[str, Any]] = json.loads(
     (Path(__file__).parent / "sentences.json").read_text(encoding="utf-8")
 )
+for _outage in OUTAGES.values():  # a fault needs no sentence of its own
+    SENTENCES["kinds"].setdefault(_outage.event, {"plain": [{"text": f"n{{n}} {_outage.verb}"}]})
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 _ELEMENT_PREFIX_BY_LIST_FIELD: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
 """The event fields that hold lists, each with the prefix for its elements: node 3 is shown as "n3".

@@ -79,22 +79,17 @@ class Header(Struct):
     truncated: bool
 
 
-class NodeStatus(Struct):
-    """The status of a node in an ``agg`` (aggregated counts) event. Each field may be missing or null."""
-
-    role: Word | None = None
-    state: Word | None = None
-    ballot: Ballot | None = None
-    leader: Int | None = None
-    watermark: Int | None = None
-    applied: Int | None = None
-    proposed: Int | None = None
-    checkpoint: Int | None = None
-    lag: Number | None = None
-    queue: Int | None = None
-    in_flight: Int | None = None
-    timeout_ms: Int | None = None
-    unchosen: list[Int] | None = None
+_STATUS_TYPES: Final[dict[str, Any]] = {
+    "role": Word,
+    "state": Word,
+    "ballot": Ballot,
+    "lag": Number,
+    "unchosen": list[Int],
+}
+NodeStatus: Any = msgspec.defstruct(
+    "NodeStatus", [(name, _STATUS_TYPES.get(name, Int) | None, None) for name in NODE_STATUS], module=__name__
+)
+"""The status of a node in an ``agg`` (aggregated counts) event. Each field may be missing or null."""
 
 
 class LinkFault(Struct):
@@ -177,7 +172,6 @@ def _exact_type(rough_type: str, name: str) -> Any:
     return _STRICTER_TYPES.get((rough_type, name), _TYPE_BY_ROUGH_TYPE[rough_type])
 
 
-assert set(NODE_STATUS) == set(NodeStatus.__struct_fields__)
 EVENTS: Final[dict[str, type[Struct]]] = {kind: _build_event_struct(kind) for kind in KINDS}
 
 

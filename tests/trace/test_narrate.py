@@ -29,6 +29,8 @@ SAMPLE_BY_TYPE: dict[str, Any] = {
     "ballot": [2, 3],
 }
 SAMPLE_BY_FIELD: dict[str, Any] = {"path": "/x", "moves": [[1, 2, 3]]}
+WRITTEN = json.loads((ROOT / "consensus/trace/sentences.json").read_text(encoding="utf-8"))
+"""Without the sentences that are made from the declaration of a fault."""
 PROTOCOL_PREFIXES = ("paxos.", "tx.", "mig.", "hg.", "node.", "link.", "msg.", "map.")
 """Kinds with these prefixes must have sentences at the levels ``course`` and ``paper``."""
 
@@ -60,7 +62,9 @@ def test_every_kind_has_templates_and_is_either_a_step_or_notable() -> None:
     )
 
 
-@pytest.mark.parametrize("kind", sorted(kind for kind in KINDS if kind.startswith(PROTOCOL_PREFIXES)))
+@pytest.mark.parametrize(
+    "kind", sorted(kind for kind in WRITTEN["kinds"] if kind.startswith(PROTOCOL_PREFIXES))
+)
 def test_protocol_events_have_a_course_explanation_and_a_citation(kind: str) -> None:
     assert "course" in SENTENCES["kinds"][kind]
     paper_templates = [variant["text"] for variant in SENTENCES["kinds"][kind]["paper"]]
@@ -159,4 +163,4 @@ def test_election_is_narrated_with_its_cause_quorum_and_reproposed_slots() -> No
 
 def test_browser_has_the_same_sentence_file() -> None:
     browser_sentences = json.loads((ROOT / "static/js/base/sentences.json").read_text(encoding="utf-8"))
-    assert browser_sentences == SENTENCES, "copy consensus/trace/sentences.json to static/js/base/"
+    assert browser_sentences == WRITTEN, "copy consensus/trace/sentences.json to static/js/base/"

@@ -9,6 +9,7 @@
  * are its ballots (feed/fold/paxos.js).
  */
 
+import { ACTIONS, FAULTS, RETURNS } from "../base/declared.js";
 import { ballot, count, timeOfDay } from "../base/format.js";
 import { compareBallots } from "./fold/ballots.js";
 import { hasMajority, silentLeaderId } from "./select.js";
@@ -22,14 +23,10 @@ const LATE_REPORT_US = 2_000_000;
 const NO_MAJORITY_REASONS = new Set(["coordinator_timeout", "participant_unavailable", "unavailable", "no_majority"]);
 /** How far before a transaction to look for a period without a majority. */
 const OUTAGE_LOOKBACK_US = 60_000_000;
-/** The kinds of event that take a node out of service, and those that bring it back. */
-const DOWN_KINDS = new Set(["node.fail", "node.down", "node.pause"]);
-const UP_KINDS = new Set(["node.up", "node.recover"]);
-/** The operator commands that can cause each kind of event. */
-const COMMANDS = {
-  "node.fail": ["fail"], "node.down": ["kill", "restart"], "node.pause": ["pause"], "node.recover": ["recover", "heal"],
-  "node.up": ["restart", "resume", "heal"],
-};
+
+/** Whether a command can cause an event of a node. A restart first stops the process, and "heal" ends every fault. */
+const canCause = (command, { k }) => ACTIONS[command]?.event === k
+  || (command === "restart" && k === "node.down") || (command === "heal" && RETURNS.has(k));
 
 /** Why a node is leader, follower, candidate or down. */
 export function whyNode(state, id) {
@@ -51,7 +48,7 @@ export function whyNode(state, id) {
     links.push(sentenceLink(node.ts, `n${id} follows no node: there is no leader in cluster ${node.cluster}`));
     if (cluster.election) links.push(...whyCandidate(state, node.cluster, cluster.election.b));
   }
-  const comeback = state.feed.findLast((event) => event.n === id && UP_KINDS.has(event.k));
+  const comeback = state.feed.findLast((event) => event.n === id && RETURNS.has(event.k));
   if (comeback) links.push({ event: comeback }, ...commandLinks(state, comeback));
   return { title: `Why does n${id} not lead?`, links };
 }
@@ -111,15 +108,15 @@ const ballotEntry = (state, cluster, b) =>
 /** Why a node was silent at the time `ts`: the event that took it down or cut its link, and the command behind that. */
 function whySilent(state, id, ts) {
   const lastChange = state.feed.findLast((event) =>
-    event.n === id && event.ts <= ts && (DOWN_KINDS.has(event.k) || UP_KINDS.has(event.k)));
-  if (lastChange && DOWN_KINDS.has(lastChange.k)) return [{ event: lastChange }, ...commandLinks(state, lastChange)];
+    event.n === id && event.ts <= ts && (event.k in FAULTS || RETURNS.has(event.k)));
+  if (lastChange && lastChange.k in FAULTS) return [{ event: lastChange }, ...commandLinks(state, lastChange)];
   const linkCut = state.feed.findLast((event) =>
     event.k === "link.cut" && event.a === id && event.ts <= ts && ts - event.ts < CAUSE_WINDOW_US);
   if (linkCut) return [{ event: linkCut }, ...commandLinks(state, linkCut)];
   // A dead process cannot report its death. The event is written when its connection closes, which may be just after
   // the election began.
   const lateReport = state.feed.find((event) =>
-    event.n === id && DOWN_KINDS.has(event.k) && event.ts > ts && event.ts - ts < LATE_REPORT_US);
+    event.n === id && event.k in FAULTS && event.ts > ts && event.ts - ts < LATE_REPORT_US);
   return lateReport ? [{ event: lateReport }, ...commandLinks(state, lateReport)] : [];
 }
 
@@ -128,7 +125,7 @@ function commandLinks(state, effect) {
   const command = state.feed.findLast((event) => {
     if (event.k !== "ctl" || event.ts > effect.ts + LATE_REPORT_US || effect.ts - event.ts > CAUSE_WINDOW_US) return false;
     if (effect.k === "link.cut") return event.cmd === "link";
-    return COMMANDS[effect.k]?.includes(event.cmd) && (event.args?.node === effect.n || event.cmd === "heal");
+    return canCause(event.cmd, effect) && (event.args?.node === effect.n || event.cmd === "heal");
   });
   return command ? [{ event: command }] : [];
 }
@@ -207,9 +204,9 @@ function outageLinks(state, since, until) {
     const downEvents = new Map();
     let outage = null;
     for (const event of state.feed) {
-      if (event.ts > until || !nodes.includes(event.n) || !(DOWN_KINDS.has(event.k) || UP_KINDS.has(event.k))) continue;
+      if (event.ts > until || !nodes.includes(event.n) || !(event.k in FAULTS || RETURNS.has(event.k))) continue;
       const lackedMajority = 2 * downEvents.size >= nodes.length;
-      if (DOWN_KINDS.has(event.k)) downEvents.set(event.n, event);
+      if (event.k in FAULTS) downEvents.set(event.n, event);
       else downEvents.delete(event.n);
       const lacksMajority = 2 * downEvents.size >= nodes.length;
       if (lacksMajority) outage = { missing: [...downEvents.values()], end: null };

@@ -6,10 +6,12 @@
  * the program failed.
  */
 
+import { FAULTS, RETURNS } from "../base/declared.js";
+
 /** The class of mark for each kind of event. "mend" is the end of a fault. */
 const CLASS_OF = {
-  "node.down": "fault", "node.fail": "fault", "node.pause": "fault", "link.cut": "fault",
-  "node.up": "mend", "node.recover": "mend", "link.heal": "mend",
+  ...Object.fromEntries([...Object.keys(FAULTS), "link.cut"].map((kind) => [kind, "fault"])),
+  ...Object.fromEntries([...RETURNS, "link.heal"].map((kind) => [kind, "mend"])),
   "paxos.ballot": "election", "paxos.leader": "election",
   "map.epoch": "epoch",
   "bench.phase": "benchmark",

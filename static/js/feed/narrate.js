@@ -3,6 +3,8 @@
  * to three levels of detail (`LEVELS`). consensus/trace/narrate.py is the same code in Python.
  */
 
+import { VERBS } from "../base/declared.js";
+
 const PLACEHOLDER = /\{(\w+)\}/g;
 const NODE_ID = /\bn(\d+)\b/g;
 /** The event fields that hold lists, each with the prefix to print before an element. Any other array is a ballot. */
@@ -23,7 +25,7 @@ const ONE_DECIMAL_FIELDS = new Set(["ms", "since_ms"]);
 export function narrator(sentences) {
   return (event, level = "plain") => {
     const templates = sentences.kinds[event.k];
-    if (!templates) return null;
+    if (!templates) return event.k in VERBS ? `n${event.n} ${VERBS[event.k]}` : null;
     const fields = templateFields(event);
     const render = (variants) => {
       const variant = variants.find((candidate) => applies(candidate, fields));
@@ -41,7 +43,7 @@ export function narrator(sentences) {
 /** Returns a test of whether an event belongs in event lists. The kinds in `sentences.steps` are too frequent to list. */
 export function notability(sentences) {
   const frequentKinds = new Set(sentences.steps);
-  return (event) => event.k in sentences.kinds && !frequentKinds.has(event.k);
+  return (event) => (event.k in sentences.kinds || event.k in VERBS) && !frequentKinds.has(event.k);
 }
 
 /** Replace node ids such as "n3" in a sentence with node names. Only nodes of external programs have names. */

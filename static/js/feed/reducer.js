@@ -12,6 +12,7 @@
  * (ballot, as [round, node]) and `inc` (incarnation, which a reset of the bank increments).
  */
 
+import { FAULTS, REPORTED_STATES, RETURNS, STATUS_FIELDS } from "../base/declared.js";
 import { compareBallots } from "./fold/ballots.js";
 import { Draft } from "./fold/draft.js";
 import * as heat from "./fold/heat.js";
@@ -28,10 +29,6 @@ export const SERIES_US = 1_000_000;
 /** Counts that arrive late are still added if their bucket is among this many newest buckets. */
 const LATE_BUCKETS_MAX = 5;
 const COUNT_FIELDS = ["committed", "aborted", "reads", "refused"];
-const STATUS_FIELDS = [
-  "ballot", "leader", "watermark", "applied", "proposed", "checkpoint", "lag", "queue", "in_flight", "timeout_ms",
-  "unchosen",
-];
 
 /** The state before anything is known. */
 export function empty() {
@@ -193,16 +190,12 @@ function raiseWatermark(draft, clusterId, slot) {
   if (cluster && slot > cluster.watermark) draft.entry("clusters", clusterId).watermark = slot;
 }
 
-/** The value of `node.up` after each kind of event. */
-const UP_AFTER = {
-  "node.up": "up", "node.recover": "up", "node.fail": "failed", "node.pause": "paused", "node.down": "down",
-};
 const STOPPED = new Set(["down", "killed"]);
 
 function onUpOrDown(draft, event) {
   const node = draft.entry("nodes", event.n);
   if (!node) return;
-  const up = UP_AFTER[event.k];
+  const up = FAULTS[event.k] ?? "up";
   const hasChanged = node.up !== up;
   node.up = up;
   if (STOPPED.has(up)) Object.assign(node, { role: "", queue: 0, in_flight: 0 });
@@ -232,7 +225,7 @@ function onStatus(draft, nodeId, status, ts) {
   }
   // A status may arrive after its process has stopped, so it must not mark a stopped node as up. Only an event such as
   // `node.up` does that.
-  if ("state" in status && ["unknown", "up", "failed"].includes(node.up)) node.up = status.state;
+  if ("state" in status && (node.up === "unknown" || REPORTED_STATES.has(node.up))) node.up = status.state;
   if ("role" in status) node.role = STOPPED.has(node.up) ? "" : status.role;
   node.ts = ts;
   paxos.status(draft, node, ts);
@@ -311,11 +304,7 @@ const HANDLERS = {
   "paxos.accepted": paxos.accepted,
   "paxos.chosen": onChosen,
   "paxos.applied": onApplied,
-  "node.up": onUpOrDown,
-  "node.down": onUpOrDown,
-  "node.fail": onUpOrDown,
-  "node.recover": onUpOrDown,
-  "node.pause": onUpOrDown,
+  ...Object.fromEntries([...Object.keys(FAULTS), ...RETURNS].map((kind) => [kind, onUpOrDown])),
   "link.cut": onCut,
   "link.heal": onHeal,
   "msg.send": paxos.message,

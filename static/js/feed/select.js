@@ -5,6 +5,7 @@
  * chosen. A state whose `src` is "judged" shows a test of an external program.
  */
 
+import { ACTIONS_BY_STATE, OUT_STATES } from "../base/declared.js";
 import { ballot, count } from "../base/format.js";
 
 /** Bucket `i` of a latency histogram stands for HIST_BASE_US * 2 ** (i / HIST_STEPS) microseconds. */
@@ -17,10 +18,6 @@ const IDLE_LINK_US = 1_500_000;
 const CANDIDACY_US = 3 * SECOND_US;
 /** Seconds that the current metrics are averaged over. */
 const AVERAGE_SECONDS = 5;
-
-const FAULT_WORDS = {
-  failed: "failed", paused: "paused", down: "down", killed: "killed",
-};
 
 /** The class of each message type. A type not listed here is "twopc" if it starts with "tx.", and otherwise "repair". */
 const CLASS_OF = {
@@ -58,8 +55,8 @@ export function lagOf(state, node) {
 function reachesMajority(state, node) {
   const members = Object.values(state.nodes).filter(({ cluster }) => cluster === node.cluster);
   const isCut = ({ id }) => [faultOf(state, node.id, id), faultOf(state, id, node.id)].includes("cut");
-  const reachable = members.filter((other) => !(other.up in FAULT_WORDS) && !isCut(other));
-  return !(node.up in FAULT_WORDS) && 2 * reachable.length > members.length;
+  const reachable = members.filter((other) => !OUT_STATES.has(other.up) && !isCut(other));
+  return !OUT_STATES.has(node.up) && 2 * reachable.length > members.length;
 }
 
 /** Whether any node of a cluster can reach a majority. If none can, the cluster decides nothing. */
@@ -89,8 +86,8 @@ export function isElecting(state, cluster) {
 /** Sentences for the active faults. */
 export function activeFaults(state) {
   const nodes = Object.values(state.nodes)
-    .filter((node) => node.up in FAULT_WORDS)
-    .map((node) => `n${node.id} ${FAULT_WORDS[node.up]}`);
+    .filter((node) => OUT_STATES.has(node.up))
+    .map((node) => `n${node.id} ${node.up}`);
   const links = Object.values(state.cuts).map(({ a, b }) => `n${a} → n${b} ${faultOf(state, a, b)}`);
   return [...nodes, ...links];
 }
@@ -107,16 +104,7 @@ export function faultOf(state, a, b) {
 }
 
 /** The actions that the site offers for a node in its current state. */
-export function actionsFor(node) {
-  switch (node.up) {
-    case "up": return ["fail", "kill", "restart", "pause"];
-    case "failed": return ["recover", "kill", "restart"];
-    case "paused": return ["kill", "restart", "resume"];
-    case "down": return ["kill", "restart"];
-    case "killed": return ["restart"];
-    default: return [];
-  }
-}
+export const actionsFor = (node) => ACTIONS_BY_STATE[node.up] ?? [];
 
 /** Messages per second by link and class: {"1>2": {accept: 12, …}}. Idle links are left out. */
 export function linkRates(state) {

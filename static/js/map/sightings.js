@@ -3,7 +3,8 @@
  * and nothing while the site is overloaded, so most batches have little to show.
  */
 
-const FAULTS = new Set(["node.down", "node.fail", "node.pause"]);
+import { FAULTS } from "../base/declared.js";
+
 const LATER_STATES = ["copied", "flipped", "active"];
 /** A fault this long before a batch begins can still roll it back. */
 const OUTAGE_US = 2e6;
@@ -31,7 +32,7 @@ export class Sightings {
         for (const [id, { isOver, accounts }] of this.#batches) {
           if (!isOver && needed.some((account) => accounts.includes(account))) this.#change(id, (batch) => Object.assign(batch, { isMet: true }));
         }
-      } else if (FAULTS.has(kind)) this.#faultAt.set(state.nodes[event.n]?.cluster, event.ts);
+      } else if (kind in FAULTS) this.#faultAt.set(state.nodes[event.n]?.cluster, event.ts);
       else if (kind === "paxos.applied") for (const [id, name] of Object.entries(event.batches ?? {})) this.#change(`${event.inc} ${id}`, (batch) => batch.states.add(name));
       else if (kind.startsWith("mig.") && event.accounts) {
         const { plan, batch: number, cl: from, to, accounts, ts } = event;

@@ -3,6 +3,7 @@
  * kind, `q` its sequence number, and `n` its node.
  */
 
+import { FAULTS, RETURNS } from "../base/declared.js";
 import { find, findAll, icon, make, show } from "../base/dom.js";
 import { timeOfDay } from "../base/format.js";
 import { Paced } from "../base/paced.js";
@@ -17,21 +18,21 @@ const REDRAW_MS = 300;
 const FLOOD_REDRAW_MS = 1_000;
 
 const ICONS = {
-  "paxos.ballot": "candidate", "paxos.leader": "leader", "node.up": "check", "node.down": "down",
-  "node.fail": "failed", "node.recover": "check", "node.pause": "paused", "link.cut": "failed",
-  "link.heal": "check", "tx.submit": "arrow", "tx.reply": "arrow", check: "warn", ctl: "keys",
+  "paxos.ballot": "candidate", "paxos.leader": "leader", "node.down": "down", "node.pause": "paused",
+  "tx.submit": "arrow", "tx.reply": "arrow", check: "warn", ctl: "keys",
   mark: "forward", gap: "warn", experiment: "play",
 };
 
-const iconOf = (event) => (event.k === "check" && event.ok ? "check" : (ICONS[event.k] ?? "forward"));
+const iconOf = (event) => (event.k === "check" && event.ok ? "check" : ICONS[event.k])
+  ?? { good: "check", bad: "failed" }[toneOf(event)] ?? "forward";
 
 /** The colour class of an event: "good", "warn", "bad", or "" for a neutral one. */
 export function toneOf(event) {
-  if (["node.fail", "node.down", "node.pause", "link.cut", "gap"].includes(event.k)) return "bad";
+  if (event.k in FAULTS || ["link.cut", "gap"].includes(event.k)) return "bad";
   if (event.k === "check") return event.ok ? "good" : "bad";
   if (event.k === "paxos.ballot") return "warn";
   if (event.k === "tx.reply") return event.outcome === "committed" ? "good" : "warn";
-  return ["paxos.leader", "node.up", "node.recover", "link.heal"].includes(event.k) ? "good" : "";
+  return RETURNS.has(event.k) || ["paxos.leader", "link.heal"].includes(event.k) ? "good" : "";
 }
 
 /**
@@ -58,7 +59,7 @@ const hasPage = (txId) => typeof txId === "string" && txId.startsWith(FULLY_TRAC
 export function whyQuestionOf(event) {
   if (event.k === "tx.reply") return event.outcome === "committed" ? "" : `tx ${event.tx}`;
   if (event.k === "paxos.leader") return `node ${event.leader}`;
-  return ["node.down", "node.fail", "node.pause", "paxos.ballot"].includes(event.k) ? `node ${event.n}` : "";
+  return event.k in FAULTS || event.k === "paxos.ballot" ? `node ${event.n}` : "";
 }
 
 /** The button that plays an event's transaction, election or fault on the stage; none if it belongs to no such thing. */

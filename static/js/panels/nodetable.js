@@ -1,5 +1,6 @@
 /** Keeps the table of nodes and each node's panel up to date. The server renders both. */
 
+import { FIGURES } from "../base/declared.js";
 import { attribute, fields, findAll, show, text } from "../base/dom.js";
 import { ballot, count } from "../base/format.js";
 import { actionsFor, lagOf, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
@@ -28,8 +29,7 @@ function showNode(view, node, { element, parts, forms }) {
   attribute(parts["state-tag"], "class", `tag${word === "leader" ? " tag-good" : ""}${["up", "unknown"].includes(node.up) ? "" : " tag-bad"}`);
   text(parts.ballot, ballot(node.ballot));
   text(parts.follows, node.leader ? `n${node.leader}` : "no node");
-  for (const name of ["watermark", "applied", "proposed", "checkpoint", "queue", "in_flight"]) text(parts[name], count(node[name]));
-  text(parts.lag, count(lagOf(view, node)));
+  for (const name of FIGURES) text(parts[name], count(name === "lag" ? lagOf(view, node) : (node[name] ?? 0)));
   const actions = actionsFor(node);
   const losesFocus = forms.some((form) => !form.hidden && !actions.includes(form.dataset.act) && form.contains(document.activeElement));
   for (const form of forms) show(form, actions.includes(form.dataset.act));

@@ -1,10 +1,9 @@
 /** Announces changes of leaders and nodes to screen readers. */
 
+import { FAULTS, RETURNS } from "../base/declared.js";
 import { find, text } from "../base/dom.js";
 
-const ANNOUNCED_KINDS = new Set([
-  "paxos.leader", "node.up", "node.down", "node.fail", "node.recover", "node.pause", "check", "link.cut",
-]);
+const ANNOUNCED_KINDS = new Set(["paxos.leader", ...Object.keys(FAULTS), ...RETURNS, "check", "link.cut"]);
 const SENTENCES_MAX = 3;
 
 /** Returns a state listener. */

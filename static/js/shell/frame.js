@@ -1,5 +1,6 @@
 /** The frame of every page: the mark (LIVE, REPLAY, ...), the checks, the faults, and the notices below the bar. */
 
+import { OUT_STATES } from "../base/declared.js";
 import { attribute, find, icon, make, show, text } from "../base/dom.js";
 import { age, ago, count } from "../base/format.js";
 import { activeFaults, hasMajority } from "../feed/select.js";
@@ -19,7 +20,6 @@ const ICONS = { holds: "check", unchecked: "unknown", stalled: "warn", broken: "
 /** The length of the faults' texts that fits into the bar. */
 const FAULT_LETTERS_MAX = 36;
 /** In these states (a node's `up` field), a node applies no log entries. */
-const INACTIVE_STATES = new Set(["failed", "down", "killed", "paused"]);
 
 /** This check gets a banner instead of a chip. Each line of its `detail` is one sentence. */
 const DISKS_CHECK = "disks have room";
@@ -152,7 +152,7 @@ export function showDisks(view) {
 
 /** One row for each invariant, and one more if a cluster has no majority. */
 function checkRows(view) {
-  const inactive = Object.values(view.nodes).filter(({ up }) => INACTIVE_STATES.has(up)).map(({ id }) => `n${id}`);
+  const inactive = Object.values(view.nodes).filter(({ up }) => OUT_STATES.has(up)).map(({ id }) => `n${id}`);
   const rows = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
     const without = name === REPLICAS_CHECK && inactive.length ? `, without ${inactive.join(", ")}` : "";
     return { name, state: ok ? "holds" : "broken", label: ok ? name + without : `NOT ${name}`, meaning: MEANINGS[name], detail };

@@ -3,6 +3,7 @@
  * The attribute's value is the question: "node <id>", "slot <cluster> <number>" or "tx <id>".
  */
 
+import { REPORTED_STATES } from "../base/declared.js";
 import { find, make } from "../base/dom.js";
 import { timeOfDay } from "../base/format.js";
 import { read } from "../base/rest.js";
@@ -11,8 +12,6 @@ import { markTerms } from "./terms.js";
 
 /** How many recent events are searched for the steps of a transaction. */
 const SEARCHED_EVENTS = 20_000;
-/** The values of `node.up` for which a node cannot list its locks. A "failed" node can: it only acts disconnected. */
-const UNRESPONSIVE_STATES = new Set(["down", "paused"]);
 
 export class Why {
   /**
@@ -43,7 +42,7 @@ export class Why {
     // Each question gets a new element, so that a late response to an earlier question is not shown.
     const locksBox = make("div");
     find("[data-why-locks]", this.dialog).replaceChildren(locksBox);
-    const canListLocks = kind === "node" && !UNRESPONSIVE_STATES.has(this.store.view.nodes[ids[0]]?.up);
+    const canListLocks = kind === "node" && REPORTED_STATES.has(this.store.view.nodes[ids[0]]?.up);
     const showsPresent = this.store.live && !this.store.held;
     if (canListLocks && showsPresent) this.#showLocks(Number(ids[0]), locksBox);
     if (this.dialog.open) this.dialog.close();

@@ -1,0 +1,24 @@
+"""What the panel of a node lists."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django import template
+
+from bankweb.observatory.templatetags.words import lag_of
+from consensus.protocol.faults import NODE_ACTIONS, NodeAction
+from consensus.protocol.node_status import LISTED, Figure
+
+register = template.Library()
+
+
+@register.simple_tag
+def node_actions() -> list[NodeAction]:
+    return list(NODE_ACTIONS.values())
+
+
+@register.simple_tag
+def node_figures(node: dict[str, Any], members: list[dict[str, Any]]) -> list[tuple[Figure, int]]:
+    values = {**node, "lag": lag_of(members, node)}
+    return [(figure, values[figure.name]) for figure in LISTED]
