@@ -26,7 +26,12 @@ FAST_PYTEST_OPTIONS = "--no-migrations --assert=plain -p no:xdist -p no:anyio -p
 
 
 def test_each_example_has_a_patch_and_a_command():
-    assert list(EXAMPLES) == ["Add a workload", "Add a fault", "Add a page"]
+    assert list(EXAMPLES) == [
+        "Add a workload",
+        "Add a fault of a link",
+        "Add a fault of a node",
+        "Add a page",
+    ]
     assert all([language for language, _ in blocks] == ["diff", "sh"] for blocks in EXAMPLES.values())
 
 
