@@ -187,10 +187,10 @@ KINDS: Final[dict[str, Kind]] = {
         step=True,
     ),
     # Processes and faults.
-    "node.up": Kind(_NODE, {"why": "text"}, notable=True),
-    "node.down": Kind(_NODE, {"why": "text"}, notable=True),
-    "node.recover": Kind(_NODE, {"why": "text"}, notable=True),
-    **{kind: Kind(_NODE, notable=True) for kind in FAULT_STATES if kind != "node.down"},
+    **{
+        kind: Kind(_NODE, {"why": "text"} if kind in (*RETURN_KINDS, "node.down") else {}, notable=True)
+        for kind in ("node.up", "node.down", *(action.event for action in NODE_ACTIONS.values()))
+    },
     # Faults of the link from node `a` to node `b`; here, `b` is not a ballot. `what` describes the fault.
     "link.cut": Kind(_LINK, {"delay": "number", "loss": "number", "what": "text"}, notable=True),
     "link.heal": Kind(_LINK, notable=True),
