@@ -29,7 +29,7 @@ from bankweb.orchestration.nodes import cluster_rows, node_rows
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
-from consensus.protocol.node_status import FIGURES
+from consensus.protocol.messages.node_status import FIGURES
 from consensus.protocol.types import majority
 
 _log = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from consensus.protocol.faults import ENDING, NODE_ACTIONS, REPORTED_STATES, actions_in
-from consensus.protocol.node_status import FIGURES
+from consensus.protocol.messages.node_status import FIGURES
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId
 

@@ -8,7 +8,7 @@ from msgspec import Meta, defstruct, field
 
 from bankweb.rest.bodies import Ballot, Body, Document, RequestBody, about, example, page_of
 from consensus.protocol.faults import STATES, LinkFault
-from consensus.protocol.node_status import FIGURES
+from consensus.protocol.messages.node_status import FIGURES
 
 
 class _NodeInBrief(Body):

@@ -28,7 +28,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from consensus.protocol.faults import NODE_ACTIONS, OUTAGES
-from consensus.protocol.node_status import LISTED
+from consensus.protocol.messages.node_status import LISTED
 
 SCHEMA_VERSION: Final = 1
 JUDGED: Final = "judged"

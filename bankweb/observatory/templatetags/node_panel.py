@@ -8,7 +8,7 @@ from django import template
 
 from bankweb.observatory.templatetags.words import lag_of
 from consensus.protocol.faults import NODE_ACTIONS, NodeAction
-from consensus.protocol.node_status import LISTED, Figure
+from consensus.protocol.messages.node_status import LISTED, Figure
 
 register = template.Library()
 
