@@ -4,7 +4,7 @@
 * ``shelf``: a teacher's stories, and the answers of the engine with which the pages open.
 * ``runtime``: Python as WebAssembly, with the engine. ``wasm/`` has what runs in it besides.
 * ``js/``: what the browser runs besides the site's scripts. ``node/``: the build's steps that need Node.js.
-* ``record``: makes ``redistribution.json.gz``, which the map plays.
+* ``tools`` runs other programs. ``record`` makes ``redistribution.json.gz``, which the map plays.
 
 All of it is internal, and no part of the package (docs/howto/playground.md).
 """

@@ -13,19 +13,20 @@ from playground.tools import ROOT, BuildError
 
 
 class Page(NamedTuple):
-    """``path`` is the same as on the site, where the site has the page. ``mark`` says what is shown."""
+    """``name`` is that of the site's URL. ``mark`` and ``note`` say what it shows."""
 
     name: str
     path: str
     words: str
     mark: str
+    note: str = ""
 
 
 PAGES: Final = (
-    Page("lab", "", "Learn", "SIMULATED"),
+    Page("lab", "", "Learn", "SIMULATED", "in your browser"),
     Page("step", "lab/step/", "Sandbox", "SANDBOX"),
-    Page("shards", "shards/", "Map", "RECORDED"),
-    Page("by-hand", "shards/by-hand/", "Partitioner", "SIMULATED"),
+    Page("shards", "shards/", "Map", "RECORDED", "a run of nine real nodes"),
+    Page("by-hand", "shards/by-hand/", "Partitioner", "EXAMPLE", "computed in advance"),
 )
 _MODULE: Final = re.compile(r'<script type="module" src="/([^"]+)"></script>')
 _ADDRESS: Final = re.compile(r'\b(href|src|action|data-icons|data-address)="/([^"#]*)')

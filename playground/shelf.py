@@ -39,6 +39,8 @@ def own_stories(file: Path) -> list[dict[str, Any]]:
                 raise ValueError(f"“{story.title}”: a link cannot hold its {lost[0]} unchanged")
     except OSError as error:
         raise BuildError(f"{file}: {error.strerror}") from None
+    except UnicodeDecodeError:
+        raise BuildError(f"{file}: is not text in UTF-8") from None
     except (ValueError, yaml.YAMLError) as error:
         raise BuildError(f"{file}: {error}") from None
     return [story | {"link": link, "scenario": ""} for story, link in zip(listed, links, strict=True)]

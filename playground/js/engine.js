@@ -26,11 +26,11 @@ class PythonWorker {
 
   start() {
     if (this.worker) return;
-    if (!globalThis.WebAssembly) return this.#fail("this browser has no WebAssembly, so stories only play");
+    if (!globalThis.WebAssembly) return this.#fail("This browser has no WebAssembly, so stories only play");
     this.worker = new Worker(this.address, { type: "module" });
     this.worker.addEventListener("message", ({ data }) => this.#onMessage(data));
     this.worker.addEventListener("error", ({ message }) =>
-      this.#fail(`the engine did not load${message ? `: ${message}` : ""}`),
+      this.#fail(`The engine did not load${message ? `: ${message}` : ""}`),
     );
     this.#showProgress(0);
   }
@@ -47,7 +47,7 @@ class PythonWorker {
   #onMessage({ loaded, isReady, failure, answer, error }) {
     if (loaded) this.#showProgress(loaded / this.bytes);
     else if (isReady) this.#show("ready", "");
-    else if (failure) this.#fail(`the engine did not load: ${failure}`);
+    else if (failure) this.#fail(`The engine did not load: ${failure}`);
     else if (error) this.waiting.shift().reject(new Error(error));
     else this.waiting.shift().resolve(parseJson(answer));
   }
@@ -55,15 +55,16 @@ class PythonWorker {
   #showProgress(share = this.share) {
     this.share = share;
     find("progress", this.status).value = share;
-    const words = share < 1 ? `Loading the engine, ${(this.bytes / 1e6).toFixed(1)} MB` : "Starting the engine";
-    this.#show("loading", words);
+    this.#show("loading", share < 1 ? "Loading the engine" : "Starting the engine");
+    // Not in the text, which a screen reader would repeat at every change.
+    attribute(find("span", this.status), "data-done", share < 1 && `${Math.floor(100 * share)} %`);
   }
 
   /** The next request starts another worker. */
   #fail(reason) {
     this.worker?.terminate();
     this.worker = null;
-    for (const { reject } of this.waiting.splice(0)) reject(new Error(`${reason}.`));
+    for (const { reject } of this.waiting.splice(0)) reject(new Error(reason.replace(/\.?$/, ".")));
     this.#show("failed", globalThis.WebAssembly ? "No engine. A move tries again." : "No WebAssembly: watch only");
   }
 

@@ -13,7 +13,7 @@ async function download(name) {
   let timer = 0;
   const expectMore = () => {
     clearTimeout(timer);
-    timer = setTimeout(() => stalled.abort(new Error("the download has stalled")), STALLED_MS);
+    timer = setTimeout(() => stalled.abort(), STALLED_MS);
   };
   const counter = new TransformStream({
     transform(chunk, controller) {
@@ -26,9 +26,13 @@ async function download(name) {
   const response = await fetch(`${name}.packed`, { signal: stalled.signal });
   if (!response.ok) throw new Error(`the server answered ${response.status}`);
   const stream = response.body.pipeThrough(counter).pipeThrough(new DecompressionStream("gzip"));
-  const content = await new Response(stream).arrayBuffer();
-  clearTimeout(timer);
-  return content;
+  try {
+    return await new Response(stream).arrayBuffer();
+  } catch (cause) {
+    throw new Error(stalled.signal.aborted ? "the download has stalled" : "the download broke off", { cause });
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 async function start() {
@@ -49,14 +53,17 @@ from consensus.simulation.sandbox.play import play_json
 lambda request: play_json(request).decode()`);
 }
 
-const started = start();
-started.then(
-  () => postMessage({ isReady: true }),
+const started = start().then(
+  (play) => {
+    postMessage({ isReady: true });
+    return play;
+  },
   (error) => postMessage({ failure: error.message }),
 );
 
 addEventListener("message", async ({ data }) => {
   const play = await started;
+  if (!play) return;
   try {
     postMessage({ answer: play(data) });
   } catch (error) {

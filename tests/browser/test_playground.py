@@ -129,6 +129,9 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.get_by_role("link", name="Learn").click()
     expect(page.locator("[data-story]").last).to_have_attribute("data-seen", "")
 
+    page.get_by_role("button", name="Run the real bank").click()
+    expect(page.locator("#menu").get_by_text("make run")).to_be_visible()
+
     page.get_by_role("link", name="Map").click()
     page.get_by_role("button", name="Result").click()
     expect(page.locator("[data-caption]")).to_contain_text("% across clusters")
