@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import datetime
 import zlib
+from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -15,7 +16,7 @@ from django.utils.html import escape
 from django.views.decorators.http import require_safe
 
 from bankweb.ledger import history as stored_transactions
-from bankweb.ledger.account_history import History, chart_of, history_of
+from bankweb.ledger.account_history import Change, History, chart_of, history_of
 from bankweb.ledger.replicas import replicas_of
 from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
@@ -28,6 +29,8 @@ from consensus.trace.transactions import Row
 
 ROWS_SHOWN: Final = 50
 RECORDED_ROWS_MAX: Final = 20
+LEVELS_MAX: Final = 10
+"""Up to this many changes, the chart writes each balance at its step."""
 MISSED_MAX: Final = 3
 """The page lists at most this many changes that a lagging replica has not applied."""
 
@@ -93,16 +96,32 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
 
 
 def _history_context(account: int, current_state: dict[str, Any], history: History) -> dict[str, Any]:
+    chart = chart_of(_evenly_spaced(history.changes), current_state["balance"], current_state["version"])
     return {
         "history": history,
         "rows": history.rows[:ROWS_SHOWN],
-        "chart": chart_of(history.changes, current_state["balance"], current_state["version"]),
+        "chart": chart,
+        # Each change is two lines, and ends where the second does. The chart is 1000 by 100.
+        "levels": [
+            (line.x2 / 10, round((line.y2 + 4) / 1.08), change.balance)
+            for line, change in zip(chart.lines[1::2], history.changes, strict=True)
+        ]
+        if chart and len(history.changes) <= LEVELS_MAX
+        else [],
         "unlisted": history.missing_change_count(current_state["version"]),
         "is_whole": not history.next,
         "more": len(history.rows) > ROWS_SHOWN or bool(history.next),
         "kept_max": stored_transactions.kept_max(),
         "run": live_feed().run,
     }
+
+
+def _evenly_spaced(changes: Sequence[Change]) -> list[Change]:
+    """Transfers come in bursts, which a true time axis would squeeze into one line."""
+    if not changes:
+        return []
+    step = (datetime.datetime.now(datetime.UTC) - changes[0].at) / len(changes)
+    return [change._replace(at=changes[0].at + index * step) for index, change in enumerate(changes)]
 
 
 def _digest(current_state: dict[str, Any]) -> str:

@@ -253,7 +253,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "bankweb.identity.sign_in": {"HOLDER": "BANK_TOKEN_USER", "Holder": "BankTokenUser"},
     "bankweb.identity.tokens": {"is_token": "is_bank_token"},
     "bankweb.lab.pages": {
-        "COUNTED": "COUNTER_NAMES", "LISTED": "RUNS_LISTED_MAX", "again": "repeat_seed",
+        "LISTED": "RUNS_LISTED_MAX", "again": "repeat_seed",
         "tell": "bankweb.lab.story_pages:scenario",
     },
     "bankweb.lab.requests": {"SCHEDULE_MAX": "bankweb.lab.schemas:SCHEDULE_MAX"},
@@ -262,7 +262,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "FILM_PREFIX": "RECORDING_PREFIX", "on_show": "runs_on_live_bank",
     },
     "bankweb.lab.timeline": {
-        "BAR_MIN": "BAR_WIDTH_MIN", "LEFT": "LEFT_MARGIN", "LETTER": "LETTER_WIDTH", "ROW": "ROW_HEIGHT",
+        "BAR_MIN": "BAR_WIDTH_MIN", "LETTER": "LETTER_WIDTH",
         "of_schedule": "layout_of_schedule", "of_verify": "layout_of_verify_run",
     },
     "bankweb.ledger.accounts": {"POSITION": "POSITION_HEADER", "TOTALS": "TOTALS_ONLY"},

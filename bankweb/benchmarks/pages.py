@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Sequence
 from typing import Any, Final
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
+from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.benchmarks import api
@@ -32,9 +32,16 @@ from consensus.benchmark.parameters import LABELS, format_value, label
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
+TINTS: Final = 5
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
+SAMPLES: Final = (
+    ("high-throughput", "as fast as it goes"),
+    ("smallbank", "a mix of bank operations"),
+    ("read-only", "no transfers at all"),
+)
+"""The presets that the empty list offers."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 TIME_CHARTS: Final = (
@@ -56,7 +63,7 @@ KINDS: Final = (
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def benchmarks(request: HttpRequest) -> HttpResponse:
-    """``/benchmarks/``: a form with every parameter, and a list of runs. Template ``benchmarks.html``.
+    """``/benchmarks/``: the runs, a comparison of those in ``?run=``, and a form (``benchmarks.html``).
 
     A POST starts a run and redirects to its page. A form with errors comes back with status 422. The page
     shows the plan instead of starting a run in three cases:
@@ -87,24 +94,61 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     form.focus_first_error()
     if request.method == "POST" and request.headers.get("HX-Request"):
         return render(request, "partials/benchmark_plan.html", {"form": form, "plan": plan, "file": file})
-    rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
-    has_unfinished_runs = any(row["status"] not in FINAL_STATUSES for row in rows)
+    runs = await _runs_context(request)
     if request.headers.get("HX-Request"):
-        return render(
-            request, "partials/benchmark_rows.html", {"rows": rows, "unfinished": has_unfinished_runs}
-        )
+        return render(request, "partials/benchmark_rows.html", runs)
     context = {
         "form": form,
         "plan": plan,
         "file": file,
         "shown_for": form["preset"].value() or "",
         "waits": must_show_plan,
-        "rows": rows,
-        "unfinished": has_unfinished_runs,
+        **runs,
     }
     status = 422 if form.errors else 200
     # Render in a thread, because the form's thirty fields take long enough to delay other requests.
-    return await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
+    response = await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
+    response.csp = PLOTLY_CSP
+    return response
+
+
+async def _runs_context(request: HttpRequest) -> dict[str, Any]:
+    """The list of runs and the comparison. Until somebody ticks, the two newest are compared."""
+    rows = [{**row, "title": title(row)} for row in map(api.summary, await records.newest(RUNS_LISTED_MAX))]
+    rates = {row["id"]: row["throughput_tps"] for row in rows if row["throughput_tps"] is not None}
+    ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal() and len(text) < 19]
+    found = await records.find_many(ids[:COMPARED_MAX] if "run" in request.GET else list(rates)[:2])
+    # A dry run has no rate.
+    compared = [
+        {**row, "title": title(row)} for row in map(api.detail, found) if row["throughput_tps"] is not None
+    ]
+    tints = {row["id"]: index % TINTS + 1 for index, row in enumerate(compared)}
+    highest_rate = max(rates.values(), default=0) or 1
+    return {
+        "rows": [
+            {
+                **row,
+                "tint": tints.get(row["id"]),
+                "percent": round(100 * rates.get(row["id"], 0) / highest_rate),
+            }
+            for row in rows
+        ],
+        "unfinished": any(row["status"] not in FINAL_STATUSES for row in rows),
+        "compared": [{**row, "tint": tints[row["id"]]} for row in compared],
+        "curves": [
+            {"name": row["title"], "tint": tints[row["id"]]}
+            | {name: row["result"].get(name) or [] for name in ("distribution", "sweep")}
+            for row in compared
+        ],
+        "samples": SAMPLES,
+        "left_out": max(0, len(ids) - COMPARED_MAX),
+        "differing": [
+            (name, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
+            for name in ("p50", "p99")
+        ]
+        + differing_parameters(compared),
+        "finding": comparison_sentence(compared),
+    }
 
 
 async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | None:
@@ -229,27 +273,8 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_safe
 async def compare(request: HttpRequest) -> HttpResponse:
-    chosen_ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal()][:COMPARED_MAX]
-    newest_runs = map(api.summary, await records.newest(RUNS_LISTED_MAX))
-    selectable_runs = [run for run in newest_runs if run["throughput_tps"] is not None]
-    chosen_ids = chosen_ids or [run["id"] for run in selectable_runs[:2]]
-    rows = [api.detail(row) for row in await records.find_many(chosen_ids)]
-    rows = [row for row in rows if row["throughput_tps"] is not None]  # a dry run has none
-    response = render(
-        request,
-        "compare.html",
-        {
-            "rows": [{**row, "title": title(row)} for row in rows],
-            "titles": json.dumps([title(row) for row in rows]),
-            "runs": [{**run, "title": title(run)} for run in selectable_runs],
-            "chosen": [row["id"] for row in rows],
-            "differing": differing_parameters(rows),
-            "finding": comparison_sentence(rows),
-            "most": COMPARED_MAX,
-        },
-    )
-    response.csp = PLOTLY_CSP
-    return response
+    """``/benchmarks/compare/`` is now part of ``/benchmarks/``."""
+    return redirect(f"{reverse('benchmarks')}?{request.GET.urlencode()}".removesuffix("?"))
 
 
 NOISE_FACTOR: Final = 1.05

@@ -88,6 +88,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         "made": new_token,
         "rows": valid_tokens,
         "is_shared": is_bank_token_user,
+        "example": f'curl -H "Authorization: Token $TOKEN" {request.build_absolute_uri("/api/nodes/")}',
     }
     response = render(request, "tokens.html", context)
     response["Cache-Control"] = "no-store"

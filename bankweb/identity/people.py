@@ -22,7 +22,7 @@ from bankweb.identity.models import Action
 from bankweb.identity.roles import Role, role_of
 from bankweb.identity.sign_in import people
 
-ACTIONS_SHOWN: Final = 20
+ACTIONS_SHOWN: Final = 6
 ROLE_LABELS: Final = {
     Role.VIEWER: "viewer: sees everything",
     Role.OPERATOR: "operator: also uses the bank",

@@ -14,11 +14,12 @@ from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.template.loader import render_to_string
+from django.urls import reverse
 from django.utils.safestring import SafeString
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.lab import api, reports, requests, timeline
+from bankweb.lab import api, findings, reports, requests, timeline
 from bankweb.lab.estimates import runs_ahead
 from bankweb.lab.forms import SimulationForm, VerifyForm
 from bankweb.lab.lessons import lessons
@@ -31,10 +32,13 @@ from bankweb.lab.shelf import shelf
 from bankweb.observatory import recordings
 from bankweb.observatory.context import place_of
 from bankweb.rest.bodies import checked
+from bankweb.rest.body_limit import shows_refusal
 from bankweb.rest.file_input import LimitedFileInput
 from bankweb.rest.problems import Problem
+from bankweb.rest.snippets import post_snippets
 from bankweb.runs.records import FINAL_STATUSES as FINISHED_STATUSES
 from bankweb.runs.records import QUEUED
+from bankweb.testsets import pages as testset_pages
 from consensus.course.report.cases import CASES
 from consensus.scenarios.scenario import scenarios
 from consensus.simulation.scenarios import SCENARIOS
@@ -43,8 +47,6 @@ from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 RUNS_LISTED_MAX: Final = 100
 FAILURES_MAX: Final = 20
 """How many failing seeds a page shows with their faults. The REST API returns all of them."""
-COUNTER_NAMES: Final = ("committed", "aborted", "cross", "migrated", "elections", "crashes", "messages_lost")
-"""The counters of a simulation that a page shows. ``cross`` counts cross-shard transfers."""
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -68,7 +70,8 @@ async def verify(request: HttpRequest) -> HttpResponse:
 async def _runs(page: str) -> dict[str, Any]:
     """The context of ``partials/verdict_rows.html``, which is all that an htmx request gets of ``page``."""
     newest = await records.newest(RUNS_LISTED_MAX)
-    rows = [api.summary(row) for row in newest if (row.kind == SCENARIO) == (page == "lab")]
+    kinds = (SCENARIO,) if page == "lab" else (SIMULATION, VERIFY)
+    rows = [api.summary(row) for row in newest if row.kind in kinds]
     unfinished = any(row["status"] not in FINISHED_STATUSES for row in rows)
     return {"rows": rows, "unfinished": unfinished, "rows_page": page}
 
@@ -93,6 +96,11 @@ async def _verify_page(
     }
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
+    if latest := next((row for row in context["rows"] if row["verdict"]), None):
+        context |= await _checked(api.detail(await records.find(latest["id"])))
+    else:
+        no_faults = _render_timeline(timeline.layout_of_verify_run((), 0))
+        context |= {"findings": findings.UNCHECKED, "lanes": no_faults}
     return render(request, "verify.html", context, status=422 if request.method == "POST" else 200)
 
 
@@ -106,24 +114,23 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
     row = await records.find_or_404(verdict)
     run_json = api.detail(row)
     kind, parameters = run_json["kind"], run_json["parameters"]
+    route = "api-scenarios" if kind == SCENARIO else "api-verdicts"
     failure_count = len((run_json["result"] or {}).get("failures", ()))
     context = {
-        **place_of({SCENARIO: "lab", REPORT: "report"}.get(kind, "lab-verify")),
-        "row": run_json,
+        **place_of({SCENARIO: "lab", REPORT: "testsets"}.get(kind, "lab-verify")),
+        **await _checked(run_json),
         "over": run_json["status"] in FINISHED_STATUSES,
         "ahead": runs_ahead(row) if run_json["status"] == QUEUED else [],
         "percent": _percent_done(run_json),
-        "faults": await asyncio.to_thread(_fault_timeline, run_json),
-        "counts": _event_counts(run_json),
         "failures": await asyncio.to_thread(_failures_to_show, run_json),
         "failures_left": max(0, failure_count - FAILURES_MAX),
-        "hits": sum(fault["phase"] == "begin" for fault in run_json["progress"].get("faults", ())),
-        "verified": _fault_summary(run_json),
+        "verified": sorted((run_json["result"] or {}).get("unavailable_ms", {}).items()),
         "panel": scenario_panel(row, visitor(request)) if kind == SCENARIO else None,
         "recorded": bool(run_json["recording"]) and recordings.find(run_json["recording"]) is not None,
-        "shell": shell_line(row),
-        "path": "scenarios" if kind == SCENARIO else "verdicts",
-        "body": json.dumps(_body_to_repeat_run(kind, parameters)),
+        "snippets": {
+            "shell": shell_line(row),
+            **post_snippets(request, route, _body_to_repeat_run(kind, parameters)),
+        },
         "cases": reports.cases(run_json["progress"], run_json["result"]) if kind == REPORT else [],
         "single": kind == SIMULATION and parameters["seed"] == parameters["last"],
     }
@@ -149,43 +156,20 @@ def _percent_done(run_json: dict[str, Any]) -> int | None:
     return round(100 * int(progress["done"]) / int(progress["of"]))
 
 
-def _fault_timeline(run_json: dict[str, Any]) -> SafeString | None:
-    if run_json["kind"] == VERIFY:
-        faults = run_json["progress"].get("faults")
-        if not faults:
-            return None
-        return _render_timeline(timeline.layout_of_verify_run(faults, run_json["progress"]["seconds"]))
-    schedule = run_json["parameters"].get("schedule")
-    return _render_timeline(timeline.layout_of_schedule(schedule)) if schedule else None
+async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
+    """What was checked, and under which faults."""
+    layout = findings.fault_layout(run_json)
+    return {
+        "row": run_json,
+        "findings": findings.findings(run_json),
+        "hits": findings.fault_count(run_json),
+        "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
+    }
 
 
 def _render_timeline(picture: dict[str, Any]) -> SafeString:
     """Render a timeline. Call this in a worker thread, since hundreds of faults are slow to render."""
     return render_to_string("partials/fault_timeline.html", {"picture": picture})
-
-
-def _event_counts(run_json: dict[str, Any]) -> list[tuple[str, int, int]]:
-    """For each kind of event in a simulation: its name, its total, and how many seeds had at least one."""
-    if run_json["kind"] != SIMULATION or run_json["result"] is None:
-        return []
-    # The result of each seed has its counters in two dicts, "coverage" and "seen".
-    counters_by_seed = [{**seed["coverage"], **seed["seen"]} for seed in run_json["result"]["runs"]]
-    counts_by_event = [
-        (name, [int(counters[name]) for counters in counters_by_seed]) for name in COUNTER_NAMES
-    ]
-    counts_by_event.append(("faults", [sum(counters["faults"].values()) for counters in counters_by_seed]))
-    return [(name.replace("_", " "), sum(counts), sum(map(bool, counts))) for name, counts in counts_by_event]
-
-
-def _fault_summary(run_json: dict[str, Any]) -> list[tuple[str, int, float | None]]:
-    if run_json["kind"] != VERIFY or run_json["result"] is None:
-        return []
-    injection_counts = run_json["result"]["faults_injected"]
-    outage_ms = run_json["result"]["unavailable_ms"]
-    return [
-        (kind, injection_counts.get(kind, 0), outage_ms.get(kind))
-        for kind in sorted({*injection_counts, *outage_ms})
-    ]
 
 
 def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:
@@ -272,6 +256,7 @@ def cards() -> tuple[Card, ...]:
 class ReportForm(forms.Form):
     file = forms.FileField(
         required=False,
+        label="Test sets, if not the built-in ones",
         widget=LimitedFileInput(
             attrs={"accept": ".csv,.tsv,.txt,.xlsx,text/csv,text/tab-separated-values,text/plain"}
         ),
@@ -283,6 +268,9 @@ class ReportForm(forms.Form):
         label="Accounts",
         widget=forms.NumberInput(attrs={"placeholder": reports.ACCOUNTS_DEFAULT}),
     )
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args, auto_id="report_%s")  # the form for test sets has fields of the same names
 
     async def queue_report(self, actor: str) -> int | None:
         """Queue the report and return the id of its run.
@@ -302,22 +290,30 @@ class ReportForm(forms.Form):
         return int(run.pk)
 
 
+@shows_refusal
+@require_http_methods(["GET", "HEAD", "POST"])
+async def course(request: HttpRequest) -> HttpResponse:
+    """``/testsets/``: the page of test sets, with the course's report form."""
+    return await testset_pages.testsets(request, await _report_context(ReportForm()))
+
+
 @require_http_methods(["GET", "HEAD", "POST"])
 async def report(request: HttpRequest) -> HttpResponse:
-    """``/report/``: the course's report form (``report.html``).
+    """``/report/``: POST queues a report and redirects to its run, or shows the form's errors with 422."""
+    if request.method != "POST":
+        return redirect(f"{reverse('testsets')}#report")
+    form = ReportForm(request.POST, request.FILES)
+    if form.is_valid():
+        try:
+            run_id = await form.queue_report(actor_of(request))
+            if run_id is not None:
+                return redirect("verdict", run_id)
+        except Problem as problem:
+            form.add_error("file", problem.detail)
+    return testset_pages.render_list(request, {**place_of("testsets"), **await _report_context(form)}, 422)
 
-    POST queues a report and redirects to its run. A form with errors is shown again with status 422.
-    """
-    form = ReportForm()
-    if request.method == "POST":
-        form = ReportForm(request.POST, request.FILES)
-        if form.is_valid():
-            try:
-                run_id = await form.queue_report(actor_of(request))
-                if run_id is not None:
-                    return redirect("verdict", run_id)
-            except Problem as problem:
-                messages.error(request, problem.detail)
+
+async def _report_context(form: ReportForm) -> dict[str, Any]:
     report_runs = [run for run in await records.newest(KEPT_MAX) if run.kind == REPORT]
     # A run is complete if it has a verdict and covered all cases. "of" is the run's number of cases.
     complete_runs = (run for run in report_runs if run.verdict and run.progress.get("of") == len(CASES))
@@ -326,11 +322,10 @@ async def report(request: HttpRequest) -> HttpResponse:
     if last_complete_run and last_complete_run.started and last_complete_run.ended:
         duration_s = (last_complete_run.ended - last_complete_run.started).seconds
     row = api.detail(await records.find(report_runs[0].pk)) if report_runs else None
-    context = {
-        "form": form,
+    return {
+        "report_form": form,
         "row": row,
-        "results": reports.cases(row["progress"], row["result"]) if row else [],
+        "cases": reports.cases(row["progress"], row["result"]) if row else [],
+        "case_count": len(CASES),
         "seconds": duration_s,
-        "cases": CASES,
     }
-    return render(request, "report.html", context, status=422 if form.errors else 200)

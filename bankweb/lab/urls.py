@@ -20,6 +20,7 @@ urlpatterns = [
     path(
         "lab/lessons/<slug:name>/delete/", open_to_operators(story_pages.delete_lesson), name="lesson-delete"
     ),
+    path("testsets/", open_to_viewers(pages.course), name="testsets"),
     path("report/", open_to_viewers(pages.report), name="report"),
     path("lab/<int:verdict>/", open_to_viewers(pages.verdict), name="verdict"),
     path("lab/<int:verdict>/panel/", open_to_viewers(story_pages.panel), name="scenario-panel"),

@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import math
 from collections import Counter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
@@ -30,20 +30,10 @@ from consensus.client.results import COMMITTED, UNKNOWN
 FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20
 PREVIEW_ROWS: Final = 5
-BARS_MAX: Final = 100
+CELLS_MAX: Final = 120
 
 _confirming: set[str] = set()
 """The hashes of the drafts being confirmed. Two of one file must not both find no earlier request."""
-
-
-class Bar(NamedTuple):
-    """A part of the picture: the share of one kind of status in a stretch of the file, in percent."""
-
-    x: int
-    y: float
-    height: float
-    kind: str
-    title: str
 
 
 @require_POST
@@ -146,8 +136,9 @@ async def _result(row: Bulk, result: dict[str, Any]) -> dict[str, Any]:
     context = {
         "bulk": result,
         "figures": [(_kind_of(name, is_running), _label(name), count) for name, count in _counts(result)],
-        "bars": _bars(statuses, is_running),
-        "bar_count": min(BARS_MAX, row.size),
+        "cells": _cells(
+            statuses, is_running, await bulks.transfers_of(row) if row.size <= CELLS_MAX else None
+        ),
         "is_unfinished": bulks.is_unfinished(row),
         "can_continue": _can_continue(row),
         "other_count": len(others),
@@ -212,24 +203,20 @@ def _counts(result: dict[str, Any]) -> list[tuple[str, int]]:
     return sorted(counts.items(), key=lambda item: (item[0] != COMMITTED, item[0] == NOT_RUN, item[0]))
 
 
-def _bars(statuses: list[str], is_running: bool) -> list[Bar]:
-    count, bars = min(BARS_MAX, len(statuses)), []
-    for x in range(count):
-        start, stop = x * len(statuses) // count, (x + 1) * len(statuses) // count
-        kinds: Counter[str] = Counter()
-        for status, number in Counter(statuses[start:stop]).items():
-            kinds[_kind_of(status, is_running)] += number
-        # One abort among a thousand commits must still be seen.
-        heights = {kind: max(0.06, number / (stop - start)) for kind, number in kinds.items()}
-        y, total = 0.0, math.fsum(heights.values())
-        for kind in ("open", "warn", "bad", "good"):
-            if kind in heights:
-                height = 100 * heights[kind] / total
-                title = (
-                    f"transfer {stop:,}"
-                    if start + 1 == stop
-                    else f"{kinds[kind]:,} of transfers {start + 1:,} to {stop:,}"
-                )
-                bars.append(Bar(x, round(y, 2), round(height, 2), kind, title))
-                y += height
-    return bars
+def _cells(statuses: list[str], is_running: bool, transfers: bulks.Transfers | None) -> list[tuple[str, str]]:
+    """A kind and a text for each transfer or, without ``transfers``, for each stretch of the file.
+
+    A stretch has its worst kind, so that one abort among a thousand commits is seen.
+    """
+    size = math.ceil(len(statuses) / CELLS_MAX)
+    cells: list[tuple[str, str]] = []
+    for start in range(0, len(statuses), size):
+        stretch = Counter(statuses[start : start + size])
+        kinds = {_kind_of(status, is_running) for status in stretch}
+        kind = next(kind for kind in ("bad", "warn", "open", "good") if kind in kinds)
+        if transfers is not None:
+            text = f"{transfers.senders[start]}→{transfers.receivers[start]}"
+        else:
+            text = f"{stretch[COMMITTED]:,}" + f" of {stretch.total():,}" * (kind != "good")
+        cells.append((kind, text))
+    return cells

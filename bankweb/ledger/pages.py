@@ -14,7 +14,7 @@ from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulks, history, keys, sending
+from bankweb.ledger import bulks, clips, history, keys, sending
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
 from bankweb.ledger.history import look_up
@@ -24,10 +24,12 @@ from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.nodes import cluster_rows
 from bankweb.rest.snippets import post_snippets
 from bankweb.store import StoreError
+from bankweb.tasks import start
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
 
 BULKS_LISTED: Final = 5
+CLIPS_LISTED: Final = 3
 UNFINISHED_LISTED: Final = 1_000
 
 
@@ -42,7 +44,7 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         return render(request, "partials/nodes.html", {"clusters": cluster_rows()})
     context = {
         "clusters": cluster_rows(),
-        "form": TransferForm(),
+        "form": form_with_values(request.GET),
         "outcome": await history.find(request.GET.get("tx", "")),
         "ambient": ambient().row(),
         "link_faults": LINK_ARGUMENTS,
@@ -57,32 +59,25 @@ async def cluster(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def transactions(request: HttpRequest) -> HttpResponse:
-    """``/transactions/``: form and list. Template ``transactions.html``.
+    """``/transactions/``: the list, and the upload of files. Template ``transactions.html``.
 
     A POST sends the transfer in the fields ``sender``, ``receiver`` and ``amount``. It then redirects, with
     ``?tx=<id>``, to the page that the field ``next`` names: ``cluster`` or ``transactions``. A form with
-    errors is shown again with status 422.
+    errors is shown again with status 422. A GET with those fields fills in the stage's form.
     """
     if request.method == "POST":
         return await _send_transfer(request)
+    if not request.GET.keys().isdisjoint(TransferForm.base_fields):
+        return redirect(f"{reverse('cluster')}?{request.GET.urlencode()}")
     await processes.refresh()
     filters = FilterForm(request.GET)
     page = await history.page(filters.values(), request.GET.get("cursor", ""))
     older_page_url = ""
     if page.next:
         older_page_url = f"{reverse('transactions')}?{urlencode({**filters.values(), 'cursor': page.next})}"
-    context = {
-        "transactions": page.rows,
-        "filters": filters,
-        "next_url": older_page_url,
-        "kept_max": history.kept_max(),
-    }
+    context = {"transactions": page.rows, "filters": filters, "next_url": older_page_url}
     if request.headers.get("HX-Request"):
         return render(request, "partials/transactions_list.html", context)
-    context |= {
-        "form": form_with_values(request.GET),
-        "outcome": await history.find(request.GET.get("tx", "")),
-    }
     return await render_transactions(request, context)
 
 
@@ -92,12 +87,12 @@ async def render_transactions(
     """The whole page, with empty forms and the newest transactions unless ``context`` has others."""
     if "transactions" not in context:
         context = {"transactions": (await history.page({}, "")).rows, "filters": FilterForm({}), **context}
-    defaults = {"form": TransferForm(), "bulk_form": BulkForm(), "kept_max": history.kept_max()}
+    defaults = {"bulk_form": BulkForm(), "kept_max": history.kept_max()}
     listed = {
         "unfinished_bulks": await bulks.newest(bulks.UNFINISHED, UNFINISHED_LISTED),
         "bulks": await bulks.newest(~bulks.UNFINISHED, BULKS_LISTED),
     }
-    context = {**defaults, **context, **listed, "next": "transactions"}
+    context = {**defaults, **context, **listed}
     return render(request, "transactions.html", context, status=status)
 
 
@@ -117,6 +112,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
             form.add_error(None, answer.error)
         else:
             sent_transaction = answer.transaction
+            start(clips.keep(sent_transaction["id"], live_feed().run))
             if not is_htmx:
                 messages.add_message(
                     request, _message_level(sent_transaction["outcome"]), sent_transaction["text"]
@@ -125,15 +121,9 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
             # Show a new form with the same values. It has a new Idempotency-Key, so it can be sent again.
             same_values = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
             form = TransferForm(initial=same_values)
-    context: dict[str, Any] = {"form": form, "outcome": sent_transaction, "next": return_page}
-    status = 200 if sent_transaction else 422
-    if is_htmx:
-        template = "partials/stage_transfer.html" if return_page == "cluster" else "partials/transfer.html"
-        response = render(request, template, context, status=status)
-        if sent_transaction:
-            response["HX-Trigger"] = "transaction-kept"
-        return response
-    return await render_transactions(request, context, status)
+    template = "partials/stage_transfer.html" if is_htmx else "unsent.html"
+    context = {"form": form, "outcome": sent_transaction}
+    return render(request, template, context, status=200 if sent_transaction else 422)
 
 
 def _message_level(outcome: str) -> int:
@@ -146,6 +136,8 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
 
     Some transactions, such as those of scenarios, are not in the site's database but only in its current
     recording of trace events. For those, the view redirects to the transaction's steps in that recording.
+
+    ``?part=clip`` is the transaction's clip (:mod:`.clips`), or 204 if it has none.
     """
     await processes.refresh()
     details = await look_up(tx_id)
@@ -159,9 +151,22 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
             " transfers that were sent through its forms and its REST interface. Those of scenarios,"
             " test sets and benchmarks are in the recordings, unless they are too old."
         )
-    context = {"transaction": details, "snippets": snippets(request, details)}
-    template = "partials/transaction.html" if request.headers.get("HX-Request") else "transaction.html"
-    return render(request, template, context)
+    if request.GET.get("part") == "clip":
+        try:
+            clip = await asyncio.to_thread(clips.path_of(details["id"]).read_bytes)
+        except FileNotFoundError:
+            return HttpResponse(status=204)
+        return HttpResponse(clip, "application/json", headers={"Content-Encoding": "gzip"})
+    return render(
+        request, "transaction.html", {"transaction": details, "snippets": snippets(request, details)}
+    )
+
+
+async def shelf(request: HttpRequest) -> HttpResponse:
+    """``/recordings/``: the page of recordings, with the newest transfers that have a clip."""
+    ids = [] if request.headers.get("HX-Request") else await asyncio.to_thread(clips.newest)
+    found = [await history.find(tx) for tx in ids[:CLIPS_LISTED]]
+    return await recording_pages.recording_list(request, {"transactions": list(filter(None, found))})
 
 
 def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | None:

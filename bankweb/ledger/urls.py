@@ -10,6 +10,7 @@ from bankweb.ledger import bulk_pages, pages
 urlpatterns = [
     path("", open_to_viewers(pages.cluster), name="cluster"),
     path("ambient/", open_to_operators(pages.ambient_switch), name="ambient"),
+    path("recordings/", open_to_viewers(pages.shelf), name="recordings"),
     path("transactions/", open_to_viewers(pages.transactions), name="transactions"),
     path("transactions/bulk/", open_to_operators(bulk_pages.upload), name="bulk-upload"),
     path("transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_pages.bulk), name="bulk"),

@@ -66,14 +66,10 @@ NAVIGATION: Final = (
         "Measure",
         (
             Link("Benchmarks", "benchmarks", "b", ("benchmark",)),
-            Link("Compare", "compare"),
             Link("Verify", "lab-verify", below=("verdict",)),
         ),
     ),
-    Entry(
-        "Course",
-        (Link("Test sets", "testsets", "s", ("testset", "testset-print")), Link("Report", "report")),
-    ),
+    Entry("Course", (Link("Test sets", "testsets", "s", ("testset", "testset-print")),)),
 )
 _PLACES: Final = {
     page: (entry, link) for entry in NAVIGATION for link in entry.links for page in (link.url, *link.below)

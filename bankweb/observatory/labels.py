@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import logging
 import threading
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from consensus.trace.contents import Contents, contents_of
+from consensus.trace.contents import END_OF_TIME_US, FAULT_KINDS, NOTABLE_EVENTS_MAX, Contents, contents_of
 from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
@@ -31,11 +32,14 @@ class Label(msgspec.Struct, frozen=True):
         name: given by a user, or the title of the recorded scenario; "" for none.
         contents: the summary; None until it has been computed.
         stamp: the value of ``Recording.stamp()`` when ``contents`` was computed, to detect later changes.
+        clusters, hit: the nodes of each cluster, and those that were stopped at some time, for its picture.
     """
 
     name: str = ""
     contents: Contents | None = None
     stamp: str = ""
+    clusters: list[list[int]] = []
+    hit: list[int] = []
 
 
 def file_of(path: Path) -> Path:
@@ -75,11 +79,14 @@ def contents(path: Path) -> Contents:
     recording = Recording(path)
     stamp = str(recording.stamp())
     label = read(path)
-    if label.contents is not None and label.stamp == stamp:
+    if label.contents is not None and label.stamp == stamp and label.clusters:
         return label.contents
     summary = contents_of(recording)
+    clusters = [cluster["nodes"] for cluster in recording.header["topology"]["clusters"]]
+    faults = islice(recording.between(0, END_OF_TIME_US, FAULT_KINDS), NOTABLE_EVENTS_MAX)
+    hit = sorted({event["n"] for event in faults if event["k"].startswith("node.")})
     try:
-        _update_label(path, contents=summary, stamp=stamp)
+        _update_label(path, contents=summary, stamp=stamp, clusters=clusters, hit=hit)
     except OSError as error:
         _log.warning("the summary of %s is not stored and will be made again: %s", path.name, error)
     return summary

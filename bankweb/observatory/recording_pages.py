@@ -47,24 +47,28 @@ def _to_datetime(time_us: int) -> datetime:
     return datetime.fromtimestamp(time_us / 1e6, UTC)
 
 
-def _list_row(row: dict[str, Any]) -> dict[str, Any]:
-    if row["saved"]:
-        status = "saved"
-    elif row["id"] == live_feed().run:
-        status = "recording now"
-    else:
-        status = "earlier run of this site"
-    length_s = round((row["end"] - row["start"]) / 1e6)
-    return {
-        **row,
-        "begun": _to_datetime(row["start"]),
-        "length": str(timedelta(seconds=length_s)),
-        "words": status,
-    }
+def _list_rows() -> list[dict[str, Any]]:
+    rows = []
+    for row in recordings.list_summaries():
+        path = recordings.find(row["id"])
+        if path is None:  # it was deleted just now
+            continue
+        label = labels.read(path)
+        length_s = round((row["end"] - row["start"]) / 1e6)
+        rows.append(
+            {
+                **row,
+                "begun": _to_datetime(row["start"]),
+                "length": str(timedelta(seconds=length_s)).removeprefix("0:"),
+                "clusters": label.clusters,
+                "hit": label.hit,
+            }
+        )
+    return rows
 
 
-async def recording_list(request: HttpRequest) -> HttpResponse:
-    """``/recordings/``. Template ``recordings.html``.
+async def recording_list(request: HttpRequest, transfers: dict[str, Any]) -> HttpResponse:
+    """``/recordings/``. Template ``recordings.html``; ``transfers`` is the ledger's part of its context.
 
     With ``HX-Request``, the response is ``partials/recording_rows.html``. If the request also has
     ``?part=uploads``, the response is ``partials/recording_uploads.html``. Once all uploads are checked, that
@@ -72,6 +76,7 @@ async def recording_list(request: HttpRequest) -> HttpResponse:
     """
     recent_uploads = uploads().rows()
     context: dict[str, Any] = {
+        **transfers,
         "uploads": recent_uploads,
         "checking": any(not item.is_over for item in recent_uploads),
     }
@@ -81,9 +86,8 @@ async def recording_list(request: HttpRequest) -> HttpResponse:
             response["HX-Trigger"] = "recordings-changed"
         return response
     await asyncio.wait({_summarizer.start_pass()}, timeout=SUMMARY_TIMEOUT_S)
-    rows = await asyncio.to_thread(recordings.list_summaries)
     context |= {
-        "recordings": [_list_row(row) for row in rows],
+        "recordings": await asyncio.to_thread(_list_rows),
         "live_run": live_feed().run,
         "bytes_max": settings.UPLOAD_BYTES_MAX,
     }

@@ -10,7 +10,6 @@ from bankweb.observatory import pages, recording_pages
 urlpatterns = [
     path("consensus/", open_to_viewers(pages.consensus_first), name="consensus-first"),
     path("consensus/<int:cluster>/", open_to_viewers(pages.consensus), name="consensus"),
-    path("recordings/", open_to_viewers(recording_pages.recording_list), name="recordings"),
     path("recordings/upload/", open_to_operators(recording_pages.upload), name="recording-upload"),
     path("recordings/<str:recording>/", open_to_viewers(recording_pages.recording), name="recording"),
     path("recordings/<str:recording>/save/", open_to_operators(recording_pages.save), name="recording-save"),

@@ -96,7 +96,11 @@ async def _render_page(request: HttpRequest, form: PartitionForm, row: Partition
         "example": EXAMPLE.decode(),
         "text_max": TEXT_BYTES_MAX,
         "vertices_max": VERTICES_MAX,
-        **(await _result_context(row) if row is not None else {}),
+        **(
+            await _result_context(row)
+            if row is not None
+            else {"picture": await asyncio.to_thread(_example_picture)}
+        ),
     }
     return render(request, "partition.html", context, status=422 if form.errors else 200)
 
@@ -121,6 +125,12 @@ async def _result_context(row: Partition) -> dict[str, Any]:
         "picture": await asyncio.to_thread(_load_picture, row) if row.status == DONE else None,
         "shell": partitions.shell_line(row),
     }
+
+
+def _example_picture() -> dict[str, Any]:
+    from consensus.redistribution.partitioner.hgr import parse  # imported here: it imports NumPy
+
+    return picture(parse(EXAMPLE, "example.hgr"), [0] * 4 + [1] * 4)
 
 
 def _load_picture(row: Partition) -> dict[str, Any] | None:

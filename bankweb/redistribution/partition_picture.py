@@ -14,6 +14,8 @@ VERTICES_MAX: Final = 1_000
 PINS_MAX: Final = 5_000
 SIZE: Final = 1_000
 """The width and height of the picture, in SVG units."""
+LABEL_ROOM: Final = 40
+DOT_MAX: Final = 40
 HUES: Final = 12
 """The number of colours; further parts repeat them."""
 GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))
@@ -31,13 +33,16 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
 
     The result has:
 
+    * ``box``: the part of the square that is in use.
+    * ``grounds``: for each part, the number of its colour and the centre of its disc of ``radius``.
     * ``within``: the path of the nets that lie inside one part.
     * ``across``: the path of the nets that span several parts.
     * ``parts``: for each part, the number of its colour and the path of its dots.
     * ``labels``: for each part, its number and the x and y of its label.
     """
     part_numbers = sorted(set(parts))
-    positions, labels = _layout(parts, part_numbers)
+    positions, labels, centres, radius = _layout(parts, part_numbers)
+    top = min(y for _, y in centres) - radius - LABEL_ROOM
     lines_within: list[str] = []
     lines_across: list[str] = []
     pins = graph.pins.tolist()
@@ -47,7 +52,12 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
         lines = lines_across if spans_parts else lines_within
         lines += [f"M{positions[net[0]]}L{positions[pin]}" for pin in net[1:]]
     return {
-        "size": SIZE,
+        "box": f"0 {top} {SIZE} {max(y for _, y in centres) + radius + LABEL_ROOM - top}",
+        "grounds": [
+            (number % HUES + 1, *centre) for number, centre in zip(part_numbers, centres, strict=True)
+        ],
+        "radius": radius,
+        "dot": round(min(DOT_MAX, radius / math.sqrt(max(Counter(parts).values())))) or 1,
         "within": "".join(lines_within),
         "across": "".join(lines_across),
         "parts": [(number % HUES + 1, _dots_path(positions, parts, number)) for number in part_numbers],
@@ -62,29 +72,31 @@ def _dots_path(positions: list[str], parts: list[int], number: int) -> str:
     )
 
 
-def _layout(parts: list[int], part_numbers: list[int]) -> tuple[list[str], list[tuple[int, int, int]]]:
-    """Positions of the vertices (in a spiral around the centre of each part) and of the part labels."""
+def _layout(
+    parts: list[int], part_numbers: list[int]
+) -> tuple[list[str], list[tuple[int, int, int]], list[tuple[int, int]], int]:
+    """The vertices (in a spiral around the centre of each part), labels, discs and their radius."""
     part_count = max(len(part_numbers), 1)
     # The parts' discs lie on a ring around the centre. Both radii are fractions of SIZE.
-    ring_radius = 0.0 if part_count == 1 else 0.31
-    # The factor 0.85 leaves a gap between neighbouring discs.
-    disc_radius = 0.4 if part_count == 1 else min(0.13, ring_radius * math.sin(math.pi / part_count) * 0.85)
+    ring_radius = 0.0 if part_count == 1 else 0.28
+    # The factor 0.9 leaves a gap between neighbouring discs.
+    disc_radius = 0.4 if part_count == 1 else min(0.18, ring_radius * math.sin(math.pi / part_count) * 0.9)
     centres = {}  # part number -> (x, y, angle on the ring)
     for index, number in enumerate(part_numbers):
-        angle = 2 * math.pi * index / part_count - math.pi / 2
+        angle = 2 * math.pi * index / part_count - math.pi
         centres[number] = (0.5 + ring_radius * math.cos(angle), 0.5 + ring_radius * math.sin(angle), angle)
     largest_part_size = max(Counter(parts).values(), default=1)
     dots_placed: Counter[int] = Counter()
     positions = []
     for part in parts:
-        dot_distance = disc_radius * math.sqrt((dots_placed[part] + 0.5) / largest_part_size)
+        dot_distance = 0.88 * disc_radius * math.sqrt((dots_placed[part] + 0.5) / largest_part_size)
         dot_angle = dots_placed[part] * GOLDEN_ANGLE
         dots_placed[part] += 1
         x, y, _ = centres[part]
         dot_x = SIZE * (x + dot_distance * math.cos(dot_angle))
         dot_y = SIZE * (y + dot_distance * math.sin(dot_angle))
         positions.append(f"{dot_x:.0f} {dot_y:.0f}")
-    label_distance = disc_radius + 0.03
+    label_distance = disc_radius + 0.02
     labels = [
         (
             number,
@@ -93,4 +105,5 @@ def _layout(parts: list[int], part_numbers: list[int]) -> tuple[list[str], list[
         )
         for number, (x, y, angle) in centres.items()
     ]
-    return positions, labels
+    discs = [(round(SIZE * x), round(SIZE * y)) for x, y, _ in centres.values()]
+    return positions, labels, discs, round(SIZE * disc_radius)

@@ -68,7 +68,7 @@ class PrivateBank:
             async with BankRecording(topology, secret, path, f"{RECORDING_PREFIX}{test_set.number}"):
                 report = await SetRunner(topology, secret, on_progress=on_progress, traces=True).run(test_set)
             try:
-                recording = await asyncio.to_thread(_keep_recording, path)
+                recording = await asyncio.to_thread(_keep_recording, path, f"Test set {test_set.number}")
             except (OSError, TraceError, recordings.FullError) as error:
                 report.notes.append(f"its recording could not be stored: {error}")
                 return report
@@ -78,9 +78,9 @@ class PrivateBank:
         await self._exit_stack.aclose()
 
 
-def _keep_recording(path: Path) -> str:
+def _keep_recording(path: Path, name: str) -> str:
     recordings.trim_saved(RECORDING_PREFIX, RECORDINGS_MAX)
-    return recordings.add(path.open("rb"))
+    return recordings.add(path.open("rb"), name)
 
 
 async def open_bank(topology: Topology) -> PrivateBank:

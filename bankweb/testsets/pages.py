@@ -20,11 +20,11 @@ from django.shortcuts import redirect, render
 from django.template.loader import render_to_string
 from django.urls import reverse
 from django.utils.safestring import SafeString
-from django.views.decorators.http import require_http_methods, require_POST, require_safe
+from django.views.decorators.http import require_POST, require_safe
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.rest.body_limit import exceeded_limit, shows_refusal
+from bankweb.rest.body_limit import exceeded_limit
 from bankweb.rest.problems import Problem
 from bankweb.testsets import files
 from bankweb.testsets.forms import PrintForm, UploadForm
@@ -47,14 +47,12 @@ EXPLAINED_MAX: Final = 5_000
 """A set with more commands than this is shown without explanations of its outcomes and balances."""
 
 
-@shows_refusal
-@require_http_methods(["GET", "HEAD", "POST"])
-async def testsets(request: HttpRequest) -> HttpResponse:
+async def testsets(request: HttpRequest, report: dict[str, Any]) -> HttpResponse:
     """``/testsets/``: the upload form, the built-in files and the list of runs (``testsets.html``).
 
     POST creates a run and redirects to its page. The file is either an upload, or the built-in file
     that the field ``shipped`` names. A form with errors is shown again with status 422. The message for an
-    error in the file gives the line and column.
+    error in the file gives the line and column. ``report`` is the context of the course's report form.
     """
     form = UploadForm()
     bytes_max = exceeded_limit(request)  # None unless the upload was too large
@@ -63,20 +61,22 @@ async def testsets(request: HttpRequest) -> HttpResponse:
         if run is not None:
             await action_log.record(actor_of(request), "testset", {"run": run.id, "name": run.name}, "ok")
             return redirect("testset", run.id)
-    context = {
-        "form": form,
-        "shipped": files.shipped(),
-        "runs": runs().newest_first(),
-        "shown_sizes": files.live_bank_sizes(),
-        "bytes_max": bytes_max,
-    }
     if request.method != "POST":
         status = 200
     elif bytes_max is None:
         status = 422
     else:
         status = 413
-    return render(request, "testsets.html", context, status=status)
+    return render_list(request, {**report, "form": form, "bytes_max": bytes_max}, status)
+
+
+def render_list(request: HttpRequest, context: dict[str, Any], status: int) -> HttpResponse:
+    listed = {
+        "shipped": files.shipped(),
+        "runs": runs().newest_first(),
+        "shown_sizes": files.live_bank_sizes(),
+    }
+    return render(request, "testsets.html", {"form": UploadForm(), **listed, **context}, status=status)
 
 
 async def _create_run(request: HttpRequest) -> tuple[Run | None, UploadForm]:

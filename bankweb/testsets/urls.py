@@ -1,4 +1,4 @@
-"""URLs of the pages that run test sets."""
+"""URLs of the pages that run test sets. ``/testsets/`` also has the report form, so it is the lab's."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.testsets import pages
 
 urlpatterns = [
-    path("testsets/", open_to_viewers(pages.testsets), name="testsets"),
     path("testsets/<int:run>/", open_to_viewers(pages.testset), name="testset"),
     path("testsets/<int:run>/next/", open_to_operators(pages.next_set), name="testset-next"),
     path("testsets/<int:run>/all/", open_to_operators(pages.all_sets), name="testset-all"),

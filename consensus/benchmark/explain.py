@@ -59,6 +59,9 @@ class Figures:
         self.replayed = bool(self.parameters.get("replay"))
         self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
         self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
+        """With aborts, which the bank has also answered. It is never shown: a run has one rate."""
+        succeeded_rate = (self.committed + self.reads) / self.duration_s if self.duration_s else 0.0
+        self.throughput = float(result.get("throughput_tps", succeeded_rate))
 
     @property
     def audit_passed(self) -> bool:
@@ -132,7 +135,7 @@ class Figures:
         sweep_row = self.best_sweep_row or {}
         return {
             "requested_rate": number(self.requested_rate),
-            "achieved_rate": number(self.achieved_rate),
+            "throughput": number(self.throughput),
             "operations": self._operations_label,
             "clients": "1 client" if self.clients == 1 else f"{self.clients:,} clients",
             "bulk": f"{self.bulk:,}",
@@ -188,7 +191,7 @@ OPENING_SENTENCES: Final = (
     Sentence(
         lambda run: run.replay.get("times") == "",
         "The file has no times, so its {transfers} transfers were all due at once, and took {duration}: "
-        "{achieved_rate} a second. Most of the latency is time spent in the queue.",
+        "{throughput} succeeded a second. Most of the latency is time spent in the queue.",
     ),
     Sentence(
         lambda run: run.replayed and run.replay_was_late,
@@ -201,7 +204,7 @@ OPENING_SENTENCES: Final = (
     ),
     Sentence(
         lambda run: run.fell_behind,
-        "{requested_rate} {operations} a second were asked for, {achieved_rate} were answered: "
+        "{requested_rate} {operations} a second were asked for, {throughput} succeeded: "
         "the queue grew, so most of the latency is time spent in the queue. "
         "Without queueing, one took about {service_time}.",
     ),
@@ -212,12 +215,12 @@ OPENING_SENTENCES: Final = (
     Sentence(
         lambda run: run.bulk > 0,
         "{clients} sent calls of {bulk} transfers, as fast as answers came: "
-        "{achieved_rate} transfers were answered each second. A call took p50 {p50}, p99 {p99}.",
+        "{throughput} transfers succeeded each second. A call took p50 {p50}, p99 {p99}.",
     ),
     Sentence(
         lambda run: True,
         "{clients} sent {operations} one after the other, as fast as answers came: "
-        "{achieved_rate} were answered each second, p50 {p50}, p99 {p99}.",
+        "{throughput} succeeded each second, p50 {p50}, p99 {p99}.",
     ),
 )
 """Sentences that compare the load with its outcome; only the first that applies is used."""

@@ -14,6 +14,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from msgspec.structs import replace
+
 from consensus.core.step_io import Input
 from consensus.protocol.types import NodeId
 from consensus.simulation.client import SimClient
@@ -51,8 +53,11 @@ class Injector:
         self.world = world
         self.done: Counter[str] = Counter()
         self.left_out: Counter[str] = Counter()
+        self.injected: list[Fault] = []
+        """The faults that were possible, each with the node that it hit."""
         self.crashes = 0
         self.ended = False
+        self.ended_us = 0
 
     def inject(self, fault: Fault) -> None:
         if self.ended:
@@ -69,12 +74,13 @@ class Injector:
         apply_fault: Callable[[SimNode, Fault], bool] = getattr(self, f"_{kind}")
         if apply_fault(node, fault):
             self.done[fault.kind] += 1
+            self.injected.append(replace(fault, node=node.id))
         else:
             self.left_out[fault.kind] += 1
 
     def end_all(self) -> None:
-        self.ended = True
         world = self.world
+        self.ended, self.ended_us = True, self.ended_us or world.now_us
         world.network.heal_all()
         for node in world.nodes.values():
             if node.disk_stuck:

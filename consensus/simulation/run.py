@@ -73,6 +73,8 @@ class Run(msgspec.Struct, frozen=True):
     seen: dict[str, Any]
     """Counts of other events, such as torn writes. A count of zero is normal here."""
     failure: Failure | None = None
+    injected: dict[str, Any] = {}
+    """The ``faults`` that happened, until ``ended_us``, and the nodes of each of the ``clusters``."""
 
 
 def play(
@@ -241,6 +243,11 @@ def run_seed(
         coverage(world),
         other_event_counts(world),
         failure,
+        {
+            "faults": to_plain(world.injector.injected),
+            "ended_us": world.injector.ended_us or world.now_us,
+            "clusters": [list(cluster.members) for cluster in config.topology.clusters],
+        },
     )
 
 
@@ -365,7 +372,8 @@ def report(runs: list[Run]) -> dict[str, Any]:
     """Build the document that ``simulate --json`` prints.
 
     ``steps_per_second`` is the rate of one process. ``steps_per_second_by_nodes`` breaks that rate down by
-    the number of nodes, because the average step takes longer in a bank with fewer nodes.
+    the number of nodes, because the average step takes longer in a bank with fewer nodes. ``injected`` is
+    that of the first run.
     """
     failures = [run.failure for run in runs if run.failure is not None]
     node_counts = sorted({run.nodes for run in runs})
@@ -373,6 +381,7 @@ def report(runs: list[Run]) -> dict[str, Any]:
         "seeds": len(runs),
         "passed": len(runs) - len(failures),
         "failures": failures,
+        "injected": runs[0].injected if runs else {},
         "steps_per_second": _steps_per_second(runs),
         "steps_per_second_by_nodes": {
             str(nodes): _steps_per_second([run for run in runs if run.nodes == nodes])

@@ -33,13 +33,12 @@ import { useSentences } from "./base/words.js";
 /** The module of each page. The import map in base.html resolves these names. */
 const PAGES = {
   cluster: "bank/pages/cluster.js",
-  transactions: "bank/pages/transactions.js",
   transaction: "bank/pages/transaction.js",
   shards: "bank/pages/shards.js",
   "shards-epochs": "bank/pages/epochs.js",
   redistribution: "bank/pages/redistribution.js",
   benchmark: "bank/pages/benchmark.js",
-  compare: "bank/pages/compare.js",
+  benchmarks: "bank/pages/benchmarks.js",
   recording: "bank/pages/cluster.js",
   judged: "bank/pages/judgedrun.js",
   recordings: "bank/pages/recordings.js",

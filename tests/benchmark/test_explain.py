@@ -56,7 +56,7 @@ OPENING_CASES = [
         {**REPLAY_OVERRIDES, "replay": {"times": "", "transfers": 2_000}},
         (
             "The file has no times, so its 2,000 transfers were all due at once, and took 10 s: "
-            "200 a second. Most of the latency is time spent in the queue."
+            "200 succeeded a second. Most of the latency is time spent in the queue."
         ),
     ),
     (
@@ -67,7 +67,7 @@ OPENING_CASES = [
     (
         {"committed": 1_600, "reads": 180},
         (
-            f"1,000 transfers and reads a second were asked for, 178 were answered: {QUEUE_GREW_TEXT} "
+            f"1,000 transfers and reads a second were asked for, 178 succeeded: {QUEUE_GREW_TEXT} "
             "Without queueing, one took about 56 ms."
         ),
     ),
@@ -84,21 +84,29 @@ OPENING_CASES = [
     (
         {"parameters": {"rate": 0.0, "clients": 50}, "reads": 0},
         (
-            "50 clients sent transfers one after the other, as fast as answers came: 900 were answered each "
+            "50 clients sent transfers one after the other, as fast as answers came: 900 succeeded each "
+            "second, p50 2.3 ms, p99 12 ms."
+        ),
+    ),
+    # The rate in the sentence is the run's throughput, which leaves out aborts.
+    (
+        {"parameters": {"rate": 0.0, "clients": 5}, "reads": 0, "aborted": {"insufficient_funds": 5_000}},
+        (
+            "5 clients sent transfers one after the other, as fast as answers came: 900 succeeded each "
             "second, p50 2.3 ms, p99 12 ms."
         ),
     ),
     (
         {"parameters": {"rate": 0.0, "clients": 2, "bulk": 3_000}, "reads": 0},
         (
-            "2 clients sent calls of 3,000 transfers, as fast as answers came: 900 transfers were answered "
+            "2 clients sent calls of 3,000 transfers, as fast as answers came: 900 transfers succeeded "
             "each second. A call took p50 2.3 ms, p99 12 ms."
         ),
     ),
     (
         {"parameters": {"rate": 0.0, "clients": 1}, "committed": 0},
         (
-            "1 client sent reads one after the other, as fast as answers came: 100 were answered each "
+            "1 client sent reads one after the other, as fast as answers came: 100 succeeded each "
             "second, p50 2.3 ms, p99 12 ms."
         ),
     ),

@@ -65,7 +65,7 @@ def fill_benchmark_form(page: Page, **value_by_label: object) -> None:
 def submit_benchmark_form(page: Page) -> str:
     """Submit the form, and return the URL of the new run's page."""
     page.get_by_role("button", name="Run", exact=True).click()
-    expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"Benchmark \d+"))
+    expect(page.locator(".page-head")).to_contain_text(re.compile(r"Benchmark \d+"))
     return page.url
 
 
@@ -102,7 +102,7 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
     expect(page.locator(".page-head")).to_contain_text("every field")
     assert fetch_run_parameters(visitor) == dict((*TYPED_FIELDS.values(), *SELECT_FIELDS.values()))
 
-    page.get_by_text("Run it from a shell or a program").click()
+    page.get_by_text("From a shell or a program").click()
     for name, expected_text in (
         ("curl", '"transactions": 300'),
         ("Python", "'zipf'"),
@@ -113,8 +113,8 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
         expect(page.get_by_role("button", name="Copied").last).to_be_visible()
         assert expected_text in read_clipboard(page)
     state_panel = wait_for_result(page)
-    state_panel.get_by_text("All figures").click()
-    expect(state_panel.get_by_role("columnheader", name="p99.9")).to_be_visible()
+    page.get_by_text("All figures").click()
+    expect(page.get_by_role("columnheader", name="p99.9")).to_be_visible()
     file = tmp_path / "kept"
     csv_bytes = download_bytes(page, file, state_panel.get_by_role("link", name="CSV"))
     assert csv_bytes.splitlines()[0].startswith(b"section")
@@ -129,11 +129,9 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
         page.keyboard.press("Home")
         expect(chart).to_have_attribute("aria-label", re.compile(r" at [\d.]+ s: "))
         check_legend_toggles(chart, line_count)
-        page.locator("h1").click()
-        expect(chart.locator(".u-series:last-child .u-value")).to_have_text(re.compile(r"\d"))
 
 
-def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) -> None:
+def test_ticked_runs_are_compared(visit: Visit, tmp_path: Path) -> None:
     visitor = visit()
     page = visitor.open_live_page()
     for name, has_sweep in (("a curve", True), ("a short one", False)):
@@ -152,10 +150,10 @@ def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) 
     page.goto("/benchmarks/")
     page.get_by_role("link", name="a short one").click()
     expect(page).to_have_url(last_run_url)
-    page.goto("/benchmarks/")
-    for name in ("a curve", "a short one"):
-        page.get_by_role("row", name=name).get_by_role("checkbox").check()
-    page.get_by_role("button", name="Compare").click()
+    rate = page.locator(".answer dd").first.inner_text()
+    page.get_by_role("link", name="Compare").click()
+    expect(page.locator("#ticks li", has_text="a short one").locator("strong")).to_have_text(rate)
+    expect(page.get_by_role("row", name="a second").first).to_contain_text(rate)
     distribution_plot = page.locator("[data-plot=distribution]")
     sweep_plot = page.locator("[data-plot=sweep]")
     expect(distribution_plot.locator(".scatterlayer .trace")).to_have_count(2)
@@ -171,14 +169,11 @@ def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) 
     page.set_viewport_size({"width": 390, "height": 844})
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     page.set_viewport_size({"width": 1280, "height": 900})
-    page.locator(".choices").get_by_label("a curve").uncheck()
-    page.locator("main").get_by_role("button", name="Compare").click()
+    page.locator("#ticks li", has_text="a curve").get_by_role("checkbox").uncheck()
     expect(page.locator("[data-plot=distribution] .scatterlayer .trace")).to_have_count(1)
     expect(sweep_plot).to_be_hidden()
     page.get_by_role("link", name=re.compile(r"^\d+: a short one")).click()
     expect(page).to_have_url(last_run_url)
-    page.get_by_role("link", name="Curves").click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("Compare benchmarks")
 
 
 @pytest.mark.skipif(not OTHER_ENGINES, reason=" ".join(missing_engines().values()))
@@ -196,8 +191,6 @@ def test_benchmark_runs_on_another_database_and_on_the_live_bank(visit: Visit) -
     assert "engine" not in fetch_run_parameters(visitor)
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
-    page.get_by_role("link", name="Compare both").click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("Compare benchmarks")
 
     # "shown" selects the live bank, which the site displays. A second run on it has to wait.
     fill_benchmark_form(page, **READING_LOAD)
@@ -249,8 +242,8 @@ def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     page.get_by_label("Speed of the replay").fill("100")
     expect(page.locator("#plan")).to_contain_text("at speed 100")
     submit_benchmark_form(page)
-    state_panel = wait_for_result(page)
-    expect(state_panel.locator(".facts div").filter(has_text="Committed")).to_contain_text("2")
+    wait_for_result(page)
+    expect(page.locator(".facts div").filter(has_text="Committed")).to_contain_text("2")
     run_parameters = fetch_run_parameters(visitor)
     assert (run_parameters["columns"], run_parameters["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)
 

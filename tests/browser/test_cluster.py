@@ -138,4 +138,4 @@ def test_locks_are_explained_and_an_unknown_outcome_can_be_queried_again(visit: 
     page.locator("[data-result=unknown]").get_by_role("link", name="Details").click(timeout=60_000)
     api_post(visitor, "/api/faults/heal/")
     page.get_by_role("link", name="Ask again").click()
-    expect(page.locator("#transaction .page-head")).to_contain_text(re.compile("committed|aborted"))
+    expect(page.locator("#transaction")).to_contain_text(re.compile("committed|aborted"))

@@ -19,8 +19,8 @@ PAGES_BY_SECTION = {
     "Bank": ("Stage", "Transactions", "Recordings"),
     "Shards": ("Map", "My graph", "Partitioner by hand"),
     "Learn": ("Stories", "Sandbox", "Help"),
-    "Measure": ("Benchmarks", "Compare", "Verify"),
-    "Course": ("Test sets", "Report"),
+    "Measure": ("Benchmarks", "Verify"),
+    "Course": ("Test sets",),
 }
 PAGE_BY_KEY = {
     "t": "Transactions",

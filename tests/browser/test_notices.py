@@ -21,13 +21,13 @@ Visit = Callable[..., Visitor]
 def test_sign_out_in_another_tab_shows_a_notice_and_keeps_the_input(visit: Visit, axe: str) -> None:
     """Signing in restores the form, whether the visitor clicked the notice's link or submitted the form."""
     visitor = visit(width=390, theme="dark")
-    page = visitor.open_live_page("/transactions/")
+    page = visitor.open_live_page()
     fill_transfer_form(page, "1001", "1002")
     other_tab = visitor.context.new_page()
     notice = page.locator("#signed-out")
     sign_in_triggers = (
         notice.get_by_role("link", name="Sign in again"),
-        page.get_by_role("button", name="Send transfer"),
+        page.get_by_role("button", name="Send a transfer"),
     )
     for trigger in sign_in_triggers:
         other_tab.goto(visitor.site)
@@ -39,7 +39,7 @@ def test_sign_out_in_another_tab_shows_a_notice_and_keeps_the_input(visit: Visit
         trigger.click()
         page.get_by_label("Token").fill(visitor.site.partition("?token=")[2])
         page.get_by_role("button", name="Sign in").click()
-        expect(page).to_have_url(re.compile("/transactions/$"))
+        expect(page).to_have_url(f"{visitor.origin}/")
         page.locator("#live[data-link=live]").wait_for()
         expect(notice).to_be_hidden()
         expect(page.get_by_label("From account")).to_have_value("1001")

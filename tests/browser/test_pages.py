@@ -26,14 +26,12 @@ PATH_BY_PAGE = {
     "reset": "/reset/",
     "lab": "/lab/",
     "verify": "/lab/verify/",
-    "compare": "/benchmarks/compare/",
     "tokens": "/tokens/",
     "people": "/people/",
     "scenario": "/lab/scenarios/first-transfer/",
     "account": "/accounts/1/",
     "partitions": "/partitions/",
     "by-hand": "/shards/by-hand/",
-    "report": "/report/",
     "recordings": "/recordings/",
 }
 
@@ -72,7 +70,7 @@ def test_unknown_url_shows_a_404_page_that_links_to_the_cluster(visit: Visit) ->
     response = visitor.page.goto("/nothing/here/")
     assert response is not None and response.status == 404
     expect(visitor.page.get_by_role("heading", level=1)).to_be_visible()
-    visitor.page.get_by_role("link", name="Go to the cluster").click()
+    visitor.page.get_by_role("link", name="To the stage").click()
     expect(visitor.page.locator("#stage")).to_be_visible()
     # The browser itself logs the 404 response as an error.
     visitor.page_problems[:] = [fault for fault in visitor.page_problems if "404" not in fault]

@@ -21,7 +21,7 @@ PASSWORD = "abc-9-abc"
 def add_viewer(visitor: Visitor, name: str) -> None:
     page = visitor.open_live_page("/tokens/")
     page.get_by_role("link", name="Add people").click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("People")
+    expect(page.get_by_role("heading", name="Add a person")).to_be_visible()
     if page.get_by_label(f"Role of {name}").count():
         return  # an earlier test on this bank created the user
     page.get_by_label("Name", exact=True).fill(name)
@@ -41,7 +41,7 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
     page.get_by_label("New password of cleo").fill("another-9")
     page.get_by_role("button", name="Save cleo").click()
     expect(page.get_by_text("cleo is an operator, with a new password.")).to_be_visible()
-    expect(page.get_by_role("row").nth(1)).to_contain_text("role operator")
+    expect(page.locator(".rows > li").first).to_contain_text("role operator")
     assert problems_by_layout(page, axe) == {}
     page.get_by_role("link", name="Search all actions").click()
     expect(page.locator("#result_list")).to_contain_text("person-change")
@@ -59,7 +59,7 @@ def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, a
     expect(page).to_have_url(re.compile("/transactions/$"))
     page.locator("#live[data-link=live]").wait_for()
     expect(page.get_by_text("You are a viewer")).to_be_visible()
-    expect(page.get_by_role("button", name="Send transfer")).to_be_disabled()
+    expect(page.get_by_role("button", name="Preview")).to_be_disabled()
     expect(page.get_by_role("button", name="Filter")).to_be_enabled()
     assert problems_by_layout(page, axe) == {}
 
@@ -67,9 +67,10 @@ def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, a
     page.get_by_label("What is it for?").fill("a nightly report")
     page.get_by_label("Valid for, in days").fill("3")
     page.get_by_role("button", name="Make a token").click()
-    token = page.locator("pre").inner_text()
+    token = page.locator("pre").first.inner_text()
     assert problems_by_layout(page, axe) == {}
-    page.get_by_role("button", name="Copy").click()
+    for button in page.locator("[data-copy]").all():
+        button.click()
     token_headers = {"Authorization": f"Token {token}"}
     visitor.context.clear_cookies()
     assert visitor.context.request.get("/api/nodes/", headers=token_headers).ok

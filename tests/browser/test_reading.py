@@ -24,7 +24,7 @@ def test_slow_upload_shows_a_progress_notice(visit: Visit) -> None:
             route.continue_()
 
     page.route("**/testsets/", delay_post)
-    file_input = page.locator("input[type=file]")
+    file_input = page.get_by_label("File", exact=True)
     file_input.set_input_files({"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV})
     # Playwright cannot inspect a page while a navigation is pending, so the page reports the notice's text
     # through a callback.

@@ -25,7 +25,7 @@ def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit
     page = visitor.open_live_page()
     send_transfer(page, "711", "712")
     choose(page, "Recordings")
-    page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
+    page.locator("[data-row^=live]").first.get_by_role("link").first.click()
     wait_for_replay(page)
     open_view(page, "Events")
     event_list = page.locator("[data-feed-list]")
@@ -107,7 +107,7 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
 def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visit, tmp_path: Path) -> None:
     page = visit().open_live_page("/recordings/")
     page.get_by_role("button", name="Save what was recorded so far").click()
-    row = page.get_by_role("row").filter(has_text="saved").first
+    row = page.locator("[data-row]").filter(has_text="saved").first
     name = row.get_attribute("data-row")
     assert name is not None
     with page.expect_download() as download:
@@ -122,7 +122,7 @@ def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visi
     page.locator("#uploads").get_by_role("link", name="Play it").first.click()
     wait_for_replay(page)
     page.goto("/recordings/")
-    page.get_by_role("row").filter(has_text=name).first.get_by_text("Delete", exact=True).click()
+    page.locator(f"[data-row='{name}']").get_by_text("Delete", exact=True).click()
     page.get_by_role("button", name="Delete for good").click()
     expect(page.locator(f"[data-row='{name}']")).to_have_count(0)
 
@@ -166,11 +166,13 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
     force_election(visitor, 2)
     api_post(visitor, "/api/transactions/", sender=719, receiver=720, amount=1)
     page = visitor.open_live_page("/recordings/")
-    live_rows = page.get_by_role("row").filter(has=page.get_by_role("button", name=re.compile("^Save live")))
+    live_rows = page.locator("[data-row]").filter(
+        has=page.get_by_role("button", name=re.compile("^Save live"))
+    )
     live_row = live_rows.first
     name = str(live_row.get_attribute("data-row"))
     live_row.get_by_role("button", name=f"Save {name}").click()
-    expect(page.get_by_role("row").filter(has_text="saved").first).to_be_visible()
+    expect(page.locator("[data-row]").filter(has_text="saved").first).to_be_visible()
     page.get_by_role("link", name=f"Play {name}").first.click()
     wait_for_replay(page)
     expect(page.locator("[data-node]")).to_have_count(9)

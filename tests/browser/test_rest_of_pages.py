@@ -9,7 +9,6 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.stage import fill_transfer_form
 from tests.browser.test_consensus import api_get, api_post
 
 pytestmark = pytest.mark.controls
@@ -20,10 +19,10 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
     visitor = visit()
     page = visitor.page
     for name, path in (
-        ("scenario", "/lab/"),
-        ("browsable documentation", "/api/docs/"),
+        ("a story", "/lab/"),
+        ("REST API", "/api/docs/"),
         ("Reset the bank", "/reset/"),
-        ("stage", "/"),
+        ("Send a transfer", "/"),
         ("Transactions", "/transactions/"),
         ("Kill the leader", "/lab/scenarios/kill-the-leader/"),
     ):
@@ -32,7 +31,8 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
         expect(page).to_have_url(re.compile(re.escape(path)))
         expect(page.locator("h1, h2").first).to_be_attached()
     page.goto("/help/")
-    page.get_by_text("Glossary").click()
+    for summary in ("Shortcuts", "Marks on the time bar", "Glossary"):
+        page.locator("main").get_by_text(summary, exact=True).click()
     expect(page.get_by_role("term").filter(has_text="watermark").first).to_be_visible()
     page.get_by_text("REST error codes").click()
     expect(page.get_by_text("The body is not JSON")).to_be_visible()
@@ -45,38 +45,31 @@ def test_home_page_links_to_accounts(visit: Visit) -> None:
     page = visit().open_live_page()
     for path in ("/", "/accounts/1/"):
         page.goto(path)
-        page.get_by_label("Look at account").fill("765")
+        page.get_by_label("Statement of account").fill("765")
         page.get_by_role("button", name="Open", exact=True).click()
-        expect(page.get_by_role("heading", level=1)).to_have_text("Account 765")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 765")
     page.locator("main").get_by_role("link", name="Send a transfer").click()
-    expect(page).to_have_url(re.compile("/transactions/#id_sender$"))
+    expect(page).to_have_url(re.compile(r"/\?sender=765$"))
 
 
 def test_account_numbers_in_transfers_link_to_account_pages(visit: Visit) -> None:
     visitor = visit()
     page = visitor.open_live_page()
     heading = page.get_by_role("heading", level=1)
-    for path in ("/", "/transactions/"):
-        page.goto(path)
-        fill_transfer_form(page, "766", "767")
-        page.get_by_role("button", name=re.compile("Send (a )?transfer")).click()
-        page.locator("[data-result=committed] a.account").first.click()
-        expect(heading).to_have_text("Account 766")
+    api_post(visitor, "/api/transactions/", sender=766, receiver=767, amount=1)
     page.goto("/transactions/")
-    page.locator("table.transactions tbody a.account").first.click()
-    expect(heading).to_have_text("Account 766")
-    page.goto("/")
-    fill_transfer_form(page, "766", "767")
-    page.get_by_role("button", name=re.compile("Send (a )?transfer")).click()
-    page.locator("[data-result=committed]").get_by_role("link", name="Details").click()
+    page.locator(".transactions a.account").first.click()
+    expect(heading).to_have_text("Statement of account 766")
+    page.get_by_role("link", name="Play").first.click()
+    expect(heading).to_contain_text("766 pays 1")
     details_url = page.url
-    for container in ("h1", "[aria-labelledby=accounts-title]"):
+    for container in ("h1", ".facts"):
         page.locator(f"{container} a.account").first.click()
-        expect(heading).to_have_text("Account 766")
+        expect(heading).to_have_text("Statement of account 766")
         page.goto(details_url)
     page.goto("/transactions/?account=8999")
     page.get_by_role("link", name="Show all").click()
-    expect(page.locator("table.transactions")).to_be_visible()
+    expect(page.locator(".transactions")).to_be_visible()
     for path, name in (("/lab/", "First transfer"), ("/redistributions/", "Learn and move")):
         page.goto(path)
         page.locator("main").get_by_role("link", name=name, exact=True).click()
@@ -88,7 +81,7 @@ def test_reset_asks_for_confirmation_and_then_restores_balances(visit: Visit) ->
     page = visitor.open_live_page("/help/")
     api_post(visitor, "/api/transactions/", sender=761, receiver=762, amount=2)
     assert api_get(visitor, "/api/accounts/762/")["balance"] > 10  # 10 is the initial balance
-    page.get_by_role("link", name="Reset the bank").click()
+    page.locator("main").get_by_role("link", name="Reset the bank").click()
     page.get_by_role("link", name="Keep the bank as it is").click()
     expect(page.locator("#stage")).to_be_visible()
     assert api_get(visitor, "/api/accounts/762/")["balance"] > 10

@@ -37,13 +37,14 @@ def test_cancelled_benchmark_runs_again_with_the_same_parameters(visit: Visit) -
 def test_finished_simulation_runs_again(visit: Visit) -> None:
     page = visit().open_live_page("/lab/verify/")
     simulation_form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
+    simulation_form.get_by_text("Seeds and faults").click()
     simulation_form.get_by_label("Seed", exact=True).fill("7")
     simulation_form.get_by_label("Steps under faults").fill("300")
     simulation_form.get_by_role("button", name="Simulate", exact=True).click()
-    verdict_tag = page.locator("#verdict-state .tag").first
-    expect(verdict_tag).to_have_text("ok", timeout=60_000)
+    heading = page.locator("h1")
+    expect(heading).to_contain_text("Every check held", timeout=60_000)
     first_run_url = page.url
     page.get_by_role("button", name="Run it again").click()
     expect(page).not_to_have_url(first_run_url)
     expect(page).to_have_url(re.compile(r"/lab/\d+/$"))
-    expect(verdict_tag).to_have_text("ok", timeout=60_000)
+    expect(heading).to_contain_text("Every check held", timeout=60_000)

@@ -33,9 +33,10 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV.replace("31, 3", "31, x").encode()}
     )
+    page.get_by_text("Its bank").click()
     page.get_by_label("Clusters", exact=True).fill("2")
     page.get_by_label("Nodes in each").fill("1")
-    page.get_by_label("Accounts", exact=True).fill("60")
+    page.get_by_label("Accounts", exact=True).first.fill("60")
     with page.expect_response("**/testsets/") as upload_response:
         page.get_by_role("button", name="Upload").click()
     assert upload_response.value.status == 422
@@ -126,6 +127,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "shown.csv", "mimeType": "text/csv", "buffer": CSV.encode()}
     )
+    page.get_by_text("Its bank").click()
     balance_field = page.get_by_label("Initial balance")
     balance_field.fill("0")
     assert balance_field.evaluate("field => field.checkValidity()")
@@ -174,4 +176,4 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     page.locator("#set-1 [data-command]").first.click()
     assert "reply" in list(beats(page))
     page.goto("/testsets/")
-    expect(page.get_by_role("row", name="one-node.csv").first).to_contain_text("passed")
+    expect(page.get_by_role("list", name="Runs").locator("li").first).to_contain_text("passed")

@@ -1,4 +1,4 @@
-"""The transfer form: its preview, validation errors and outcomes, with and without JavaScript."""
+"""The transfer form: its validation errors and outcomes, with and without JavaScript."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
     visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
 
     start_transfer(page, "101", "102")
-    expect(page.locator("[data-result=committed]")).to_contain_text(re.compile(r"101 has \d+\s+102 has \d+"))
+    expect(page.locator("[data-result=committed]")).to_contain_text(
+        re.compile(r"101\s+has \d+\s+102\s+has \d+")
+    )
     back_to_live(page)
 
     start_transfer(page, "301", "302", "1000000")
@@ -35,14 +37,13 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
     expect(result).to_be_in_viewport()
 
 
-def test_enter_submits_and_the_list_updates_live_and_can_be_filtered(visit: Visit) -> None:
-    page = visit().open_live_page("/transactions/")
-    fill_transfer_form(page, "201", "201")
-    expect(page.locator("[data-preview]")).to_have_text("Sender and receiver are the same account.")
+def test_enter_submits_and_the_list_can_be_filtered(visit: Visit) -> None:
+    page = visit().open_live_page()
     fill_transfer_form(page, "201", "202", "2")
-    expect(page.locator("[data-preview]")).to_contain_text("Both in cluster 1: it decides alone")
-    page.get_by_role("spinbutton", name="Amount").press("Enter")
-    rows = page.locator("table.transactions tbody tr")
+    with page.expect_response("**/transactions/"):
+        page.get_by_role("spinbutton", name="Amount").press("Enter")
+    page.goto("/transactions/")
+    rows = page.locator(".transactions > li")
     expect(rows.first).to_contain_text("201")
     expect(rows.first).to_contain_text("committed")
     page.get_by_label("Account", exact=True).fill("202")
@@ -51,10 +52,9 @@ def test_enter_submits_and_the_list_updates_live_and_can_be_filtered(visit: Visi
     page.get_by_label("Outcome").select_option("aborted")
     expect(page.get_by_text("No stored transaction matches this filter.")).to_be_visible()
     page.get_by_label("Outcome").select_option("committed")
-    rows.first.get_by_role("link", name=re.compile("Details")).click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("2 from account 201 to 202")
+    rows.first.get_by_role("link", name="Play").click()
+    expect(page.get_by_role("heading", level=1)).to_contain_text("201 pays 2 to 202")
     expect(page.locator("pre").first).to_contain_text("curl")
-    expect(page.get_by_text("Index in slot")).to_be_visible()
 
 
 def test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript(visit: Visit) -> None:

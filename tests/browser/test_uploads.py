@@ -30,11 +30,11 @@ def test_oversized_file_is_rejected_before_it_is_uploaded(
     visit: Visit, oversized_file: Path, address: str
 ) -> None:
     page = visit().open_live_page(address)
-    field = page.locator("input[type=file]")
+    field = page.locator("input[type=file]").first
     if not field.is_visible():
         page.get_by_text("All parameters").click()
-    page.locator("input[type=file]").focus()
-    expect(page.get_by_text("At most 4.0 MB")).to_be_visible()
+    page.locator("input[type=file]").first.focus()
+    expect(page.get_by_text("At most 4.0 MB").first).to_be_visible()
     post_requests = []
     page.on("request", lambda request: post_requests.append(request) if request.method == "POST" else None)
     field.set_input_files(oversized_file)
@@ -50,9 +50,9 @@ def test_server_rejects_an_oversized_file_without_javascript(visit: Visit, overs
     visitor = visit(java_script_enabled=False)
     page = visitor.page
     page.goto("/testsets/")
-    page.locator("input[type=file]").set_input_files(oversized_file)
+    page.locator("input[type=file]").first.set_input_files(oversized_file)
     page.get_by_role("button", name="Upload").click()
-    expect(page.get_by_role("heading", name="Upload a file")).to_be_visible()
+    expect(page.get_by_role("heading", name="Your own sets")).to_be_visible()
     expect(page.get_by_role("alert")).to_contain_text("4.0 MB at most")
     # The browser logs a 413 response as a console error, which would fail the test at teardown.
     visitor.page_problems[:] = [fault for fault in visitor.page_problems if "413" not in fault]

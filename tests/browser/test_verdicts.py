@@ -73,39 +73,40 @@ def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Vi
     visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     page = visitor.open_live_page("/lab/verify/")
     form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
-    form.get_by_text("What can go wrong").click()
-    expect(form.locator(".lab-about dd").first).to_be_visible()
+    form.get_by_text("Seeds and faults").click()
+    expect(form.locator(".words dd").first).to_be_visible()
     form.get_by_label("What goes wrong").select_option("partitions")
     form.get_by_label("Seed", exact=True).fill("3")
     form.get_by_label("Last seed").fill("4")
     form.get_by_label("Steps under faults").fill("200")
     form.get_by_role("button", name="Simulate", exact=True).click()
     verdict_panel = page.locator("#verdict-state")
-    expect(verdict_panel.locator(".tag").first).to_have_text("ok", timeout=RUN_TIMEOUT_MS)
+    expect(page.locator("h1")).to_contain_text("Every check held", timeout=RUN_TIMEOUT_MS)
     expect(verdict_panel).to_contain_text("2 runs")
     params = fetch_displayed_verdict(visitor)["parameters"]
     assert (params["seed"], params["last"], params["steps"], params["scenario"]) == (3, 4, 200, "partitions")
-    page.get_by_text("The same from a shell").click()
+    page.get_by_text("From a shell").click()
     assert "--seeds 3..4" in copy_snippet(page, "Shell")
     assert '"last": 4' in copy_snippet(page, "curl")
 
     page.get_by_role("navigation", name="Pages", exact=True).get_by_role("link", name="Verify").click()
-    page.get_by_text("Choose the faults and their times").click()
+    page.get_by_text("Seeds and faults").click()
     form.get_by_label("Steps under faults").fill("300")
     form.get_by_role("button", name="Simulate these faults").click()
-    expect(verdict_panel.locator(".tag").first).to_have_text("ok", timeout=RUN_TIMEOUT_MS)
+    expect(page.locator("h1")).to_contain_text("Every check held", timeout=RUN_TIMEOUT_MS)
     example_schedule = fetch_displayed_verdict(visitor)["parameters"]["schedule"]
     assert [fault["kind"] for fault in example_schedule] == ["crash_leader", "isolate"]
     page.goto("/lab/verify/")
-    page.get_by_text("Choose the faults and their times").click()
+    page.get_by_text("Seeds and faults").click()
     page.get_by_label("Faults, each with its time (JSON)").fill(json.dumps(SCHEDULE))
     form.get_by_label("Steps under faults").fill("300")
     form.get_by_role("button", name="Simulate", exact=True).click()
-    expect(verdict_panel.locator(".tag").first).to_have_text("ok", timeout=RUN_TIMEOUT_MS)
-    verdict_panel.get_by_text("The same as a table").click()
-    expect(verdict_panel.get_by_role("row", name="crash n2")).to_be_visible()
+    expect(page.locator("h1")).to_contain_text("Every check held", timeout=RUN_TIMEOUT_MS)
+    expect(verdict_panel.locator("ol > li")).to_have_text([re.compile("^crash on n2, from 0.02")])
     page.goto("/lab/verify/")
-    row = page.locator("#verdicts tbody tr").first
+    page.get_by_role("region", name="The latest result").get_by_role("link").click()
+    page.go_back()
+    row = page.locator("#verdicts li").first
     row.get_by_role("link", name="play").click()
     page.locator("body[data-replay-ready]").wait_for()
     page.goto("/lab/verify/")
@@ -118,6 +119,7 @@ def test_verification_uses_the_values_of_its_form_and_can_be_cancelled(visit: Vi
     page = visitor.open_live_page("/lab/verify/")
     form = page.locator("form", has=page.get_by_role("button", name="Start"))
     form.get_by_label("Seconds").fill("60")
+    form.get_by_text("Clients and faults").click()
     form.get_by_label("Clients").fill("3")
     form.get_by_label("Seed").fill("11")
     fault_checkboxes = form.get_by_role("checkbox")
@@ -128,7 +130,7 @@ def test_verification_uses_the_values_of_its_form_and_can_be_cancelled(visit: Vi
     form.get_by_label(fault_kinds[-1], exact=True).check()
     form.get_by_role("button", name="Start").click()
     page.get_by_role("button", name="Cancel").click()
-    expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
+    expect(page.locator("h1")).to_have_text("It was cancelled.", timeout=RUN_TIMEOUT_MS)
     params = fetch_displayed_verdict(visitor)["parameters"]
     assert (params["duration"], params["clients"], params["seed"]) == (60, 3, 11)
     assert params["faults"] == fault_kinds[-1:]
@@ -143,7 +145,6 @@ def test_lesson_is_uploaded_started_cancelled_and_deleted(visit: Visit, tmp_path
     page.get_by_label("A lesson (YAML file)").set_input_files(lesson_file)
     page.get_by_role("button", name="Add", exact=True).click()
     expect(page).to_have_url(re.compile("/lab/scenarios/my-lesson/$"))
-    page.get_by_text("The steps", exact=True).click()
     expect(page.get_by_text("It asks the others for what it missed.")).to_be_visible()
     page.get_by_role("button", name="Start on a private bank").click()
     lesson_panel = page.locator("#scenario-panel")
@@ -186,11 +187,9 @@ def test_failed_seed_can_be_copied_as_a_test_and_run_again(
     )
     page = visitor.open_live_page(f"/lab/{verdict_id}/")
     verdict_panel = page.locator("#verdict-state")
-    expect(verdict_panel.get_by_role("heading", level=2).nth(1)).to_contain_text(regression.invariant)
-    verdict_panel.get_by_text("The same as a table").click()
-    expect(verdict_panel.get_by_role("table").first).to_contain_text(
-        regression.schedule[0].kind.replace("_", " ")
-    )
+    expect(verdict_panel.get_by_role("heading", level=2)).to_contain_text(regression.invariant)
+    expect(verdict_panel.locator(".findings [data-kind=bad]")).to_contain_text(regression.invariant[1:])
+    expect(verdict_panel.locator("ol").last).to_contain_text(regression.schedule[0].kind)
     verdict_panel.get_by_text("Copy as test").click()
     exported = json.loads(copy_snippet(page, "schedule.json"))
     assert exported["invariant"] == regression.invariant and len(exported["schedule"]) == len(
@@ -207,8 +206,6 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
 ) -> None:
     visitor = visit()
     page = visitor.open_live_page("/report/")
-    page.get_by_text("The 15 cases").click()
-    expect(page.locator("main ol > li").last).to_be_visible()
     page.get_by_role("button", name="Fill it in").click()
     expect(page.locator(".page-head")).to_contain_text("report")
     page.get_by_role("button", name="Cancel").click()
@@ -229,7 +226,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     )
     for path in ("/report/", f"/lab/{verdict_id}/"):
         page.goto(path)
-        expect(page.get_by_role("heading", name="1 of 1 cases")).to_be_visible()
+        expect(page.get_by_text("1 of 1 cases")).to_be_visible()
         with page.expect_download() as download:
             page.get_by_role("link", name="The form (HTML)").click()
         assert download.value.suggested_filename == f"report-{verdict_id}.html"
@@ -239,13 +236,12 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
         assert download.value.suggested_filename == f"report-{verdict_id}.json"
     page.goto("/report/")
     upload = {"name": "own.csv", "mimeType": "text/csv", "buffer": TEST_SETS_CSV}
-    page.get_by_label("Test sets").set_input_files(upload)
-    page.get_by_label("Accounts").fill("90")
+    page.get_by_text("From other sets").click()
+    page.get_by_label("Test sets, if").set_input_files(upload)
+    page.locator("#report").get_by_label("Accounts").fill("90")
     page.get_by_role("button", name="Fill it in again").click()
-    expect(page.locator("#verdict-state").get_by_role("row")).to_have_count(16)
-    expect(page.locator("#verdict-state .tag", has_text="running").nth(1)).to_be_visible(
-        timeout=RUN_TIMEOUT_MS
-    )
+    expect(page.locator(".cases > li")).to_have_count(15)
+    expect(page.locator(".cases > li", has_text="running").first).to_be_visible(timeout=RUN_TIMEOUT_MS)
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
     params = fetch_displayed_verdict(visitor)["parameters"]

@@ -11,31 +11,25 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
-from tests.browser.stage import beats, fill_transfer_form, pills, save
+from tests.browser.stage import beats, pills, save, start_transfer
 
 Visit = Callable[..., Visitor]
 NO_EVENTS = {"events": [], "next": None}
 
 
 def send_and_open_details(page: Page, sender: str, receiver: str, amount: str = "1") -> Page:
-    """Send a transfer with the form on the Transactions page, and open the transfer's detail page."""
-    fill_transfer_form(page, sender, receiver, amount)
-    page.get_by_role("button", name="Send transfer").click()
-    page.locator("[data-outcome]").get_by_role("link", name="Details").click()
+    """Send a transfer on the stage, and open its page from the list."""
+    with page.expect_response("**/transactions/"):
+        start_transfer(page, sender, receiver, amount)
+    page.goto(f"/transactions/?account={sender}")
+    page.locator(".transactions").get_by_role("link", name="Play").first.click()
     page.locator("[data-steps-ready]").wait_for()
     return page
 
 
 def test_cross_cluster_transfer_shows_its_phases_and_messages_in_a_waterfall(visit: Visit, axe: str) -> None:
-    page = visit().open_live_page("/transactions/")
-    fill_transfer_form(page, "801", "3801", "2")
-    expect(page.locator("[data-preview]")).to_have_text(
-        re.compile(
-            r"^Clusters 1 and 2 must both agree: n\d coordinates, n\d takes part \(two-phase commit\)\.$"
-        )
-    )
-    send_and_open_details(page, "801", "3801", "2")
-    expect(page.get_by_role("heading", level=1)).to_contain_text("2 from account 801 to 3801")
+    page = send_and_open_details(visit().open_live_page(), "801", "3801", "2")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("801 pays 2 to 3801")
     picture = page.get_by_role("img", name=re.compile(r"^Waterfall over [\d.,]+ ms and 6 nodes"))
     expect(picture).to_be_visible()
     for phase in ("prepare", "votes", "doubt", "decide", "acks"):
@@ -82,12 +76,6 @@ def check_stepping_by_key_button_and_click(page: Page) -> None:
     expect(step_caption).to_contain_text("Step 3 of")
     page.get_by_role("button", name="Step back").click()
     expect(step_caption).to_contain_text("Step 2 of")
-    # The button moves the time bar to this transaction, and the waterfall follows the time bar.
-    page.get_by_role("button", name="Jump to this moment").click()
-    expect(page.locator("#held")).to_contain_text("View paused, bank running")
-    expect(step_caption).to_contain_text("Step 1 of")
-    page.keyboard.press("l")  # back to the live view
-    expect(page.locator("#held")).to_be_hidden()
 
 
 @pytest.mark.controls
@@ -95,9 +83,10 @@ def check_stepping_by_key_button_and_click(page: Page) -> None:
 def test_stage_plays_the_transaction_even_if_only_its_steps_are_left(
     visit: Visit, is_recorded: bool, tmp_path: Path
 ) -> None:
-    page = send_and_open_details(visit().open_live_page("/transactions/"), "806", "3806")
+    page = send_and_open_details(visit().open_live_page(), "806", "3806")
     if not is_recorded:
         page.route(re.compile(r"/api/recordings/[^/]+/events"), lambda route: route.fulfill(json=NO_EVENTS))
+        page.route(re.compile("part=clip"), lambda route: route.fulfill(status=204))
         page.reload()
     messages = dict.fromkeys(message for _ in beats(page) for message in pills(page))
     assert [kind for kind in messages if kind.startswith("tx.")] == [
@@ -115,6 +104,6 @@ def test_stage_plays_the_transaction_even_if_only_its_steps_are_left(
 
 
 def test_waterfall_of_an_abort_shows_the_no_vote_and_its_reason(visit: Visit) -> None:
-    page = send_and_open_details(visit().open_live_page("/transactions/"), "804", "3804", "999999")
+    page = send_and_open_details(visit().open_live_page(), "804", "3804", "999999")
     expect(page.locator(".wf-mark.wf-no").first).to_be_attached()
     expect(page.locator("[data-waterfall-rows]")).to_contain_text("the sender has too little money")

@@ -44,9 +44,11 @@ async def nodes(site: Site, workers: Workers, bank: FakeBank) -> Workers:
 
 
 def replica_texts(page: str) -> dict[int, str]:
-    """The text of each node's table row, without HTML tags."""
-    rows = re.findall(r'<tr data-replica="(\d+)">(.*?)</tr>', page, re.DOTALL)
-    return {int(node): " ".join(re.sub(r"<[^>]*>", " ", row).split()) for node, row in rows}
+    """What the page says of each node, without HTML tags."""
+    texts: dict[int, str] = {}
+    for node, html in re.findall(r'data-(?:replica|why-of)="(\d+)">(.*?)</(?:li|p)>', page, re.DOTALL):
+        texts[int(node)] = " ".join(f"{texts.get(int(node), '')} {re.sub(r'<[^>]*>', ' ', html)}".split())
+    return texts
 
 
 async def send_transfer(site: Site, sender: int, receiver: int, amount: int) -> str:
@@ -60,8 +62,8 @@ async def test_page_shows_balance_per_node_and_the_transactions(site: Site, node
     second_tx = await send_transfer(site, 5, 1, 4)
     overdraft_tx = await send_transfer(site, 1, 2, 999)
     page = (await site.get("/accounts/1/")).text
-    # All three nodes show balance 11 and version 2.
-    assert [text.split()[2:4] for text in replica_texts(page).values()] == [["11", "2"]] * 3
+    # All three nodes show balance 11.
+    assert [text.split()[1] for text in replica_texts(page).values()] == ["11"] * 3
     for tx in (first_tx, second_tx, overdraft_tx):
         assert f"/transactions/{tx}/" in page
     assert "the sender has too little money" in page
@@ -84,7 +86,7 @@ async def test_page_explains_why_a_node_differs_and_what_it_missed(site: Site, n
         "cut it off from the others; it has missed one change" in text_by_node[2]
         and "-2 at" in text_by_node[2]
     )
-    assert f'href="/transactions/{missed_tx}/"' in page.split('data-replica="2"')[1].split("</tr>")[0]
+    assert f'href="/transactions/{missed_tx}/"' in page.split('data-why-of="2"')[1].split("</p>")[0]
     assert "It does not answer" in text_by_node[3]
     assert "Cluster 1 has no majority: 1 of its 3 nodes is up, 2 are needed" in page
     api_body = (await site.get("/api/accounts/1/replicas/")).json
@@ -189,7 +191,7 @@ async def test_balance_after_an_unknown_outcome_is_shown_as_not_known(site: Site
             tx, outcome, json.dumps(stored_answer).encode(), (1, -1, 2, 1), "rest", "local"
         )
         await sync_to_async(records.store_transactions)([finished_transaction])
-        row = (await site.get("/accounts/1/")).text.split("<tbody>")[2].split("</tr>")[0]
+        row = (await site.get("/accounts/1/")).text.split("<tbody>")[1].split("</tr>")[0]
         assert f'<span class="muted">{balance_text}</span>' in row
 
 
@@ -204,7 +206,7 @@ async def test_chart_omits_balances_from_before_a_reset(site: Site, nodes: Worke
     await until(lambda: all(view.status["incarnation"] == 2 for view in connections().nodes.values()))
     bank.balances[1], bank.versions[1] = 10, 0
     page = (await site.get("/accounts/1/")).text
-    assert "It has its initial balance" in page and "<svg viewBox" not in page
+    assert "It has its initial balance" in page and "Balance of account 1 from" not in page
     assert tx_before_reset in page, "the list still shows the transaction from before the reset"
     tx_after_reset = await send_transfer(site, 1, 2, 1)
     rows = (await history_of(1)).rows

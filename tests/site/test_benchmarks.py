@@ -241,8 +241,8 @@ async def test_list_shows_throughput_and_latency_without_loading_full_results(si
     details = (await site.get(f"/api/benchmarks/{run_with_result.pk}/")).json
     assert (details["throughput_tps"], details["p99_ms"], details["result"]) == (12.5, 3.25, result)
     await site.sign_in()
-    page = await site.get("/benchmarks/compare/?run=0", token=None)
-    assert page.text.count('name="run"') == 1
+    page = await site.get("/benchmarks/?run=0", token=None)
+    assert page.text.count("<strong>12</strong>") == 1
 
 
 @pytest.fixture

@@ -91,6 +91,13 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
         await records.add(row)
         run_ids.append(row.pk)
     await site.sign_in()
-    page = (await site.get(f"/benchmarks/compare/?run={run_ids[0]}&run={run_ids[1]}", token=None)).text
-    assert f'<a href="/benchmarks/{run_ids[1]}/">{run_ids[1]}: mine on PostgreSQL</a>' in page
+    query = f"?run={run_ids[0]}&run={run_ids[1]}"
+    for old_url, url in (
+        ("/benchmarks/compare/", "/benchmarks/"),
+        (f"/benchmarks/compare/{query}", f"/benchmarks/{query}"),
+    ):
+        assert (await site.get(old_url, token=None)).headers["location"] == url
+    assert "Side by side" not in (await site.get("/benchmarks/?run=", token=None)).text, "nothing is ticked"
+    page = (await site.get(f"/benchmarks/{query}", token=None)).text
+    assert f"{run_ids[1]}: mine on PostgreSQL</th>" in page
     assert "Across clusters, %" in page and "cross_pct" not in page

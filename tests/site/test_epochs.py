@@ -34,7 +34,7 @@ async def test_a_compressed_file_runs_in_epochs_and_has_its_page_and_files(site)
     )
     page = (await site.get(f"/benchmarks/{run}/")).text
     assert "imbalance, %" in page and "NOT CONSERVED" not in page
-    for url in (f"/api/benchmarks/{run}/report.html", f"/benchmarks/compare/?run={run}", "/benchmarks/"):
+    for url in (f"/api/benchmarks/{run}/report.html", f"/benchmarks/?run={run}", "/benchmarks/"):
         assert (await site.get(url)).status == 200
 
 

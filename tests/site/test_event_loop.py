@@ -145,7 +145,7 @@ async def test_showing_large_benchmark_results_does_not_block(site: Site, loop_w
             *api_paths,
             f"/benchmarks/{row_ids[0]}/",
             "/benchmarks/",
-            f"/benchmarks/compare/?{compare_query}",
+            f"/benchmarks/?{compare_query}",
         ]
 
     await site.sign_in()

@@ -1,68 +1,81 @@
-"""The layout of the timeline that shows the faults of a lab run as bars."""
+"""What the page of a lab run shows: its faults on a time line, and its checks."""
 
 from __future__ import annotations
 
+import pytest
+
 from bankweb.lab.timeline import FAMILIES, layout_of_schedule, layout_of_verify_run
 from consensus.protocol.faults import BY_NAME
-from consensus.simulation.schedule import KINDS
+from consensus.simulation.run import report, run_seed
+from consensus.simulation.schedule import KINDS, Fault
 from consensus.verification.nemesis.faults import ALL_KINDS
 
 
-def fault_event(at_s: float, kind: str, node: int, phase: str) -> dict[str, object]:
-    """The beginning or the end of a fault. ``node`` is 0 if the fault does not target a node."""
-    return {"at_s": at_s, "kind": kind, "node": node, "phase": phase}
+def lanes_of(layout):
+    return {name: bars for _, lanes in layout["groups"] for name, bars in lanes}
 
 
-def test_network_and_site_faults_get_their_own_rows() -> None:
-    fault_events = [
-        fault_event(1, "kill", 4, "begin"),
-        fault_event(2, "network", 0, "begin"),
-        fault_event(3, "site", 0, "begin"),
-        fault_event(4, "network", 0, "end"),
-        fault_event(6, "site", 0, "end"),
-    ]
-    bars = {bar["kind"]: bar for bar in layout_of_verify_run(fault_events, 9.0)["bars"]}
-    assert {kind: bar["row"] for kind, bar in bars.items()} == {
-        "kill": "n4",
-        "network": "net",
-        "site": "site",
-    }
-    # The kill has no end event, so its bar lasts until the run ends at 9 s.
-    assert [bars[kind]["span_s"] for kind in ("kill", "network", "site")] == [8, 2, 3]
+def test_network_and_site_faults_get_their_own_lanes() -> None:
+    events = [
+        (1, "kill", 4, "begin"), (2, "network", 0, "begin"), (3, "site", 0, "begin"),
+        (3.5, "database", 0, "begin"), (4, "network", 0, "end"), (5, "database", 0, "end"),
+        (6, "site", 0, "end"),
+    ]  # fmt: skip
+    faults = [dict(zip(("at_s", "kind", "node", "phase"), event, strict=True)) for event in events]
+    layout = layout_of_verify_run(faults, 10.0)
+    assert layout["bars"] == [
+        ("kill", "n4", 1, 10), ("network", "net", 2, 4), ("site", "site", 3, 6), ("database", "site", 3.5, 5)
+    ]  # fmt: skip
+    assert [(bar["x"], bar["width"]) for bar in lanes_of(layout)["n4"]] == [(10, 90)]
+    assert [number for number, _ in layout["groups"]] == [1, 2, 3, 0]
 
 
-def test_each_fault_kind_has_the_unique_shape_and_colour_of_its_family() -> None:
+def test_each_kind_of_fault_has_the_look_of_its_family() -> None:
     for kind in {*ALL_KINDS, *KINDS}:
-        (bar,) = layout_of_schedule([{"at_us": 0, "kind": kind, "node": 1}])["bars"]
+        ([bar],) = lanes_of(layout_of_schedule([{"at_us": 0, "kind": kind, "node": 1}])).values()
         (family,) = (family for family in FAMILIES if BY_NAME[kind].target_kind in family.hits)
-        assert (bar["shape"], bar["hue"]) == (family.shape, family.hue)
-    assert (
-        len({family.shape for family in FAMILIES})
-        == len({family.hue for family in FAMILIES})
-        == len(FAMILIES)
-    )
+        assert bar["look"] == family.look
 
 
-def test_each_kind_has_a_row_and_overlapping_faults_are_stacked() -> None:
+def test_label_is_left_out_where_it_would_cover_the_next_fault() -> None:
     schedule = [
-        {"at_us": 0, "kind": "crash", "node": 1, "for_us": 2_000_000},
-        {"at_us": 1_000_000, "kind": "crash", "node": 4, "for_us": 1_000_000},
-        {"at_us": 2_500_000, "kind": "crash", "node": 1, "for_us": 500_000},
-        {"at_us": 1_000_000, "kind": "cut", "node": 2, "for_us": 3_000_000},
+        {"at_us": at_us, "kind": "crash", "node": 1, "for_us": 1_000_000} for at_us in (0, 9, 3_000_000)
     ]
     layout = layout_of_schedule(schedule)
-    assert [row["name"] for row in layout["rows"]] == ["crash", "cut"]
-    crash_ys = [bar["y"] for bar in layout["bars"] if bar["kind"] == "crash"]
-    assert crash_ys[0] == crash_ys[2] < crash_ys[1] < layout["rows"][1]["y"]
-    assert [tick["text"] for tick in layout["ticks"]] == [
-        "0",
-        "0.5",
-        "1",
-        "1.5",
-        "2",
-        "2.5",
-        "3",
-        "3.5",
-        "4",
-    ]
-    assert layout["ticks"][-1]["x"] <= layout["width"]
+    assert [bar["label"] for bar in lanes_of(layout)["n1"]] == ["", "crash", "crash"]
+    assert layout["ticks"][::4] == [(0, "0"), (50, "2"), (100, "4")]
+
+
+@pytest.mark.usefixtures("site")
+async def test_simulation_shows_only_the_faults_that_happened() -> None:
+    from bankweb.lab.findings import fault_count, fault_layout
+
+    # The second finds its node down already, and the third comes after the run.
+    schedule = [Fault(at_us, "crash", 2, for_us=10**9) for at_us in (1_000, 2_000, 10**10)]
+    run = {"kind": "simulation", "result": report([run_seed(7, 300, schedule)])}
+    (bar,) = fault_layout(run)["bars"]
+    assert (bar.lane, bar.begin, fault_count(run)) == ("n2", 0.001, 1)
+    assert bar.end < 100, "the simulation ends all faults before it checks that the bank recovers"
+
+
+@pytest.mark.usefixtures("site")
+@pytest.mark.parametrize(
+    ("changes", "violated"),
+    [
+        ({}, []),
+        ({"anomalies": [{"kind": "lost_write"}]}, [0]),
+        ({"conserved": False}, [1]),
+        ({"anomalies": [{"kind": "paid_twice"}], "rest": {"paid_twice": 1}}, [2]),
+        ({"rest": {"unfinished": ["a key"]}}, [2]),
+        ({"available": False}, [3]),
+    ],
+)
+async def test_each_way_to_fail_a_verification_turns_its_check_red(changes, violated) -> None:
+    from bankweb.lab.findings import findings
+
+    result = {
+        "operations": 9, "acknowledged_lost": 0, "anomalies": [], "conserved": True, "available": True,
+        "unavailable_ms_max": 3.0,
+    }  # fmt: skip
+    found = findings({"kind": "verify", "result": result | changes})
+    assert [index for index, finding in enumerate(found) if not finding.holds] == violated

@@ -81,9 +81,9 @@ async def test_idempotency_key_keeps_a_double_click_from_paying_twice(browser: S
     assert bank.balances[1] == 7
 
 
-async def test_htmx_transfer_returns_the_outcome_and_triggers_a_list_refresh(browser: Site) -> None:
+async def test_htmx_transfer_returns_the_outcome(browser: Site) -> None:
     answer = await browser.form("/transactions/", headers=HTMX_HEADERS, sender=1, receiver=2, amount=3)
-    assert (answer.status, answer.headers["hx-trigger"]) == (200, "transaction-kept")
+    assert answer.status == 200
     assert 'data-result="committed"' in answer.text
     assert "<html" not in answer.text
     list_fragment = await browser.get("/transactions/", token=None, headers=HTMX_HEADERS)
@@ -177,11 +177,11 @@ async def test_transaction_with_unknown_outcome_later_shows_its_final_outcome(
     browser: Site, bank: FakeBank
 ) -> None:
     bank.verdicts = ["unknown"]
-    answer = await browser.form("/transactions/", sender=1, receiver=2, amount=3)
+    answer = await browser.form("/transactions/", sender=1, receiver=2, amount=3, next="cluster")
     assert 'data-result="unknown"' in await _get_page(browser, answer.headers["location"])
     [tx_id] = re.findall(r"tx=(.*)", answer.headers["location"])
     detail_page = await _get_page(browser, f"/transactions/{tx_id}/")  # this page asks the bank
-    assert re.findall(r"<dt>Outcome</dt>\s*<dd>\s*(\w+)", detail_page) == ["committed"]
+    assert "from 1 to 2 is committed" in detail_page
     assert 'data-result="committed"' in await _get_page(browser, f"/?tx={tx_id}")
 
 
@@ -229,7 +229,7 @@ async def test_link_heal_and_reset_forms_send_their_commands(browser: Site, work
     await browser.form("/heal/")
     assert workers[1].received("heal")
     assert "link 1 → 2 cut" not in (await _get_page(browser, "/help/"))
-    assert "incarnation" in await _get_page(browser, "/reset/")
+    assert "cannot be undone" in await _get_page(browser, "/reset/")
     assert not workers[1].received("reset")
     await browser.form("/reset/")
     assert workers[1].received("reset")
@@ -272,13 +272,14 @@ async def test_transfer_with_a_stale_csrf_token_returns_the_form_filled_in(
     fragment = await browser.request(
         "POST", "/transactions/", body, {**form_headers, **HTMX_HEADERS}, token=None
     )
-    redirected_page = await _get_page(browser, fragment.headers["hx-redirect"])
+    to_the_stage = await browser.get(fragment.headers["hx-redirect"], token=None)
+    redirected_page = await _get_page(browser, to_the_stage.headers["location"])
     assert expected_values.items() <= _transfer_form_values(redirected_page).items()
     for _ in range(2):
         await browser.form("/transactions/", sender=1, receiver=2, amount=3, key="form-1")
     assert len(bank.submitted) == 1
     # Invalid values in the query string are not copied into the form.
-    invalid_query_page = await _get_page(browser, "/transactions/?sender=x&receiver=-4&amount=%00&key=%FF")
+    invalid_query_page = await _get_page(browser, "/?sender=x&receiver=-4&amount=%00&key=%FF")
     values = _transfer_form_values(invalid_query_page)
     assert (values["sender"], values["receiver"], values["amount"], values["key"][:5]) == (
         "",

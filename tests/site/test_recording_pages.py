@@ -29,7 +29,7 @@ async def test_uploaded_recording_is_listed_and_replayed(site: Site, tmp_path: P
     assert default_name == "Run of a bank", "a recording without a label gets the default name"
     list_page = await site.get("/recordings/")
     assert f'href="/recordings/{recording_info["id"]}/">1 fault, 1 election</a>' in list_page.text
-    assert '<th scope="col">Actions</th>' in list_page.text
+    assert list_page.text.count('<g data-state="down"') == 1, "its picture shows the node that was killed"
     page = await site.get(f"/recordings/{recording_info['id']}/?t={recording_info['end']}")
     assert page.status == 200
     assert f'data-replay="/api/recordings/{recording_info["id"]}/"' in page.text

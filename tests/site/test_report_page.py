@@ -52,7 +52,7 @@ async def wait_for_verdict(site: Site, verdict_id: int) -> Any:
 
 async def upload(site: Site, content: bytes, **fields: str) -> Answer:
     """POST the page's form with a file, as a browser does."""
-    page = await site.get("/report/", token=None)
+    page = await site.get("/testsets/", token=None)
     csrf_token = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
     parts = b"".join(
         f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'.encode()
@@ -100,6 +100,7 @@ async def test_invalid_report_request_is_refused_without_creating_a_job(
 
 async def test_page_locates_the_error_in_a_faulty_file_and_accepts_a_valid_one(site: Site) -> None:
     await site.sign_in()
+    assert (await site.get("/report/", token=None)).headers["location"] == "/testsets/#report"
     refusal = await upload(site, b"Set Number,Transactions,Live Nodes\n1,(2,[n1]\n", accounts="")
     assert refusal.status == 422 and "line 2, column" in refusal.text
     redirect = await upload(site, TEST_SETS_CSV.encode("utf-16"), accounts="90")

@@ -1,6 +1,6 @@
 /**
  * Tests the functions that derive displayed values and sentences from a state: those of select.js, the message dots,
- * the transfer preview, the event feed and the number formats.
+ * the event feed and the number formats.
  *
  * An event has a kind `k`, a node `n`, a sequence number `q` and a time `ts` in microseconds. A key such as "1>2" is
  * the link from node 1 to node 2. In `state.links`, `m` counts a link's messages by type during the last `window` ms.
@@ -10,7 +10,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { millis, rate } from "../../static/js/base/format.js";
-import { preview } from "../../static/js/panels/transfer.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
 import {
@@ -144,20 +143,6 @@ test("link rates are messages per second by class, and idle links are left out",
     },
   };
   assert.deepEqual(linkRates(state), { "1>2": { accept: 30, accepted: 0, repair: 10, election: 20, twopc: 10, heartbeat: 40 } });
-});
-
-test("the transfer preview names the clusters involved, or says what is wrong with the accounts", () => {
-  assert.equal(preview(failover, 1001, 1002), "Both in cluster 1: it decides alone, led by n2.");
-  assert.equal(
-    preview(failover, 1001, 4000),
-    "Clusters 1 and 2 must both agree: n2 coordinates, n4 takes part (two-phase commit).",
-  );
-  // NaN stands for an empty form field.
-  assert.equal(preview(failover, NaN, NaN), "Any two of the accounts 1–9000.");
-  assert.equal(preview(failover, 1001, NaN), "Account 1001 is in cluster 1.");
-  assert.equal(preview(failover, 9001, NaN), "There is no account 9001; accounts are 1–9000.");
-  assert.equal(preview(failover, 1.5, NaN), "There is no account 1.5; accounts are 1–9000.");
-  assert.equal(preview(failover, 7, 7), "Sender and receiver are the same account.");
 });
 
 test("the feed lists the newest event first, can be filtered and limited, and highlights aborts", () => {

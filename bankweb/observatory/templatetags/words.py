@@ -1,4 +1,4 @@
-"""Template filters for reason codes and for the state of a cluster.
+"""Template filters for reason codes, for rates and for the state of a cluster.
 
 A reason code says why a transaction did not commit (see :mod:`consensus.trace.words`).
 """
@@ -9,6 +9,7 @@ from typing import Any
 
 from django import template
 
+from consensus.benchmark.explain import number
 from consensus.trace import words
 
 register = template.Library()
@@ -22,6 +23,12 @@ def in_words(code: Any) -> str:
 @register.filter
 def explained(code: Any) -> str:
     return "" if code is None else words.explained(str(code))
+
+
+@register.filter
+def rate(per_second: float) -> str:
+    """A benchmark's rate, rounded as in its sentences and reports."""
+    return number(per_second)
 
 
 @register.filter

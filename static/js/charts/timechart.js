@@ -4,10 +4,12 @@ import { attribute, colour, make } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { pictureOf } from "./chartpicture.js";
 
-const PLOT_HEIGHT = 200;
+const LEGEND_EM = 2.5;
 const OFF_PLOT_PX = -10;
 const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
 const SECONDS = { label: "time", caption: "seconds since measuring began", format: (value) => `${value} s` };
+
+const markerOf = ([length] = []) => (length ? (length > 2 ? "dashed" : "dotted") : "solid");
 
 export class TimeChart {
   /**
@@ -22,7 +24,7 @@ export class TimeChart {
     this.spec = { x: SECONDS, ...spec };
     this.rows = [];
     this.cursorRow = null;
-    new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
+    new ResizeObserver(() => this.draw()).observe(root);
     root.addEventListener("keydown", (event) => this.#onKey(event));
     root.addEventListener("blur", () => this.#moveCursor(null));
     this.draw();
@@ -41,25 +43,27 @@ export class TimeChart {
   draw() {
     this.plot?.destroy();
     const { lines, format, x } = this.spec;
+    const { fontSize, fontFamily } = getComputedStyle(this.root);
+    const em = parseFloat(fontSize);
     const axis = {
-      stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
+      stroke: colour("--muted"), font: `${fontSize} ${fontFamily}`,
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
     };
     this.plot = new globalThis.uPlot({
       ...this.#size(),
       padding: [8, 16, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      hooks: { setCursor: [(plot) => this.#showLatestInLegend(plot)] },
+      legend: { markers: { dash: (_, index) => markerOf(lines[index - 1]?.[3]) } },
       scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, size: 30, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
-        { ...axis, size: 54, values: (_, ticks) => ticks.map((tick) => count(tick)) },
+        { ...axis, size: 2 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
+        { ...axis, size: 4.5 * em, values: (_, ticks) => ticks.map((tick) => count(tick)) },
       ],
       series: [
         { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
         ...lines.map(([label, colourName, , dash]) => ({
-          label, dash, stroke: colour(colourName), width: 1.8, points: { show: false },
-          value: (_, value) => (value === null || value === undefined ? "–" : format(value)),
+          label, dash, stroke: colour(colourName), width: 3, points: { show: false },
+          value: (_, value) => (value === null || value === undefined ? "" : format(value)),
         })),
       ],
     }, this.#columns(), this.root);
@@ -82,11 +86,6 @@ export class TimeChart {
     });
   }
 
-  /** While the cursor is off the plot, show the newest values in the legend. */
-  #showLatestInLegend(plot) {
-    if (this.rows.length && plot.cursor.left < 0) plot.setLegend({ idx: this.rows.length - 1 });
-  }
-
   #columns() {
     if (!this.rows.length) return [[0, 1], ...this.spec.lines.map(() => [null, null])];
     return [this.rows.map(([second]) => second), ...this.spec.lines.map(([, , column]) => this.rows.map((row) => row[column]))];
@@ -105,7 +104,7 @@ export class TimeChart {
   #moveCursor(rowIndex) {
     this.cursorRow = rowIndex;
     const left = rowIndex === null ? OFF_PLOT_PX : this.plot.valToPos(this.rows[rowIndex][0], "x");
-    this.plot.setCursor({ left, top: rowIndex === null ? OFF_PLOT_PX : PLOT_HEIGHT / 4 });
+    this.plot.setCursor({ left, top: rowIndex === null ? OFF_PLOT_PX : this.plot.height / 4 });
     this.#updateLabel();
   }
 
@@ -118,7 +117,9 @@ export class TimeChart {
   }
 
   #size() {
-    return { width: Math.max(160, this.root.clientWidth - 16), height: PLOT_HEIGHT };
+    const { clientWidth, clientHeight } = this.root;
+    const em = parseFloat(getComputedStyle(this.root).fontSize);
+    return { width: Math.max(160, clientWidth - em), height: clientHeight - LEGEND_EM * em };
   }
 }
 

@@ -15,11 +15,21 @@ const NOT_RECORDED =
 /** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls}} shell */
 export function start(shell) {
   const root = find("[data-steps]");
-  if (!root) return;
   show(root, true);
   const stage = new BankStage(shell, { rests: false });
   stage.player.say("Waiting for the nodes to report its steps…");
-  pollSteps(root, new Steps(root, shell), (reply) => play(shell.store, stage, reply));
+  const isPlaying = playClip(stage, find("#transaction").dataset.id);
+  pollSteps(root, new Steps(root, shell), async (reply) => (await isPlaying) || play(shell.store, stage, reply));
+}
+
+/** Resolves to whether the site has kept the whole transfer (bankweb/ledger/clips.py). */
+async function playClip(stage, tx) {
+  const response = await fetch("?part=clip");
+  if (response.status !== 200) return false;
+  const { state, events } = await jsonOf(response);
+  const { beats, isOver } = beatsOf(state, events, { tx });
+  if (isOver) stage.stage.play(beats);
+  return isOver;
 }
 
 /** Play the transaction from the recording. If that no longer has it, its stored steps still show all but Paxos. */
@@ -32,7 +42,8 @@ async function play(store, stage, { id, steps, clusters }) {
   for (const node of Object.values(state.nodes)) node.up = "up";
   const { beats } = beatsOf(state, steps.map((step, index) => ({ ...step, q: index + 1 })), { tx: id });
   const note = "Its Paxos rounds are no longer in the recording, so they are not drawn.";
-  stage.stage.play(beats.map((beat) => ({ ...beat, note, scene: { ...beat.scene, clusters: beat.scene.clusters.map((cluster) => ({ ...cluster, slots: [] })) } })));
+  const withoutLogs = (scene) => ({ ...scene, clusters: scene.clusters.map((one) => ({ ...one, slots: [] })) });
+  stage.stage.play(beats.map((beat) => ({ ...beat, note, scene: withoutLogs(beat.scene) })));
 }
 
 async function pollSteps(root, stepsPanel, onSettled) {

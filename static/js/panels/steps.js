@@ -17,12 +17,12 @@ export class Steps {
     this.chart = null;
     this.waterfall = new Waterfall(root, narrate);
     this.goToStartButton = find("[data-steps-moment]", root);
-    this.goToStartButton.addEventListener("click", () => playback.goto(this.startedAt, null));
+    this.goToStartButton?.addEventListener("click", () => playback.goto(this.startedAt, null));
     // While the view is paused or replaying (`store.held`), the waterfall's cursor follows the time bar.
     this.followedClock = null;
     store.subscribe(() => {
       const isRecorded = store.source !== null && store.source.start <= this.startedAt && this.startedAt !== Infinity;
-      show(this.goToStartButton, isRecorded);
+      if (this.goToStartButton) show(this.goToStartButton, isRecorded);
       const heldClock = store.held ? store.timeline.clock : null;
       if (heldClock !== null && heldClock !== this.followedClock) this.waterfall.follow(heldClock);
       this.followedClock = heldClock;

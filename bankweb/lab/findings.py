@@ -1,0 +1,103 @@
+"""What a simulation or a verification has checked, and what came of it, in words for its page."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any, NamedTuple
+
+from bankweb.lab import timeline
+from bankweb.lab.models import SIMULATION, VERIFY
+
+
+class Finding(NamedTuple):
+    """A check. ``holds`` is None until it has been made."""
+
+    claim: str
+    evidence: str
+    holds: bool | None = True
+
+
+UNCHECKED = (
+    Finding("One order explains all answers", "strictly serializable", None),
+    Finding("Money is conserved", "in an audit of all accounts", None),
+    Finding("Nobody pays twice", "however often they retry", None),
+    Finding("The bank keeps answering", "wherever a majority is up", None),
+)
+"""The checks of a verification."""
+
+
+def findings(run: dict[str, Any]) -> list[Finding]:
+    if run["kind"] == VERIFY:
+        return _of_verification(run["result"]) if run["result"] else list(UNCHECKED)
+    return _of_simulation(run["result"]) if run["kind"] == SIMULATION and run["result"] else []
+
+
+def _of_verification(result: dict[str, Any]) -> list[Finding]:
+    rest = result.get("rest") or {}
+    twice, unfinished = rest.get("paid_twice", 0), len(rest.get("unfinished", ()))
+    payments = f"{rest.get('payments', 0):,} payments over REST"
+    payments += f", {twice:,} paid twice" * bool(twice) + f", {unfinished:,} unanswered" * bool(unfinished)
+    outcomes = (
+        (
+            f"{result['operations']:,} operations, {result['acknowledged_lost'] or 'none'} lost",
+            len(result["anomalies"]) == twice,
+        ),
+        (UNCHECKED[1].evidence, result["conserved"]),
+        (payments, not twice and not unfinished),
+        (f"longest silence {result['unavailable_ms_max']:,.0f} ms", result["available"]),
+    )
+    return [Finding(check.claim, *outcome) for check, outcome in zip(UNCHECKED, outcomes, strict=True)]
+
+
+def _of_simulation(result: dict[str, Any]) -> list[Finding]:
+    """A seed stops at its first violation, so nothing is known then about the other invariants."""
+    if broken := Counter(failure["invariant"] for failure in result["failures"]):
+        return [
+            Finding(name.capitalize(), f"in {count:,} of {result['seeds']:,} runs", False)
+            for name, count in broken.items()
+        ]
+
+    def total(part: str, name: str) -> str:
+        return f"{sum(run[part][name] for run in result['runs']):,}"
+
+    return [
+        Finding(
+            "One value in each slot",
+            f"{total('seen', 'slots')} slots, {total('coverage', 'elections')} elections",
+        ),
+        Finding(
+            "One outcome for each transfer",
+            f"{total('coverage', 'committed')} committed, {total('seen', 'aborted')} aborted",
+        ),
+        Finding(
+            "Money is conserved",
+            f"{total('coverage', 'cross')} transfers across clusters, {total('coverage', 'migrated')} moves",
+        ),
+        Finding(
+            "Replicas end up identical",
+            f"{total('coverage', 'crashes')} crashes, {total('seen', 'messages_lost')} messages lost",
+        ),
+    ]
+
+
+def fault_count(run: dict[str, Any]) -> int:
+    if run["kind"] == VERIFY:
+        if run["result"]:
+            return sum(run["result"]["faults_injected"].values())
+        return sum(fault["phase"] == "begin" for fault in run["progress"].get("faults", ()))
+    seeds = (run["result"] or {}).get("runs", ())
+    return sum(sum(seed["coverage"]["faults"].values()) for seed in seeds)
+
+
+def fault_layout(run: dict[str, Any]) -> dict[str, Any] | None:
+    """The time line of a run; of a simulation, that of its first seed."""
+    if run["kind"] == VERIFY:
+        return timeline.layout_of_verify_run(
+            run["progress"].get("faults", ()), run["progress"].get("seconds", 0)
+        )
+    if injected := (run["result"] or {}).get("injected"):
+        return timeline.layout_of_schedule(
+            injected["faults"], injected["clusters"], injected["ended_us"] / 1e6
+        )
+    schedule = run["parameters"].get("schedule")
+    return timeline.layout_of_schedule(schedule) if schedule else None

@@ -1,0 +1,94 @@
+"""Template tags for the small parts that pages share. ``static/css/pages.css`` has their looks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import Any, Final
+
+from django import template
+from django.forms import BoundField
+from django.template.defaultfilters import date
+from django.templatetags.static import static
+from django.urls import reverse
+from django.utils.html import format_html
+from django.utils.safestring import SafeString
+
+from bankweb.orchestration.bank import topology
+
+register = template.Library()
+
+CLUSTERS_DRAWN_MAX: Final = 6
+GROUND_WIDTH: Final = 120
+RING_RADIUS: Final = 33
+
+
+@register.simple_tag
+def icon(name: str) -> SafeString:
+    return format_html(
+        '<svg class="icon" aria-hidden="true"><use href="{}#{}" /></svg>', static("icons.svg"), name
+    )
+
+
+@register.simple_tag
+def figure(name: str, *value: Any) -> SafeString:
+    """An entry of a ``<dl>``. The parts of ``value`` are joined by spaces."""
+    return format_html("<div><dt>{}</dt><dd>{}</dd></div>", name, " ".join(map(str, value)))
+
+
+@register.simple_tag
+def moment(at: datetime | str) -> SafeString:
+    at = datetime.fromisoformat(at) if isinstance(at, str) else at
+    return format_html('<time datetime="{}" title="UTC">{}</time>', at.isoformat(), date(at, "M j, H:i:s"))
+
+
+@register.inclusion_tag("partials/form_field.html")
+def field(field: BoundField) -> dict[str, Any]:
+    return {"field": field}
+
+
+@register.inclusion_tag("partials/post_button.html", takes_context=True)
+def post(context: template.Context, words: str, route: str, *args: Any, **button: str) -> dict[str, Any]:
+    """A button in a form of its own. ``button`` may have ``look`` (classes), ``id`` and ``label``."""
+    return {
+        **button,
+        "words": words,
+        "action": reverse(route, args=args),
+        "csrf_token": context["csrf_token"],
+    }
+
+
+@register.inclusion_tag("partials/miniature.html")
+def miniature(
+    clusters: Sequence[Sequence[int]] | int = 0, nodes: int = 0, hit: Collection[int] = ()
+) -> dict[str, Any]:
+    """A bank as the stage draws it, without logs and messages. The nodes in ``hit`` are drawn as down.
+
+    ``clusters`` has the ids of each cluster's nodes, or is a number of clusters with ``nodes`` each. Without
+    it, the live bank's clusters are drawn.
+    """
+    if not clusters:
+        clusters = [cluster.members for cluster in topology().clusters]
+    elif isinstance(clusters, int):
+        clusters = [range(index * nodes + 1, (index + 1) * nodes + 1) for index in range(clusters)]
+    drawn = clusters[:CLUSTERS_DRAWN_MAX]
+    return {
+        "width": GROUND_WIDTH * len(drawn),
+        "grounds": [(GROUND_WIDTH * index, _ring(members, hit)) for index, members in enumerate(drawn)],
+    }
+
+
+def _ring(members: Sequence[int], hit: Collection[int]) -> list[dict[str, Any]]:
+    radius = RING_RADIUS if len(members) > 1 else 0
+    leader = next((node for node in members if node not in hit), None)
+    return [
+        {
+            "id": node,
+            "x": round(-radius * math.sin(2 * math.pi * index / len(members))),
+            "y": round(-radius * math.cos(2 * math.pi * index / len(members))) + 8 * (len(members) == 3),
+            "r": min(16, 80 // len(members)),
+            "state": "down" if node in hit else "leader" if node == leader else "up",
+        }
+        for index, node in enumerate(members)
+    ]

@@ -1,0 +1,87 @@
+/** The list of benchmarks. It draws the latency curves of the ticked runs with Plotly, which is loaded only then. */
+
+import { colour, find, make, show } from "../base/dom.js";
+
+const DASHES = ["solid", "dash", "dot", "dashdot"];
+const SETTINGS = { responsive: true, displaylogo: false, showSendToCloud: false };
+let loading = null;
+
+function loadPlotly(address) {
+  loading ??= new Promise((resolve, reject) => {
+    const script = make("script", { src: address });
+    script.addEventListener("load", () => resolve(globalThis.Plotly));
+    script.addEventListener("error", () => reject(new Error("Plotly could not be loaded")));
+    document.head.append(script);
+  });
+  return loading;
+}
+
+/** The title and the legend are part of the chart, so that exported images include them. */
+function layout(text, xAxis, yAxis) {
+  const line = colour("--line");
+  const axis = { gridcolor: line, linecolor: line, zerolinecolor: line, automargin: true };
+  const { fontFamily: family, fontSize } = getComputedStyle(document.body);
+  const size = parseFloat(fontSize);
+  return {
+    title: { text, font: { size }, x: 0.02 },
+    showlegend: true,
+    legend: { x: 0.02, y: 1, bgcolor: "transparent" },
+    paper_bgcolor: colour("--surface"),
+    plot_bgcolor: colour("--surface"),
+    margin: { t: 2.2 * size, r: 2 * size, b: 2 * size, l: size },
+    font: { family, size, color: colour("--text") },
+    xaxis: { ...axis, ...xAxis },
+    yaxis: { ...axis, rangemode: "tozero", ...yAxis },
+  };
+}
+
+/** 1 / (share of slower operations), so that p90, p99 and p99.9 are evenly spaced on a log axis. */
+const axisPosition = (percentile) => 1 / (1 - Math.min(percentile, 99.99) / 100);
+
+/** Whether latencies differ so much that, on a linear scale, the fastest run would lie flat on the axis. */
+function needsLogScale(runs) {
+  const medians = runs.map(({ distribution }) => distribution.find(([at]) => at >= 50)?.[1]).filter(Boolean);
+  return Math.max(...medians) > 10 * Math.min(...medians);
+}
+
+async function draw() {
+  const address = find("[data-plotly]")?.dataset.plotly;
+  const plotly = address && (await loadPlotly(address));
+  if (!plotly || !find("#curves")) return;
+  const runs = JSON.parse(find("#curves").textContent).map((run, index) => {
+    const color = colour("--tx", find(`.compared [data-tint="${run.tint}"]`));
+    return { ...run, style: { name: run.name, line: { color, width: 3, dash: DASHES[index % DASHES.length] } } };
+  });
+  const curves = runs.map(({ distribution, style }) => ({
+    x: distribution.map(([percentile]) => axisPosition(percentile)),
+    y: distribution.map(([, ms]) => ms),
+    text: distribution.map(([percentile]) => `p${percentile}`),
+    hovertemplate: "%{text}: %{y} ms",
+    mode: "lines",
+    ...style,
+  }));
+  const percentiles = { type: "log", tickvals: [2, 10, 100, 1000], ticktext: ["p50", "p90", "p99", "p99.9"] };
+  const scale = { type: needsLogScale(runs) ? "log" : "linear" };
+  plotly.react(find("[data-plot=distribution]"), curves, layout("Latency, ms", percentiles, scale), SETTINGS);
+
+  const sweeps = runs
+    .filter(({ sweep }) => sweep.length > 0)
+    .map(({ sweep, style }) => ({
+      x: sweep.map((row) => row.throughput_tps),
+      y: sweep.map((row) => row.p99),
+      mode: "lines+markers",
+      hovertemplate: "%{x:.0f}/s: p99 %{y} ms",
+      ...style,
+    }));
+  if (sweeps.length === 0) return;
+  show(find("[data-plot=sweep]"), true);
+  const rates = { title: { text: "operations a second" }, rangemode: "tozero" };
+  plotly.react(find("[data-plot=sweep]"), sweeps, layout("p99 at rising load, ms", rates, {}), SETTINGS);
+}
+
+/** @param {{onTheme: (listener: () => void) => void}} shell */
+export function start({ onTheme }) {
+  document.addEventListener("htmx:afterSettle", ({ target }) => target.id === "runs" && draw());
+  onTheme(draw);
+  return draw();
+}
