@@ -10,6 +10,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import Ballot, Body, Document, OneOf, RequestBody, Time, about, example, page_of
 from bankweb.rest.schema import ACCOUNT
 from consensus.client.arguments import INT_MAX
+from consensus.protocol.faults import STATES
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN
 
 Outcome = Literal["committed", "aborted", "unknown", "refused"]
@@ -204,7 +205,7 @@ class AccountRow(Body):
 
 class AccountReplica(Body):
     node: int
-    state: Annotated[str, about("up, failed, paused, killed or down.")]
+    state: Annotated[str, about(f"{', '.join(STATES[:-1])} or {STATES[-1]}.")]
     role: str
     reachable: Annotated[bool, about("False: the node did not answer.")]
     balance: int | None
