@@ -305,7 +305,7 @@ async def test_csv_trace_shows_its_columns_and_duration_before_it_runs(site: Sit
         "The 2 transfers of mine.csv at their own times: 29 days in the file,"
     )
     for name, column in (("from", "nameOrig"), ("to", "nameDest"), ("amount", "amount"), ("time", "step")):
-        assert page.fields[f"column_{name}"]["first_option"] == f"recognised: {column}"
+        assert page.fields[f"column_{name}"]["first_option"] == f"{column} (recognised)"
     assert "account 1 pays 1,250 to account 2" in " ".join(preview.text.split())
     assert (page.fields["speed"]["placeholder"], page.fields["transactions"]["placeholder"]) == (
         "10000",
