@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -13,7 +12,7 @@ from playwright.sync_api import Browser, expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.bank import running_bank, write_long_timeout_config
 from tests.browser.conftest import Visitor
-from tests.browser.stage import start_transfer
+from tests.browser.stage import open_view, start_transfer, step_to
 from tests.browser.test_consensus import api_post
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.waiting import until_blocking
@@ -41,7 +40,7 @@ def test_list_is_paginated_and_its_filter_can_be_cleared(visit: Visit) -> None:
     expect(rows.first).to_be_visible()
 
 
-def test_transaction_page_has_copyable_commands_and_links_to_its_slot(visit: Visit) -> None:
+def test_transaction_page_has_copyable_commands_and_shows_its_slot(visit: Visit) -> None:
     visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     transaction = api_post(visitor, "/api/transactions/", sender=753, receiver=754, amount=3)
     page = visitor.open_live_page(f"/transactions/{transaction['id']}/")
@@ -56,8 +55,11 @@ def test_transaction_page_has_copyable_commands_and_links_to_its_slot(visit: Vis
         assert expected_text in read_clipboard(page)
         assert read_clipboard(page) == figure.locator("pre").text_content()
     slot = transaction["positions"][0]["slot"]
-    page.get_by_role("link", name=f"slot {slot}", exact=True).click()
-    expect(page).to_have_url(re.compile(rf"slot\D.*{slot}"))
+    open_view(page, "Messages")
+    step_to(page, "chosen")
+    expect(page.locator(".lane [data-cell=chosen]").first).to_contain_text(str(slot))
+    open_view(page, "Nodes")
+    expect(page.locator(".lane")).to_have_count(0)
     page.goto("/transactions/?account=753")
     expect(page.locator(".transactions > li").first).to_contain_text(duration)
     page.get_by_role("link", name="Send a transfer on the stage").click()

@@ -3,6 +3,7 @@
 import { find, show } from "../base/dom.js";
 import { jsonOf } from "../base/json.js";
 import { BankStage } from "../panels/bankstage.js";
+import { startStageViews } from "../panels/stageviews.js";
 import { Steps } from "../panels/steps.js";
 import { begin } from "../feed/reducer.js";
 import { beatsOf } from "../stage/beats.js";
@@ -17,6 +18,7 @@ export function start(shell) {
   const root = find("[data-steps]");
   show(root, true);
   const stage = new BankStage(shell, { rests: false });
+  startStageViews(stage);
   stage.player.say("Waiting for the nodes to report its steps…");
   const isPlaying = playClip(stage, find("#transaction").dataset.id);
   pollSteps(root, new Steps(root, shell), async (reply) => (await isPlaying) || play(shell.store, stage, reply));

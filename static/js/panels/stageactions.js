@@ -1,11 +1,9 @@
 /** What a visitor does to the live bank from the stage. The stage then follows what comes of it. */
 
+import { ACTIONS, FAULTS, RETURNS } from "../base/declared.js";
 import { find, text } from "../base/dom.js";
-import { FAULTS, RETURNS } from "../stage/world.js";
 import { closeDrawer } from "../shell/drawer.js";
 import { toast } from "../shell/toasts.js";
-
-const CAPTIONS = { kill: "Killing", fail: "Disconnecting", pause: "Pausing", restart: "Restarting", recover: "Reconnecting", resume: "Resuming" };
 
 /** @param {import("./bankstage.js").BankStage} stage */
 export function startStageActions({ store, actions, moves }, stage) {
@@ -60,7 +58,7 @@ function expectationOf(form, { nodes, cuts }) {
   }
   if (form.matches("[data-act]")) {
     const node = Number(form.closest("[data-drawer]").dataset.drawer);
-    return [`${CAPTIONS[form.dataset.act]} n${node}…`, ({ k, n }) => n === node && (k in FAULTS || RETURNS.has(k))];
+    return [`${ACTIONS[form.dataset.act].doing} n${node}…`, ({ k, n }) => n === node && (k in FAULTS || RETURNS.has(k))];
   }
   if (!form.closest("#faults")) return null;
   if (Object.values(nodes).some(({ up }) => up !== "up")) return ["Healing…", ({ k }) => RETURNS.has(k)];

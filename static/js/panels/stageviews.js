@@ -21,9 +21,9 @@ const CAPTIONS = {
 
 /**
  * @param {import("./bankstage.js").BankStage} bankStage
- * @param {(view: string) => void} onView
+ * @param {(view: string) => void} [onView]
  */
-export function startStageViews(bankStage, onView) {
+export function startStageViews(bankStage, onView = () => {}) {
   const { store, player, root, stage } = bankStage;
   Object.assign(stage.picture.onPick, {
     beat: (index) => player.step(Number(index) - player.index),
@@ -38,7 +38,7 @@ export function startStageViews(bankStage, onView) {
     [shown, interrupted] = [view, ""];
     attribute(root, "data-shows", PICTURES.has(view) ? "picture" : "layer");
     release?.();
-    release = DETAILED.has(view) ? store.ask?.("transactions") : null;
+    release = DETAILED.has(view) ? store.ask("transactions") : null;
     if (PICTURES.has(view)) {
       lastPicture = view;
       draw().catch((error) => toast(`This view cannot be drawn: ${error.message}`, "bad"));
