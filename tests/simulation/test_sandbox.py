@@ -193,7 +193,7 @@ def test_an_accounts_card_shows_older_copies_deadlines_and_what_an_abort_does():
     waiting, *rest = remarks_on(1, beats_of("2x3", "cut 1-4,move 1 2"))
     assert (waiting.endswith(" ms left"), rest[-1]) == (True, "timed out")
     overdraft = beats_of("2x3", "pay 1 1-6 15")
-    assert (remarks_on(1, overdraft), remarks_on(6, overdraft)) == (["less than 15"], ["+15 is undone"])
+    assert (remarks_on(1, overdraft), remarks_on(6, overdraft)) == (["less than 15"], ["A’s +15 undone"])
     assert remarks_on(1, beats_of("2x3", "pay 1 1-6 5")) == []
 
 

@@ -87,7 +87,8 @@ def _abort(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
         if is_payer and fields.get("why") == "insufficient_funds":
             return {"text": f"less than {request.amount:,}", "tone": "bad"}
         if moment.bank.has_locked(cluster.id, request.letter):
-            return {"text": f"{'−' if is_payer else '+'}{request.amount:,} is undone", "tone": "bad"}
+            change = f"{'−' if is_payer else '+'}{request.amount:,}"
+            return {"text": f"{request.letter}’s {change} undone", "tone": "bad"}
     return None
 
 

@@ -512,7 +512,7 @@ def _refusal(
     if refusal.reason == Refusal.MIGRATING:
         yield News(f"{letter} needs an account that is moving, and is turned away for now.", node)
     elif refusal.reason == Refusal.WRONG_OWNER:
-        yield News(f"n{node}’s cluster does not own the account, and sends {letter} on.", node)
+        yield News(f"n{node}’s cluster does not own the account, and names the owner.", node)
     elif refusal.reason == Refusal.NOT_LEADER and request.tries == 1 and is_prompt:
         hint = f"refers the client to n{refusal.leader}" if refusal.leader else "knows of no leader"
         yield News(f"n{node} does not lead, and {hint}.", node)

@@ -85,7 +85,7 @@ function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, sho
   };
 }
 
-const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${deeds[0].leader}’s` : "old");
+const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${deeds[0].leader}` : "old");
 
 /** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
 function lettering(deeds) {

@@ -138,7 +138,7 @@ function placeRequests(layout, { requests = [], canAdd }) {
 }
 
 /** The boxes, each around its middle, that pills and arcs keep clear of: nodes, cards and the names of clusters. */
-function obstaclesOf({ nodes, panels, requests, isMiniature }) {
+function obstaclesOf({ nodes, panels, requests, adder, isMiniature }) {
   const open = [...panels.values()].filter(({ isOpen }) => isOpen && !isMiniature);
   const around = ({ x, y, width, height }) => ({ x: x + width / 2, y: y + height / 2, width, height });
   return [
@@ -149,7 +149,7 @@ function obstaclesOf({ nodes, panels, requests, isMiniature }) {
       .map(({ x, y, scale = 1 }) =>
         around({ x: x - 2, y: y - 8, width: CARD.width * scale + 12, height: CARD.height * scale + 16 }),
       ),
-    ...[...requests.values()].map(around),
+    ...[...requests.values(), adder].filter(Boolean).map(around),
   ];
 }
 

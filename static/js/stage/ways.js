@@ -4,6 +4,7 @@ import { overlap } from "./layout.js";
 
 /** A way from a request keeps this far from a cluster's left edge, where its name and an account are. */
 const CORNER_WIDTH = 170;
+const NAME_WIDTH = 118;
 
 const between = (a, b, share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share });
 const straight = (a, b) => [a, between(a, b, 1 / 3), between(a, b, 2 / 3), b];
@@ -35,7 +36,8 @@ function entryOf(x, end) {
   const { panel, cluster, isTop, r } = end;
   const isLow = !isTop && cluster.nodes.length > 1;
   const side = isTop && x + 24 > end.x - 1.8 * r ? 1 : -1;
-  return Math.max(panel.x + Math.min(CORNER_WIDTH, panel.width / 3), end.x + side * (isLow ? 0.5 : 2.6) * r);
+  const corner = panel.hasCornerCard ? CORNER_WIDTH : NAME_WIDTH;
+  return Math.max(panel.x + Math.min(corner, panel.width / 3), end.x + side * (isLow ? 0.5 : 2.6) * r);
 }
 
 function wayFromCard({ x, y, width, height }, end, { top, isPhone }) {

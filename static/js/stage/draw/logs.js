@@ -1,7 +1,7 @@
 /** The logs of a cluster: a row for each node, and a column for each slot. */
 
 import { count } from "../../base/format.js";
-import { badge, box, classes, group, mark, nameOf, round, shortened, widthOf, words } from "../marks.js";
+import { badge, box, classes, group, mark, nameOf, round, shortened, sizeFor, widthOf, words } from "../marks.js";
 import { CELL_MEANINGS } from "../notation.js";
 
 const BADGES_MAX = 2;
@@ -120,12 +120,13 @@ function contentOf(cell, { width, height, font }) {
   const second = isTall && (replaced || secondLineOf(cell));
   const middle = height / 2 - (second ? 9 : 0);
   const right = width - (replaced && !isTall ? replacedWidth(replaced.short) + 2 : 0);
-  const text = fitted(labelOf(cell, isTall), right - left - 3, font);
-  const [x, half] = [(left + right) / 2, widthOf(text, font) / 2 + 2];
+  const size = sizeFor(labelOf(cell, isTall), right - left - 3, font);
+  const text = fitted(labelOf(cell, isTall), right - left - 2, size);
+  const [x, half] = [(left + right) / 2, widthOf(text, size) / 2 + 2];
   const below = { x: width / 2, y: height / 2 + 13 };
   return [
     ...letters.map((tx, index) => badge(`tx ${index}`, { x: 4 + r + index * (2 * r + 2), y: middle }, tx, round(r))),
-    words("label", x, middle + font * 0.36, text, "centred", font),
+    words("label", x, middle + size * 0.36, text, "centred", size),
     isVoid && mark("path", "void", { class: "strike", d: `M${round(x - half)} ${round(middle)}h${round(2 * half)}` }),
     replaced
       ? replacedOf(...(isTall ? [replaced.text, below] : [replaced.short, { x: (right + width) / 2 - 1, y: middle }]))

@@ -33,12 +33,11 @@ export function restingMessages(scene, layout) {
     ...obstaclesOf(scene, layout),
     ...messages.filter(({ isDot }) => !isDot).map(({ way }) => ({ ...pointOn(way, 0.97), width: 18, height: 18 })),
   ];
-  const lengthOf = ({ way, cargo }) =>
-    Math.hypot(way[3].x - way[0].x, way[3].y - way[0].y) + (cargo.length > 0 ? 1e4 : 0);
+  const rankOf = ({ way, cargo }) => lengthOf(way) + (cargo.length > 0 ? 1e4 : 0);
   const written = new Set();
   // Of several copies between clusters, the one that will arrive gets the words.
   for (const message of messages.toSorted(
-    (a, b) => (a.look === "twopc" ? a.lost - b.lost : 0) || lengthOf(b) - lengthOf(a),
+    (a, b) => (a.look === "twopc" ? a.lost - b.lost : 0) || rankOf(b) - rankOf(a),
   )) {
     if (message.place || message.isDot) continue;
     const stack = messages.filter((other) => linkOf(other) === linkOf(message) && !other.isDot);
@@ -74,30 +73,26 @@ const belowCards = ({ accounts = [] }, { cards }) =>
       height: QUEUE * scale,
     }));
 
+const lengthOf = (way) => Math.hypot(way[3].x - way[0].x, way[3].y - way[0].y);
+
+/** Inside a cluster, a message that would hide its link keeps its ballot, and leaves the slot to the log's frame. */
+function localLabelOf({ label, short }, { panel, cluster }, way, font) {
+  if (short && panel.width < (cluster.nodes.length > 3 ? 700 : 480)) return short;
+  return widthOf(label, font) + 50 > lengthOf(way) ? label.replace(/ slots? \S+(?= \()/, "") : label;
+}
+
 function sized(message, scene, layout) {
   const { from, to, look = "ask", cargo = [], tx } = message;
   const home = layout.nodes.get(from === "client" ? to : from);
+  const way = wayOf(layout, from, to, tx);
   const isLocal = look !== "twopc" && look !== "client";
   const isCrowded = isLocal && home.cluster.nodes.length > 3;
-  const label = (isLocal && home.panel.width < (isCrowded ? 700 : 480) && message.short) || message.label;
   const font = home.r > 40 || look === "twopc" ? 16 : 14;
+  const label = isLocal ? localLabelOf(message, home, way, font) : message.label;
   const hasBadge = Boolean(tx) && look !== "client";
   const width = widthOf(label, font) + 22 + (hasBadge ? BADGE_WIDTH - 3 : 0);
-  const resting = {
-    ...message,
-    look,
-    cargo,
-    home,
-    isLocal,
-    isCrowded,
-    label,
-    font,
-    width,
-    hasBadge,
-    lost: Boolean(message.lost),
-  };
-  const way = wayOf(layout, from, to, tx);
-  return { ...resting, isDot: isDot(resting, scene, layout), way, heading: headingOf(look, way, layout) };
+  const resting = { ...message, look, cargo, home, way, isLocal, isCrowded, label, font, width, hasBadge };
+  return { ...resting, lost: Boolean(message.lost), isDot: isDot(resting, scene, layout), heading: headingOf(look, way, layout) };
 }
 
 /** 1 if a message between clusters goes to the right, and -1 if to the left. */
@@ -133,8 +128,8 @@ function placeStack(stack, { taken, written, layout }) {
   const [first] = stack;
   const widths = stack.flatMap(({ width, cargo, font }) => [width, ...cargo.map((value) => cargoWidth(value, font))]);
   const size = { width: Math.max(...widths) + 6, height: total(stack) };
-  // What hangs on a single pill is above the link.
-  const rise = stack.length === 1 ? (size.height - PILL_HEIGHT - 3) / 2 : 0;
+  // What hangs on a single pill is above the link, and so is a stack on an arc.
+  const rise = stack.length === 1 || first.heading ? (size.height - PILL_HEIGHT - 3) / 2 : 0;
   const raised = first.way.map(({ x, y }) => ({ x, y: y - rise }));
   const { share, covered } = freeShare(raised, first.isLocal ? 0.5 : shareInLane(first.way, layout), size, taken);
   const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
