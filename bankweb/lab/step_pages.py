@@ -24,7 +24,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.lab import step_links
 from bankweb.lab.shelf import shelf
 from bankweb.lab.step_links import link
-from bankweb.lab.stepping import failed_run_player, player, sandbox_player
+from bankweb.lab.stepping import branch_player, failed_run_player, move_player, player
 from bankweb.observatory import recordings
 from bankweb.rest.problems import Problem
 from consensus.simulation.sandbox import play as sandbox
@@ -75,7 +75,10 @@ async def beats(request: HttpRequest) -> HttpResponse:
     """``/lab/step/beats/``: the sandbox's answer to a request, whose fields are the parameters."""
     fields: dict[str, Any] = request.GET.dict() | {"moves": _parse_moves(request.GET)}
     try:
-        answer = await sandbox_player.answer(msgspec.convert(fields, sandbox.Request, strict=False))
+        wanted = msgspec.convert(fields, sandbox.Request, strict=False)
+        if wanted.ahead:
+            move_player.warm_up(sandbox.Request(ahead=0))
+        answer = await (branch_player if wanted.ahead else move_player).answer(wanted)
     except msgspec.ValidationError as error:
         return JsonResponse({"detail": str(error)}, status=400)
     except Problem as problem:

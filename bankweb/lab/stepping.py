@@ -57,6 +57,11 @@ class Player:
         answer.add_done_callback(self._waiting.discard)
         return answer
 
+    def warm_up(self, request: msgspec.Struct) -> None:
+        """Start the subprocess now, unless it runs, so that the next request need not wait for that."""
+        if not self._waiting and (self._process is None or self._process.poll() is not None):
+            self._submit(request)
+
     def play(self, request: Request) -> View:
         """Play the moves of ``request`` and return the resulting state. This call blocks."""
         return msgspec.json.decode(self._ask(request), type=View)
@@ -121,7 +126,9 @@ class SandboxPlayer(Player):
                 self._answers.pop(request, None)
 
 
-sandbox_player: Final = SandboxPlayer()
+move_player: Final = SandboxPlayer()
+"""Plays only up to a visitor's move. That is quick, and never waits behind somebody's whole branch."""
+branch_player: Final = SandboxPlayer()
 player: Final = Player()
 failed_run_player: Final = Player(FAILED_RUN_TIMEOUT_S)
 """The player for failed simulations. Its process caches the simulation that it replayed last."""

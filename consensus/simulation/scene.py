@@ -182,7 +182,7 @@ def _particulars(message: Message) -> Mark:
 
 
 def _value(entry: paxos.SlotValue) -> Mark:
-    return {"slot": entry.slot, "deeds": deed_marks(entry.value)}
+    return {"slot": entry.slot, "deeds": deed_marks(entry.value), "b": None if entry.chosen else entry.ballot}
 
 
 def account_of(state: BankState, account: AccountId) -> Mark:

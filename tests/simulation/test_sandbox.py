@@ -209,6 +209,16 @@ def test_the_message_that_deposes_a_leader_has_a_beat():
     assert [nodes_of(beat)[1]["role"] for beat in beats[index : index + 2]] == ["leader", "follower"]
 
 
+def test_a_message_that_is_drawn_as_lost_stays_lost_when_its_link_heals():
+    *_, cut, healed = beats_of("1x3", "pay 1 1-2 5,cut 1-3,mend 1-3", ahead=0)
+    assert [[each["to"] for each in beat.scene["messages"]] for beat in (cut, healed)] == [[2, 3], [2]]
+
+
+def test_a_leaders_ring_counts_who_confirms_it_for_a_read():
+    rings = [nodes_of(beat)[1].get("votes") for beat in beats_of("1x3", "isolate 3,read 1 1")]
+    assert [votes for votes in rings if votes] == [[1], [1], [1, 2]]
+
+
 def test_held_message_waits_with_its_repetitions_until_it_is_delivered():
     held = "kill 3,pay 1 1-2 5,hold 1-2 Accept"
     assert beats_of("1x3", held)[-1].end == "blocked"
@@ -238,7 +248,8 @@ def test_hints_solve_each_puzzle_and_its_rule_stops_the_solution(rule):
         cell["state"] == "conflict" for node in nodes_of(broken).values() for cell in node["cells"].values()
     ]
     assert any(is_red) or broken.scene["requests"][0]["tone"] == "bad"
-    assert play(Request(bank, tuple(moves), rule, kept=True)).beats[-1].end == "kept"
+    kept = play(Request(bank, tuple(moves), rule, kept=True)).beats[-1]
+    assert (kept.end, kept.move in moves) == ("kept", True)
     assert all(beat.end != "broken" for beat in play(Request(bank, tuple(moves))).beats)
 
 

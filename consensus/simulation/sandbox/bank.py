@@ -109,6 +109,9 @@ class Bank(ManualCluster):
     def reaches(self, source: NodeId, target: NodeId) -> bool:
         return self.nodes[target].up and self.network.fault_of(source, target) != "cut"
 
+    def loses(self, trip: Trip) -> bool:
+        return not trip.is_held and not self.reaches(trip.source, trip.target)
+
     def value_at(self, node: NodeId, slot: Slot) -> bytes | None:
         return self._values.get((node, slot))
 

@@ -29,7 +29,7 @@ _REFUSALS: Final = {
 # --- accounts ------------------------------------------------------------------------------------------
 
 
-def accounts_of(moment: Moment, cluster: Cluster) -> list[Mark]:
+def accounts_of(moment: Moment, cluster: Cluster, is_blocked: bool) -> list[Mark]:
     bank = moment.bank
     cards = {account: card for account in bank.named if (card := _account(moment, cluster, account))}
     natives = [account for account in bank.shape.names if bank.topology.initial_owner(account) == cluster]
@@ -38,6 +38,9 @@ def accounts_of(moment: Moment, cluster: Cluster) -> list[Mark]:
     busy_last = sorted(cards, key=lambda account: bool(cards[account].keys() & {"holder", "tag"}))
     # An account that moves in takes the next place, and not that of one that is there.
     in_order = sorted(busy_last[-CARDS_MAX:], key=lambda account: (account not in natives, account))
+    for card in cards.values() if is_blocked else ():
+        if "holder" in card:
+            card["remark"] = {"text": "stays locked", "tone": "bad"}
     return [cards[account] for account in in_order]
 
 
@@ -50,7 +53,7 @@ def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | Non
                 if copy.id == account:
                     return {"id": name, "balance": copy.balance, "tag": "copy", "isAbsent": True}
         if (forward := state.moves.forwards.get(account)) is not None:
-            return {"id": name, "text": f"in cluster {forward.cluster}", "isAbsent": True}
+            return {"id": name, "text": f"to cluster {forward.cluster}", "isAbsent": True}
         return None
     card = scene.account_of(state, account) | {"id": name, "waiters": _waiters(moment, cluster, account)}
     if account in state.moves.migrating:
@@ -166,10 +169,10 @@ def _progress(bank: Bank, request: Request) -> str:
         if wait.letter == request.letter:
             return f"waits for {wait.holder}"
     if any(request.number in state.sessions[SESSION].outcomes for state in bank.ahead.values()):
-        return "decided, not told"
+        return "decided, client not told"
     prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
     if prepared:
-        return "holds a lock" if all(each.coordinates for each in prepared) else "voted yes, undecided"
+        return "holds a lock" if all(each.coordinates for each in prepared) else "all locked, undecided"
     if request.refusal is not None:
         return f"refused: {_REFUSALS.get(request.refusal, request.refusal.name.lower().replace('_', ' '))}"
     return "no answer yet"

@@ -36,7 +36,11 @@ def make(bank: Bank, move: str) -> str:
     """Raises ``RefusedError`` if it is no move, or cannot be made now."""
     for pattern, act in _MOVES:
         if found := pattern.fullmatch(move):
-            return act(bank, *(int(part) if part.isdigit() else part for part in found.groups()))
+            lost = [trip for trip in bank.network.trips if bank.loses(trip)]
+            sentence = act(bank, *(int(part) if part.isdigit() else part for part in found.groups()))
+            # What was drawn as lost does not come back with its link or its receiver.
+            bank.network.trips = [trip for trip in bank.network.trips if trip not in lost or bank.loses(trip)]
+            return sentence
     raise RefusedError(f"“{move[:60]}” is not a move.")
 
 

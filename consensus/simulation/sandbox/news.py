@@ -29,6 +29,7 @@ from consensus.simulation.sandbox.words import (
     value_words,
 )
 from consensus.simulation.scene import Deed, deeds_of, is_housekeeping, letter_of, open_slot, role_of
+from consensus.simulation.stepping.labels import name_of_message
 
 Fields = dict[str, Any]
 _HEARTBEATS: Final = (paxos.Heartbeat, paxos.HeartbeatAck)
@@ -186,6 +187,10 @@ def _campaigns(moment: Moment) -> Iterator[News]:
             text = f"{silence}n{node}’s timer runs out, and it asks whether the others would vote for it."
             key = ("timeout", moment.stage(node))
             yield News(text, node, ("timeout",), key=key, about=paxos.PreVote)
+    if granting := [node for node, reply in moment.sent(paxos.PreVoteReply) if reply.granted]:
+        text = f"{they(granting, 'hear')} from no leader either, and would vote for it."
+        for node in granting:
+            yield News(text, node, key=("would", moment.stage(node)), about=paxos.PreVoteReply)
     for node, fields in stands.items():
         then = ". Prepare must wait for its disk" if node in moment.bank.stuck else ", and sends Prepare"
         if not moment.leads(node):
@@ -453,10 +458,10 @@ def _reminders(moment: Moment) -> Iterator[News]:
             )
     for node, pending in moment.sent(txn.TxPending):
         yield News(f"n{node} answers that {_letters(pending)} is not decided yet.", node)
-    for kind, what in ((migration.MoveInstall, "copy"), (migration.MoveFlip, "news of the flip")):
-        for node, _ in moment.sent(kind):
+    for kind in (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback):
+        for node, message in moment.sent(kind):
             if moment.leads(node):
-                yield News(f"n{node} has no answer, and sends the {what} again.", node)
+                yield News(f"n{node} has no answer, and sends the {name_of_message(message)} again.", node)
 
 
 def _crossings(moment: Moment) -> Iterator[News]:

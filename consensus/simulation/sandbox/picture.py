@@ -9,7 +9,7 @@ from consensus.core.replica.replica import Replica
 from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.client import ReadRefused, Refused
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import ClusterId, NodeId, Slot, majority
+from consensus.protocol.types import ClusterId, NodeId, Slot, TxId, majority
 from consensus.simulation import scene
 from consensus.simulation.sandbox import cards
 from consensus.simulation.sandbox.bank import Bank
@@ -38,7 +38,7 @@ def scene_of(
     """``first_trip`` is the id of the first message that was sent since the beat before."""
     bank = moment.bank
     focus = next((each for each in news if each.slot), news[0] if news else None)
-    clusters = [_cluster(moment, cluster, focus) for cluster in bank.topology.clusters]
+    clusters = [_cluster(moment, cluster, focus, is_blocked) for cluster in bank.topology.clusters]
     marks: Mark = {
         "clusters": clusters,
         "messages": [*_messages(bank, news, first_trip), *_dropped(moment), *_client_messages(moment)],
@@ -56,7 +56,7 @@ def scene_of(
 # --- clusters ----------------------------------------------------------------------------------------
 
 
-def _cluster(moment: Moment, cluster: Cluster, focus: News | None) -> Mark:
+def _cluster(moment: Moment, cluster: Cluster, focus: News | None, is_blocked: bool) -> Mark:
     bank = moment.bank
     replicas = bank.replicas_of(cluster)
     on_disks = [slot for node in cluster.members for slot in bank.on_disk.get(node, ())]
@@ -68,7 +68,7 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None) -> Mark:
         "last": last,
         "first": bank.first_slot[cluster.id],
         "nodes": [_node(moment, node, slots) for node in sorted(cluster.members)],
-        "accounts": cards.accounts_of(moment, cluster),
+        "accounts": cards.accounts_of(moment, cluster, is_blocked),
         "owns": [
             name for account, name in bank.shape.names.items() if account in bank.ahead[cluster.id].accounts
         ],
@@ -77,12 +77,23 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None) -> Mark:
         mark["slot"] = focus.slot
     elif (leader := bank.leader_of(cluster)) is not None and (slot := _counted_slot(leader)):
         mark["slot"] = slot
-    prepared = bank.ahead[cluster.id].cross.prepared.values()
-    if len(replicas) < majority(len(cluster.members)):
-        mark |= {"note": "no majority", "tone": "bad"}
-    elif roles := {"coordinator" if each.coordinates else "participant, in doubt" for each in prepared}:
-        mark["note"] = roles.pop() if len(roles) == 1 else "both roles"
-    return mark
+    has_majority = len(replicas) >= majority(len(cluster.members))
+    mark["note"] = ", ".join(filter(None, [_role(bank, cluster), "" if has_majority else "no majority"]))
+    return mark if has_majority else mark | {"tone": "bad"}
+
+
+def _role(bank: Bank, cluster: Cluster) -> str:
+    """In two-phase commit. A participant is in doubt from its vote until its leader hears the decision."""
+    cross, leader = bank.ahead[cluster.id].cross, bank.leader_of(cluster)
+    roles = {"coordinator" if each.coordinates else "participant" for each in cross.prepared.values()}
+    txs = [TxId(scene.SESSION, request.number) for request in bank.client.requests]
+    if cross.unfinished or (leader is not None and any(map(leader.coordinator.is_open, txs))):
+        roles.add("coordinator")
+    if roles != {"participant"}:
+        return "both roles" if len(roles) > 1 else "".join(roles)
+    entry = leader.acceptor.log.get(scene.open_slot(leader)) if leader is not None else None
+    has_heard = entry is not None and scene.deeds_of(entry.value)[0].word in ("commit", "abort")
+    return "participant" if has_heard else "participant, in doubt"
 
 
 def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
@@ -113,6 +124,8 @@ def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
         has_run_out = replica.election.phase is Phase.PREVOTE
         left_us = 0 if has_run_out else max(0, timer.deadline_us - bank.local_us(node))
         mark |= {"timer": round(min(1.0, left_us / timer.timeout_us), 2), "timerMs": -(-left_us // 1_000)}
+    elif any(fields["name"] == "election" for _, fields in moment.events("timer.fire", node)):
+        mark["hasTimedOut"] = True
     if replica.leader is not None:
         mark["canAnnounce"] = bool(replica.leader.commit_due_us)
     return mark | _deciding_votes(moment, node)
@@ -141,7 +154,20 @@ def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
     for _, fields in moment.events("paxos.chosen", node)[-1:]:
         if acceptors := moment.bank.acceptors.get((node, fields["s"])):
             return {"votes": sorted(acceptors)}
-    return {} if _counted_slot(moment.bank.replica(node)) else {"votes": None}
+    return {} if _counted_slot(moment.bank.replica(node)) else _confirmations(moment, node)
+
+
+def _confirmations(moment: Moment, node: NodeId) -> Mark:
+    """Who has confirmed the leader for a read, while that waits and in the beat in which it is answered."""
+    replica = moment.bank.replica(node)
+    heartbeats = replica.leader.heartbeats
+    is_waiting = replica.reads.pending and replica.reads.index.round_open
+    answering = dict([*moment.noted("reply"), *moment.sent(paxos.IndexReply)])
+    if not is_waiting and not (node in answering and node in dict(moment.received(paxos.HeartbeatAck))):
+        return {"votes": None}
+    wanted = heartbeats.round if is_waiting else heartbeats.confirmed
+    others = [other for other, peer in heartbeats.peers.items() if peer.round >= wanted]
+    return {"votes": sorted([node, *others]), "counts": "confirm"}
 
 
 # --- messages --------------------------------------------------------------------------------------------
@@ -163,11 +189,9 @@ def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
             mark["isQuiet"] = True
         if isinstance(trip.message, paxos.Accepted):
             mark["tx"] = _letter_in(bank, trip)
-        elif isinstance(trip.message, txn.TxVote):
-            mark["isLate"] = not bank.client.requests[trip.message.rows[0].number - 1].is_open
         mark["isOld"] = trip.id < first_trip
         mark["isHeld"] = trip.is_held
-        mark["lost"] = not trip.is_held and not bank.reaches(trip.source, trip.target)
+        mark["lost"] = bank.loses(trip)
         marks.append(mark)
     return marks
 
@@ -212,20 +236,18 @@ def _letter_in(bank: Bank, trip: Trip) -> str:
 
 def _client_messages(moment: Moment) -> list[Mark]:
     """Requests and answers take no time. They are drawn in the beat in which they happen."""
-    marks: dict[str, Mark] = {}
+    marks: dict[tuple[str, str], Mark] = {}
     for node, request in moment.noted("asked"):
-        label = "again" if request.tries > 1 else "request"
-        marks[request.letter] = {"from": "client", "to": node, "type": "request", "label": label}
-        marks[request.letter]["lost"] = not moment.bank.nodes[node].up
+        label, is_lost = "again" if request.tries > 1 else "request", not moment.bank.nodes[node].up
+        marks[request.letter, "request"] = {"from": "client", "to": node, "label": label, "lost": is_lost}
     for node, reply in moment.noted("reply"):
         for request in moment.bank.client.concerned(reply.message):
-            label = (
-                "refused" if isinstance(reply.message, Refused | ReadRefused) else cards.answer_to(request)
-            )
-            marks[request.letter] = {"from": node, "to": "client", "type": "reply", "label": label}
+            is_refused = isinstance(reply.message, Refused | ReadRefused)
+            label = "refused" if is_refused else cards.answer_to(request)
+            marks[request.letter, "reply"] = {"from": node, "to": "client", "label": label}
     return [
-        mark | {"id": f"{letter} {mark['type']} {moment.bank.now_us}", "tx": letter}
-        for letter, mark in marks.items()
+        mark | {"id": f"{letter} {kind} {moment.bank.now_us}", "type": kind, "tx": letter}
+        for (letter, kind), mark in marks.items()
     ]
 
 
@@ -262,7 +284,9 @@ def _arcs(bank: Bank) -> list[Mark]:
 
 def _speaker(bank: Bank, cluster: Cluster) -> NodeId:
     leader = bank.leader_of(cluster)
-    return leader.ctx.me if leader is not None else cluster.first_leader
+    return (
+        leader.ctx.me if leader is not None else next(iter(bank.replicas_of(cluster)), cluster.first_leader)
+    )
 
 
 def _mark_damage(bank: Bank, marks: Mark, damage: Damage) -> None:

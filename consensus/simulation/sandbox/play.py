@@ -114,7 +114,14 @@ def _with_the_rule(request: Request) -> Answer:
 
 
 def _differ(one: Beat, other: Beat) -> bool:
-    return any(one.scene[part] != other.scene[part] for part in ("clusters", "messages"))
+    return _essence(one) != _essence(other)
+
+
+def _essence(beat: Beat) -> object:
+    """Timers are left out: a rule can change how long the opening of the bank takes."""
+    nodes = [node for cluster in beat.scene["clusters"] for node in cluster["nodes"]]
+    accounts = [cluster["accounts"] for cluster in beat.scene["clusters"]]
+    return [node | {"timer": 0, "timerMs": 0} for node in nodes], accounts, beat.scene["messages"]
 
 
 def _hint(request: Request) -> rules.Hint:

@@ -23,14 +23,14 @@
   about: Who takes over, and when?
   bank: 1x3
   moves: [kill 1]
-  card: 3
+  card: 4
   scenario: kill-the-leader
   captions:
     0: The ring around a follower is its timer. Each heartbeat of the leader winds it up again.
-    2: No heartbeat comes. Timeouts are random, and n3’s runs out first. It checks that n2 misses the leader too.
-    3: "n3 takes a higher ballot, (2, n3), and asks for promises: Prepare."
-    4: n2 promises to refuse every lower ballot. Should n1 come back, it gets no majority any more.
-    5: With its own promise, n3 has 2 of 3, and leads. Its first entry, NEW-VIEW, opens its term.
+    2: No heartbeat comes. Timeouts are random, and n3’s runs out first. It asks whether the others would vote for it.
+    4: "n3 takes a higher ballot, (2, n3), and asks for promises: Prepare."
+    5: n2 promises to refuse every lower ballot. Should n1 come back, it gets no majority any more.
+    6: With its own promise, n3 has 2 of 3, and leads. Its first entry, NEW-VIEW, opens its term.
   questions:
     1: {ask: "Who takes over?", choices: ["The next in line, n2", "Whoever times out first"], answer: 1}
 
@@ -39,41 +39,41 @@
   about: Accepted once, it may be chosen.
   bank: 1x3
   moves: [pay 1 1-2 5, drop 1-3 Accept, "2", kill 1]
-  card: 8
+  card: 9
   captions:
     0: A leader is about to commit a transfer, and die before anybody else knows that it did.
     4: n1 and n2 are a majority, so A is chosen, and the client is told. n3 has never heard of A.
     5: n1 dies. Nobody alive knows that A is chosen.
-    7: n3, whose slot 2 is empty, stands for election.
-    8: "Any two majorities share a node, here n2. Its promise reports what it has accepted: A, in slot 2."
-    9: n3 cannot know whether A was chosen. So it must propose A again, in the same slot.
-    11: A is chosen again, in the same slot. What the client was told stays true.
+    8: n3, whose slot 2 is empty, stands for election.
+    9: "Any two majorities share a node, here n2. Its promise reports what it has accepted: A, in slot 2."
+    10: n3 cannot know whether A was chosen. So it must propose A again, in the same slot.
+    12: A is chosen again, in the same slot. What the client was told stays true.
   questions:
-    7: {ask: "What will it put there?", choices: ["Its NEW-VIEW", "A", "Nothing"], answer: 1}
+    8: {ask: "What will it put there?", choices: ["Its NEW-VIEW", "A", "Nothing"], answer: 1}
 
 - name: minority
   title: A minority cannot commit
   about: The old leader is overwritten.
   bank: 1x3
   moves: [isolate 1, pay 1 1-2 5, until 1 NEW-VIEW chosen, connect 1]
-  card: 6
+  card: 7
   scenario: lose-a-majority
   captions:
     0: The network is about to split, with the leader on the smaller side.
     2: n1 accepts A itself, but its Accepts get nowhere. 1 of 3 is no majority, so the client gets no answer.
-    6: Now two nodes believe that they lead, and they have different values in slot 2.
-    8: Only n3 has a majority, so only its value is chosen.
-    9: The network heals.
-    10: n3’s next message to n1 carries the higher ballot.
-    14: Nobody was told that A had committed, so nothing is lost. The client asks again, and A gets slot 3.
+    7: Now two nodes believe that they lead, and they have different values in slot 2.
+    9: Only n3 has a majority, so only its value is chosen.
+    10: The network heals.
+    11: n3’s next message to n1 carries the higher ballot.
+    15: Nobody was told that A had committed, so nothing is lost. The client asks again, and A gets slot 3.
   questions:
-    9: {ask: "What becomes of the A in n1’s slot 2?", choices: ["It commits", "It is overwritten"], answer: 1}
+    10: {ask: "What becomes of the A in n1’s slot 2?", choices: ["It commits", "It is overwritten"], answer: 1}
 
 - name: duel
   title: Two candidates duel
   about: Safe, but stuck.
   bank: 1x3
-  moves: [cut 2-3, stand 2, "1", stand 3, "4", deliver 1-2 Nack, stand 2, deliver 2-1 Prepare 2, until 1 elected, mend 2-3]
+  moves: [cut 2-3, stand 2, "1", stand 3, "4", deliver 1-2 Nack, stand 2, deliver 2-1 Prepare 2, until 1 elected]
   card: 5
   captions:
     0: n2 and n3 are about to want the lead at the same time. Each needs n1 for a majority.
@@ -141,13 +141,13 @@
   about: Its cluster remembers.
   bank: "1:1.2.3:1-10_2:4:6-10"
   moves: [pay 1 1-6 5, until 2 vote, kill 1]
-  card: 11
+  card: 12
   scenario: coordinator-dies
   captions:
     0: A lone coordinator that dies blocks two-phase commit. This one is a cluster of three.
     5: The coordinator’s leader dies, and the vote is lost with it.
-    11: The new leader finds A’s lock in the log, without a decision. It takes A up, and asks for the vote again.
-    17: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
+    12: The new leader finds A’s lock in the log, without a decision. It takes A up, and asks for the vote again.
+    18: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
   questions:
     5: {ask: "What becomes of A?", choices: ["It blocks", "It aborts", "It commits"], answer: 2}
 
@@ -207,6 +207,6 @@
   captions:
     0: An account is about to move, and the network is about to fail halfway.
     7: The link is cut, and the confirmation is lost. Both clusters now have the account’s data.
-    16: Account 1 is where it was, with its balance.
+    17: Account 1 is where it was, with its balance.
   questions:
     7: {ask: "Who owns it?", choices: ["Cluster 1", "Cluster 2", "Both"], answer: 0}

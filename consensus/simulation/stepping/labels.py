@@ -83,7 +83,7 @@ def of_message(message: Message, is_short: bool = False) -> str:
         case paxos.Accepted():
             return f"Accepted slot {message.slot}"
         case paxos.Commit():
-            return f"Chosen to slot {message.watermark}"
+            return f"Chosen up to {message.watermark}"
         case txn.TxVote():
             return _either({not row.status for row in message.rows}, "vote: yes", "vote: no", "votes")
         case txn.TxDecision():

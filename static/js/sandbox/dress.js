@@ -3,6 +3,7 @@
 import { ballotText, deedText, isBetweenClusters, isHousekeeping, writeMessage } from "../stage/notation.js";
 
 const CARGO_MAX = 2;
+const VOID_WORDS = { prepare: "not locked", transfer: "not paid" };
 /** In a lone cluster, the ballots of each node have a colour. */
 const BALLOT_HUES = [1, 2, 3, 5, 7];
 
@@ -10,12 +11,23 @@ const BALLOT_HUES = [1, 2, 3, 5, 7];
 export function dressed(scenes) {
   const cardRoom = (index) => Math.max(...scenes.map(({ clusters }) => clusters[index].accounts?.length ?? 0));
   const rooms = scenes[0].clusters.map((_, index) => cardRoom(index));
-  return scenes.map((scene) => dress(scene, rooms));
+  return scenes.map((scene, index) => dress({ ...scene, ...healingOf(scene, scenes[index - 1] ?? scene) }, rooms));
 }
+
+/** The links that had a fault in the scene `before`, and have none now. */
+const healingOf = ({ faults, arcs = [] }, before) => ({
+  healed: Object.keys(before.faults).filter((link) => !faults[link]),
+  arcs: arcs.map((arc, index) => ({
+    ...arc,
+    isHealed: !arc.fault && arcs.length === before.arcs.length && Boolean(before.arcs[index].fault),
+  })),
+});
 
 export function dress(scene, rooms = []) {
   const styles = new Map(
-    scene.clusters.flatMap((cluster) => cluster.nodes.map(({ id }) => [id, styleOf(cluster, scene)])),
+    scene.clusters.flatMap((cluster) =>
+      cluster.nodes.map(({ id, ballot }) => [id, { ...styleOf(cluster, scene), ballot }]),
+    ),
   );
   return {
     isByHand: true,
@@ -27,17 +39,14 @@ export function dress(scene, rooms = []) {
       cardRoom: rooms[index],
       nodes: cluster.nodes.map((node) => dressNode(node, cluster, styles.get(node.id))),
     })),
-    messages: merged(scene.messages.filter((message) => !isAdrift(message, scene))).map((message) =>
+    messages: merged(scene.messages.filter((message) => !isIncidental(message))).map((message) =>
       dressMessage(message, styles),
     ),
   };
 }
 
-/** A routine message between clusters that is not on their arc would be a dot on no line. */
-const isAdrift = ({ isQuiet, type, from, to }, { arcs = [] }) =>
-  isQuiet &&
-  isBetweenClusters(type) &&
-  !arcs.some((arc) => [arc.from, arc.to].every((end) => [from, to].includes(end)));
+/** These say nothing that the message beside them does not. */
+const isIncidental = ({ isQuiet, type }) => isQuiet && (type === "newview" || isBetweenClusters(type));
 
 function styleOf({ nodes }, { clusters }) {
   const isLone = clusters.length === 1 && nodes.length > 1;
@@ -46,18 +55,24 @@ function styleOf({ nodes }, { clusters }) {
   return { hueOf, hasRivalBallots, showsBallots: isLone || hasRivalBallots };
 }
 
-function noteOf({ state, role, ballot, isCutOff, isStalled }, showsBallots) {
+function noteOf({ state, role, ballot, isCutOff, isStalled, hasTimedOut }, showsBallots) {
   if (state !== "up") return state;
   const trouble = [isCutOff && "cut off", isStalled && "disk stalled"].filter(Boolean);
   if (role === "learner") return [...trouble, "no vote yet"].join(", ");
   const rank = role === "follower" ? showsBallots && trouble.length === 0 && "promised" : role;
-  return [rank && (showsBallots ? `${rank} ${ballotText(ballot)}` : rank), ...trouble].filter(Boolean).join(", ");
+  return [
+    hasTimedOut && role === "candidate" && "timed out",
+    rank && (showsBallots ? `${rank} ${ballotText(ballot)}` : rank),
+    ...trouble,
+  ]
+    .filter(Boolean)
+    .join(", ");
 }
 
-function dressNode(node, { first = 0 }, { hueOf, showsBallots }) {
+function dressNode(node, { first = 0, nodes }, { hueOf, showsBallots }) {
   const cells = Object.entries(node.cells).map(([slot, cell]) => [
     slot,
-    cell.deeds ? dressCell(cell, slot < first, { hueOf, showsBallots }) : cell,
+    cell.deeds ? dressCell(withEffect(cell, slot, nodes), slot < first, { hueOf, showsBallots }) : cell,
   ]);
   return {
     ...node,
@@ -68,9 +83,16 @@ function dressNode(node, { first = 0 }, { hueOf, showsBallots }) {
   };
 }
 
+/** Only a node that has applied a value knows what came of it, but that holds for all who have the value. */
+function withEffect(cell, slot, nodes) {
+  const isSame = (other) => other?.state === "chosen" && String(other.ballot) === String(cell.ballot);
+  return { ...cell, deeds: nodes.map(({ cells }) => cells[slot]).find(isSame)?.deeds ?? cell.deeds };
+}
+
 const lettersOf = (deeds) => [...new Set(deeds.map(({ tx }) => tx).filter(Boolean))];
 
-const deedWords = (deed) => `${deed.leader ? `n${deed.leader}’s` : deed.tx} ${deedText(deed)}`.trim();
+const deedWords = (deed) =>
+  `${deed.leader ? `n${deed.leader}’s` : deed.tx} ${deedText(deed)}${deed.isVoid ? " without effect" : ""}`.trim();
 
 function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, showsBallots }) {
   const isMinor = isEarlier || isHousekeeping(deeds[0].word);
@@ -80,7 +102,6 @@ function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, sho
     ...(isEarlier && deeds[0].word === "transfer" ? { label: "setup" } : lettering(deeds)),
     hue: isMinor ? undefined : hueOf(ballot),
     isMinor,
-    isVoid: deeds.every(({ isVoid }) => isVoid),
     replaced: replaced && { text: deedWords(replaced[0]), short: shortly(replaced) },
   };
 }
@@ -90,14 +111,14 @@ const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${d
 /** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
 function lettering(deeds) {
   const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
-  if (deeds.length === 1) return { txs, label: deedText(deeds[0]) };
+  if (deeds.length === 1) return { txs, label: deeds[0].isVoid ? VOID_WORDS[deeds[0].word] : deedText(deeds[0]) };
   const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
   const others = deeds.filter((deed) => wordOf(deed) === "…").map(deedWords);
   return {
     txs,
     label: [...new Set(deeds.map(wordOf))].join(", "),
     title: deeds.map(deedWords).join("; "),
-    ...(others.length > 0 && { note: others.join(", ") }),
+    ...(others.length > 0 && { note: `and ${others.join(", ")}` }),
   };
 }
 
@@ -120,23 +141,28 @@ function merged(messages) {
 
 export function dressMessage(message, styles) {
   if (message.from === "client" || message.to === "client") return { ...message, look: "client" };
-  const { hueOf, hasRivalBallots } = styles?.get(message.from) ?? { hueOf: () => undefined };
+  const { hueOf, hasRivalBallots, ballot } = styles?.get(message.from) ?? { hueOf: () => undefined };
   const written = writeMessage(message, hasRivalBallots);
   const label = message.count > 1 ? `${written.label} +${message.count - 1}` : written.label;
   return {
     ...message,
     ...written,
     ...(message.isHeld ? { label: `held: ${written.short}`, short: "held" } : { label }),
-    hue: hueOf(message.b),
-    cargo: cargoOf(message),
+    hue: hueOf(message.b ?? ballot),
+    cargo: cargoOf(message, hueOf),
   };
 }
 
-function cargoOf({ values = [], first, last }) {
+function cargoOf({ values = [], first, last }, hueOf) {
   if (first) return [{ text: first === last ? `slot ${first}` : `slots ${first}–${last}` }];
   const cargo = values
     .filter(({ deeds }) => !isHousekeeping(deeds[0].word))
-    .map(({ slot, deeds: [deed] }) => ({ text: `${deedText(deed)} in slot ${slot}`, tx: deed.tx }));
+    .map(({ slot, b, deeds: [deed] }) => ({
+      text: `${deedText(deed)} in slot ${slot}${b ? ` ${ballotText(b)}` : ""}`,
+      tx: deed.tx,
+      hue: hueOf(b),
+      isChosen: !b,
+    }));
   return cargo.length > CARGO_MAX ? [cargo[0], { text: `and ${cargo.length - 1} more` }] : cargo;
 }
 

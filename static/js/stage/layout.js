@@ -181,11 +181,12 @@ function miniaturePanel({ nodes }, { x, y, width, height }, isLeft) {
   const r = width > 200 ? 25 : 21;
   const half = Math.min(width / 2 - r - 12, 108);
   const top = nodes.length === 1 ? 136 : width > 200 ? 40 : 66;
-  const places = nodes.map((_, index) =>
+  const corners = nodes.map((_, index) =>
     index === 0
       ? { x: x + width / 2, y: y + top, r, isTop: true }
       : { x: x + width / 2 + (index === 1 ? -half : half), y: y + height - 38, r },
   );
+  const places = nodes.length > 3 ? ringOf(nodes.length, { x, y: y - 14, width, height: height + 28 }) : corners;
   return {
     places,
     log: { slots: [] },

@@ -21,7 +21,7 @@ const NAMES = {
   "learner.reply": "My promise",
   "read.confirm": "Still leader?",
   "read.ack": "Yes",
-  "read.query": "Which slot?",
+  "read.query": "Read index?",
   "read.index": "Read index",
   "tx.prepare": "can commit?",
   "tx.ack": "ack",
@@ -39,18 +39,19 @@ const NAMES = {
 const either = (fact, yes, no, unknown) => ({ true: yes, false: no })[fact] ?? unknown;
 const slotsText = ({ s, upTo }) => (upTo > s ? `slots ${s}–${upTo}` : `slot ${s}`);
 // Named after what it says, because "commit" is a word of two-phase commit.
-const chosenText = ({ w }) => (w ? `Chosen to slot ${w}` : "Heartbeat");
+const chosenText = ({ w }) => (w ? `Chosen up to ${w}` : "Heartbeat");
 
 const LABELS = {
   accept: (facts) => `Accept ${slotsText(facts)}`,
   accepted: (facts) => `Accepted ${slotsText(facts)}`,
+  nack: () => "Nack: promised",
   commit: chosenText,
   heartbeat: chosenText,
   prevote: ({ granted }) => either(granted, "Pre-vote: yes", "Pre-vote: no", "Pre-vote"),
   catchup: ({ checkpoint, w }) => (checkpoint ? "Truncated" : w === undefined ? "Fetch" : "Values"),
   snapshot: ({ done }) => (done === undefined ? "Snapshot?" : "Snapshot"),
-  "move.reply": ({ step }) => step ?? "unknown",
-  "tx.vote": ({ yes, isLate }) => `${either(yes, "vote: yes", "vote: no", "vote")}${isLate ? ", too late" : ""}`,
+  "move.reply": ({ step = "unknown" }) => (step === "dropped" ? "copy dropped" : step),
+  "tx.vote": ({ yes }) => either(yes, "vote: yes", "vote: no", "vote"),
   "tx.decision": ({ commits }) => either(commits, "commit!", "abort!", "decision"),
 };
 const ALWAYS_WITH_BALLOT = new Set(["prepare", "promise", "nack"]);
@@ -81,12 +82,7 @@ export function writeMessage(facts, showsBallots = false) {
     return { label, short: label, look: "ask" };
   }
   const hasBallot = b && (showsBallots ? WITH_BALLOT : ALWAYS_WITH_BALLOT).has(type);
-  const short = either(
-    facts.granted,
-    "yes",
-    "no",
-    WITH_BALLOT.has(type) ? NAMES[type] : plain.replace(/ to slot.*/, ""),
-  );
+  const short = either(facts.granted, "yes", "no", WITH_BALLOT.has(type) ? NAMES[type] : plain.replace(/ up to.*/, ""));
   return { label: hasBallot ? `${plain} ${ballotText(b)}` : plain, short, look: lookOf(facts) };
 }
 

@@ -127,7 +127,7 @@ export function arcsOf(context) {
   return [...traffic, ...(scene.arcs ?? []).map((arc, index) => arcOf(arc, index, context))];
 }
 
-function arcOf({ from, to, label, fault }, index, { layout, pick }) {
+function arcOf({ from, to, label, fault, isHealed }, index, { layout, pick }) {
   const way = wayOf(layout, from, to);
   const middle = pointOn(way, 0.5);
   const [home, other] = [from, to].map((id) => layout.nodes.get(id).cluster.id);
@@ -140,15 +140,20 @@ function arcOf({ from, to, label, fault }, index, { layout, pick }) {
     { class: classes("link", { "is-slow": fault === "slow" }), "data-cut": flag(fault), ...picks },
     mark("path", "hit", { class: "hit", d: curve(way) }),
     mark("path", "line", { class: label ? "arc" : "line", d: curve(way) }),
-    words(
-      "fault",
-      middle.x - (layout.isPhone ? 76 : 0),
-      middle.y - (layout.isPhone ? 0 : 20),
-      fault,
-      "centred strong is-bad",
-      16,
-    ),
+    arcNote(fault, isHealed, middle, layout),
     label && index === 0 && !layout.isPhone && arcLabel(label, middle, layout),
+  );
+}
+
+function arcNote(fault, isHealed, { x, y }, { isPhone }) {
+  const text = isHealed ? "healed" : fault && `all links ${fault}`;
+  return words(
+    "fault",
+    isPhone ? x - 104 : x,
+    isPhone ? y : y - 20,
+    text,
+    `centred strong ${isHealed ? "is-good" : "is-bad"}`,
+    16,
   );
 }
 

@@ -73,13 +73,12 @@ function holdingsOf({ nodes }, slot) {
 }
 
 function cellOf(node, cell, place, size) {
-  const { state = "empty", hue, isSkipped, isMinor, isUnwritten, isVoid } = cell ?? {};
+  const { state = "empty", hue, isSkipped, isMinor, isUnwritten } = cell ?? {};
   const states = {
     "is-off": node.state !== "up",
     "is-skipped": isSkipped,
     "is-minor": isMinor,
     "is-unwritten": isUnwritten,
-    "is-void": isVoid,
   };
   return group(
     node.id,
@@ -92,12 +91,11 @@ function cellOf(node, cell, place, size) {
   );
 }
 
-function titleOf({ state, label, title, txs = [], more, replaced, isUnwritten, isVoid }) {
+function titleOf({ state, label, title, txs = [], more, replaced, isUnwritten }) {
   const what = title ?? ([...txs, label].join(" ") || "its value was not recorded");
   const meaning = !title && CELL_MEANINGS[label] ? ` (${CELL_MEANINGS[label]})` : "";
   const remarks = [
     more > 0 && !title && `and ${count(more)} more`,
-    isVoid && "without effect",
     isUnwritten && "not on disk",
     replaced && `in place of ${replaced.text}`,
   ];
@@ -112,7 +110,7 @@ const secondLineOf = ({ note, more, isUnwritten }) =>
 
 /** The letters of its transactions, then what it does. What it has overwritten is below that, or else behind it. */
 function contentOf(cell, { width, height, font }) {
-  const { txs = [], replaced, isVoid } = cell;
+  const { txs = [], replaced } = cell;
   const isTall = height > 44;
   const r = Math.min(font * 0.66, height / 2 - 1.5);
   const letters = txs.slice(0, BADGES_MAX);
@@ -122,12 +120,10 @@ function contentOf(cell, { width, height, font }) {
   const right = width - (replaced && !isTall ? replacedWidth(replaced.short) + 2 : 0);
   const size = sizeFor(labelOf(cell, isTall), right - left - 3, font);
   const text = fitted(labelOf(cell, isTall), right - left - 2, size);
-  const [x, half] = [(left + right) / 2, widthOf(text, size) / 2 + 2];
   const below = { x: width / 2, y: height / 2 + 13 };
   return [
     ...letters.map((tx, index) => badge(`tx ${index}`, { x: 4 + r + index * (2 * r + 2), y: middle }, tx, round(r))),
-    words("label", x, middle + size * 0.36, text, "centred", size),
-    isVoid && mark("path", "void", { class: "strike", d: `M${round(x - half)} ${round(middle)}h${round(2 * half)}` }),
+    words("label", (left + right) / 2, middle + size * 0.36, text, "centred", size),
     replaced
       ? replacedOf(...(isTall ? [replaced.text, below] : [replaced.short, { x: (right + width) / 2 - 1, y: middle }]))
       : words("note", below.x, below.y + 5, second && shortened(second, width, 13), "centred second", 13),

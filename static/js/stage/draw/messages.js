@@ -1,9 +1,11 @@
 /** The messages on their way, as pills on a trail. Each has a `trip`, along which picture.js moves it. */
 
-import { badge, box, curve, flag, group, hueOf, mark, round, tintOf, words } from "../marks.js";
+import { badge, box, classes, curve, flag, group, hueOf, mark, round, tintOf, words } from "../marks.js";
 import { MESSAGE_MEANINGS } from "../notation.js";
 import { pointOn } from "../ways.js";
 import { BADGE_WIDTH, CARGO_HEIGHT, PILL_HEIGHT, cargoWidth, restingMessages } from "./resting.js";
+
+const HEART = "M0 7L-6.500 0A4 4 0 1 1 0 -4A4 4 0 1 1 6.500 0z";
 
 export function messagesOf({ scene, layout, pick }) {
   const trails = new Map();
@@ -19,9 +21,10 @@ export function messagesOf({ scene, layout, pick }) {
     };
     const link = `trail ${from}>${to}${look === "client" ? tx : ""}`;
     if (!isQuiet && (!isOld || !trails.has(link))) trails.set(link, trailOf(link, message, attributes));
-    return pillOf(message, attributes, pick);
+    // Of a lost copy between clusters, the crossed trail says it all.
+    return lost && message.isDot && look === "twopc" ? null : pillOf(message, attributes, pick);
   });
-  return [...trails.values(), ...pills];
+  return [...trails.values(), ...pills.filter(Boolean)];
 }
 
 export function trailOf(key, { way, lost }, attributes) {
@@ -49,6 +52,7 @@ export function pillOf(message, attributes, pick) {
     place,
     { ...attributes, class: "pill", "data-tone": tone, "data-held": flag(isHeld), "data-message": type, ...picks },
     cargo.map((value, index) => cargoOf(value, index, font)),
+    isDot && type.startsWith("heartbeat") && mark("path", "heart", { class: "heart", d: HEART }),
     box("box", -width / 2, -height / 2, width, height, look === "twopc" ? 3 : height / 2),
     !isDot && lettersOf(message),
     !isDot && message.heading && noseOf(message),
@@ -58,7 +62,7 @@ export function pillOf(message, attributes, pick) {
 
 function titleOf({ look, label, from, to, type, isQuiet }) {
   if (look === "client") return label;
-  const routine = isQuiet ? "Routine, so only a dot: " : "";
+  const routine = isQuiet ? "Routine: " : "";
   return `${routine}${label}, n${from} to n${to}. ${MESSAGE_MEANINGS[type] ?? ""}`.trim();
 }
 
@@ -80,7 +84,7 @@ function cargoOf(value, index, font) {
   return group(
     index,
     { x: 0, y: -(index + 1) * (CARGO_HEIGHT + 5) - 1 },
-    { class: "cargo" },
+    { class: classes("cargo", { "is-chosen": value.isChosen }), "data-hue": value.hue },
     mark("path", "string", { d: `M0 0v${CARGO_HEIGHT}` }),
     box("box", -width / 2, -CARGO_HEIGHT / 2, width, CARGO_HEIGHT, 5),
     value.tx && badge("tx", { x: 14 - width / 2, y: 0 }, value.tx, 9.5),

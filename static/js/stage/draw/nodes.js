@@ -12,7 +12,7 @@ function gaugeOf({ votes, counts, role, timer, timerMs }, size) {
   if (votes && size > 1)
     return [`${votes.length} of ${size}`, counts ?? (role === "candidate" ? "promised" : "accepted")];
   if (timerMs === undefined || timer >= TIMER_RUNS) return [];
-  return timerMs > 0 ? [`${timerMs} ms`, "left"] : ["timed", "out"];
+  return timerMs > 0 ? [`${timerMs} ms`, "left"] : ["election", "timeout"];
 }
 
 function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
@@ -22,7 +22,7 @@ function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
   const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
   // A small node's colour says that it leads or stands, so its note can say what it counts.
   const [, word] = votes && r < ROOMY ? gaugeOf(node, cluster.nodes.length) : [];
-  return word ? text.replace(/^(leader|candidate)/, `${votes.length} ${word}`) : text;
+  return word ? text.replace(/^(timed out, )?(leader|candidate)/, `${votes.length} ${word}`) : text;
 }
 
 /** The words beside a node, and the box that they take; null if there are none. */
@@ -82,7 +82,7 @@ function nodeOf(node, size, { isOpen }, { layout, pick }) {
     { x, y },
     { ...attributes, ...pick("node", node.id, titleOf(node, gauge)) },
     mark("circle", "halo", { class: "focus", r: round(r * 1.2 + 6) }),
-    hasVotes ? votesOf(node.votes.length, size, r) : isOpen && timerOf(node.timer, r),
+    hasVotes ? votesOf(node.votes.length, size, r, gauge[1]) : isOpen && timerOf(node.timer, r),
     mark("circle", "body", { class: "body", r: round(r) }),
     r >= ROOMY && gauge.length > 0
       ? threeLinesOf(nameOf(node), gauge, r)
@@ -114,11 +114,11 @@ const timerOf = (left, r) =>
     }),
   );
 
-const votesOf = (cast, size, r) =>
+const votesOf = (cast, size, r, counts) =>
   mark(
     "g",
     "votes",
-    { class: "votes", "stroke-width": round(r * 0.17) },
+    { class: "votes", "data-counts": counts, "stroke-width": round(r * 0.17) },
     Array.from({ length: size }, (_, index) =>
       mark("circle", index, {
         r: round(r * 1.2),

@@ -92,7 +92,12 @@ function sized(message, scene, layout) {
   const hasBadge = Boolean(tx) && look !== "client";
   const width = widthOf(label, font) + 22 + (hasBadge ? BADGE_WIDTH - 3 : 0);
   const resting = { ...message, look, cargo, home, way, isLocal, isCrowded, label, font, width, hasBadge };
-  return { ...resting, lost: Boolean(message.lost), isDot: isDot(resting, scene, layout), heading: headingOf(look, way, layout) };
+  return {
+    ...resting,
+    lost: Boolean(message.lost),
+    isDot: isDot(resting, scene, layout),
+    heading: headingOf(look, way, layout),
+  };
 }
 
 /** 1 if a message between clusters goes to the right, and -1 if to the left. */
