@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from consensus.core.paxos.paxos import Phase
@@ -220,6 +221,9 @@ def _is_quiet(bank: Bank, trip: Trip, news: list[News], first_trip: int) -> bool
             message.value if isinstance(message, paxos.Accept) else bank.value_at(trip.source, message.slot)
         )
         return value is not None and scene.is_housekeeping(value)
+    homes = bank.topology.cluster_by_node
+    if type(message) in migration.TRACE_NAMES and homes[trip.source] is homes[trip.target]:
+        return True  # a follower forwards its copy to the leader
     if isinstance(message, migration.MoveReply):
         return message.step == migration.Step.RESERVED
     is_subject = trip.id >= first_trip and any(
@@ -278,15 +282,16 @@ def _arcs(bank: Bank) -> list[Mark]:
             link = network.link_of(home.first_leader, other.first_leader)
             fault = network.faults.get(link, "")
             if len(topology.clusters) == 2 or fault or link in in_use:
-                arcs.append({"from": _speaker(bank, home), "to": _speaker(bank, other), "fault": fault})
+                arcs.append(
+                    {"from": _speaker(bank, home, max), "to": _speaker(bank, other, min), "fault": fault}
+                )
     return arcs
 
 
-def _speaker(bank: Bank, cluster: Cluster) -> NodeId:
+def _speaker(bank: Bank, cluster: Cluster, nearest: Callable[[Iterable[NodeId]], NodeId]) -> NodeId:
+    """The leader, or else the node that is up and is drawn ``nearest`` to the other cluster."""
     leader = bank.leader_of(cluster)
-    return (
-        leader.ctx.me if leader is not None else next(iter(bank.replicas_of(cluster)), cluster.first_leader)
-    )
+    return leader.ctx.me if leader is not None else nearest(bank.replicas_of(cluster) or cluster.members)
 
 
 def _mark_damage(bank: Bank, marks: Mark, damage: Damage) -> None:

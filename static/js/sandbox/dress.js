@@ -1,9 +1,9 @@
 /** Writes the stage's notation on a scene of simulated replicas (consensus/simulation/scene.py). */
 
-import { ballotText, deedText, isBetweenClusters, isHousekeeping, writeMessage } from "../stage/notation.js";
+import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/notation.js";
 
 const CARGO_MAX = 2;
-const VOID_WORDS = { prepare: "not locked", transfer: "not paid" };
+const VOID_WORDS = { prepare: "lock fails", transfer: "no effect" };
 /** In a lone cluster, the ballots of each node have a colour. */
 const BALLOT_HUES = [1, 2, 3, 5, 7];
 
@@ -46,7 +46,8 @@ export function dress(scene, rooms = []) {
 }
 
 /** These say nothing that the message beside them does not. */
-const isIncidental = ({ isQuiet, type }) => isQuiet && (type === "newview" || isBetweenClusters(type));
+const isIncidental = ({ isQuiet, type }) =>
+  isQuiet && ["newview", "move.reserve", "move.reply", "map.news"].includes(type);
 
 function styleOf({ nodes }, { clusters }) {
   const isLone = clusters.length === 1 && nodes.length > 1;

@@ -296,7 +296,7 @@ function ringOf(length, { x, y, width, height }) {
 /** The columns end at `cluster.last`, unless `cluster.slot` would then be out of sight. */
 function logOf({ slots = [], last = slots.at(-1), slot }, { x, y, width }, row, font) {
   const names = font * 2.4;
-  const fitting = clamp(1, Math.floor((width - names) / (font * 7.2)), 6);
+  const fitting = clamp(1, Math.floor((width - names) / (font * 7.6)), 6);
   const end = Math.max(fitting, slots.indexOf(last) + 1);
   const start = slots.includes(slot)
     ? clamp(slots.indexOf(slot) + 1 - fitting, end - fitting, slots.indexOf(slot))

@@ -43,7 +43,7 @@ function entryOf(x, end) {
 function wayFromCard({ x, y, width, height }, end, { top, isPhone }) {
   const wanted = entryOf(x, end);
   const start = { x: Math.max(x + 24, Math.min(x + width - 24, wanted)), y: y + height };
-  if (isPhone || Math.abs(start.x - wanted) < 80) {
+  if ((isPhone && end.isTop) || Math.abs(start.x - wanted) < 80) {
     const bend = { x: start.x, y: end.isTop ? end.y : end.y - 2.5 * end.r };
     return [start, between(start, bend, 0.7), between(end, bend, 0.7), rim(end, bend)];
   }

@@ -63,7 +63,7 @@ function accountOf(account, place, pick) {
     words("name", 11, 20, name ?? `account ${id}`, "note", 13),
     words("amount", 11, 48, amount, "amount", sizeFor(amount, room - (locked ? 10 : 0), 23)),
     tag && tagOf(tag, amount),
-    locked && lockOf(holder, { x: CARD.width - 6, y: 12 }),
+    locked && lockOf(holder, { x: CARD.width - 6, y: 17 }),
   );
 }
 

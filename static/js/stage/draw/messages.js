@@ -52,7 +52,7 @@ export function pillOf(message, attributes, pick) {
     place,
     { ...attributes, class: "pill", "data-tone": tone, "data-held": flag(isHeld), "data-message": type, ...picks },
     cargo.map((value, index) => cargoOf(value, index, font)),
-    isDot && type.startsWith("heartbeat") && mark("path", "heart", { class: "heart", d: HEART }),
+    isDot && /^(heartbeat|commit)/.test(type) && mark("path", "heart", { class: "heart", d: HEART }),
     box("box", -width / 2, -height / 2, width, height, look === "twopc" ? 3 : height / 2),
     !isDot && lettersOf(message),
     !isDot && message.heading && noseOf(message),

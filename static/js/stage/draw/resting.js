@@ -33,7 +33,8 @@ export function restingMessages(scene, layout) {
     ...obstaclesOf(scene, layout),
     ...messages.filter(({ isDot }) => !isDot).map(({ way }) => ({ ...pointOn(way, 0.97), width: 18, height: 18 })),
   ];
-  const rankOf = ({ way, cargo }) => lengthOf(way) + (cargo.length > 0 ? 1e4 : 0);
+  const rankOf = ({ way, cargo, look, to }) =>
+    lengthOf(way) + (cargo.length > 0 || (look === "twopc" && layout.nodes.get(to).isTop) ? 1e4 : 0);
   const written = new Set();
   // Of several copies between clusters, the one that will arrive gets the words.
   for (const message of messages.toSorted(
@@ -78,7 +79,9 @@ const lengthOf = (way) => Math.hypot(way[3].x - way[0].x, way[3].y - way[0].y);
 /** Inside a cluster, a message that would hide its link keeps its ballot, and leaves the slot to the log's frame. */
 function localLabelOf({ label, short }, { panel, cluster }, way, font) {
   if (short && panel.width < (cluster.nodes.length > 3 ? 700 : 480)) return short;
-  return widthOf(label, font) + 50 > lengthOf(way) ? label.replace(/ slots? \S+(?= \()/, "") : label;
+  // Two slanting links share the width of a level one.
+  const room = Math.abs(way[3].x - way[0].x) * (Math.abs(way[3].y - way[0].y) > 20 ? 2 : 1);
+  return widthOf(label, font) + 50 > room ? label.replace(/ slots? \S+(?= \()/, "") : label;
 }
 
 function sized(message, scene, layout) {
@@ -140,7 +143,12 @@ function placeStack(stack, { taken, written, layout }) {
   const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
     JSON.stringify([home.cluster.id, label, cargo, tx, isLocal && lost]);
   const isCopy = stack.every((message) => written.has(wordsOf(message)) && !message.isHeld);
-  if (isCopy && (first.look === "twopc" || (first.isCrowded && covered > COVERED_MAX))) {
+  const isInTheWay = covered > COVERED_MAX;
+  // A request's card says the same as its messages.
+  const isSpare = isCopy
+    ? first.look === "twopc" || (first.isCrowded && isInTheWay)
+    : first.look === "client" && layout.isPhone && isInTheWay;
+  if (isSpare) {
     for (const message of stack) message.isDot = true;
     return;
   }
