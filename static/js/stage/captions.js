@@ -1,5 +1,6 @@
 /** The sentence of a beat. It takes a moment of beats.js; `head` is the event that the beat is about. */
 
+import { VERBS } from "../base/declared.js";
 import { count } from "../base/format.js";
 import { inWords } from "../base/words.js";
 import { ballotText, isBetweenClusters, writeValue } from "./notation.js";
@@ -239,7 +240,7 @@ function fault(moment) {
   const { head, story } = moment;
   const members = membersOf(moment, head.n);
   const alive = members.filter(({ up }) => up === "up").length;
-  const verb = { "node.down": "dies", "node.fail": "drops off the network", "node.pause": "freezes" }[head.k];
+  const verb = VERBS[head.k];
   if (2 * alive <= members.length)
     return `n${head.n} ${verb}. ${alive} of ${members.length} is no majority: cluster ${clusterOf(moment, head.n)} can decide nothing.`;
   if (story.led.has(head)) return `The leader, n${head.n}, ${verb}. Nobody tells the others.`;

@@ -3,10 +3,10 @@
  * which run.js needs to show events in causal order.
  */
 
+import { FAULTS, RETURNS } from "../base/declared.js";
 import { compareBallots } from "../feed/fold/ballots.js";
 
-export const FAULTS = { "node.down": "down", "node.fail": "failed", "node.pause": "paused" };
-export const RETURNS = new Set(["node.up", "node.recover"]);
+export { FAULTS, RETURNS };
 
 export const UNKNOWN = { value: "", b: [0, 0] };
 /** A status lists the values in this many slots above the watermark. */

@@ -132,6 +132,12 @@ function freeShare(way, wanted, size, taken) {
   return places.reduce((best, place) => (cost(place) < cost(best) ? place : best));
 }
 
+/** Whether a message can do without its words, since a copy of it, or its request's card, says the same. */
+function isSpare({ look, isCrowded }, isCopy, isInTheWay, { isPhone }) {
+  if (look === "client") return isPhone && isInTheWay;
+  return isCopy && (look === "twopc" || (isCrowded && isInTheWay));
+}
+
 function placeStack(stack, { taken, written, layout }) {
   const [first] = stack;
   const widths = stack.flatMap(({ width, cargo, font }) => [width, ...cargo.map((value) => cargoWidth(value, font))]);
@@ -143,12 +149,7 @@ function placeStack(stack, { taken, written, layout }) {
   const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
     JSON.stringify([home.cluster.id, label, cargo, tx, isLocal && lost]);
   const isCopy = stack.every((message) => written.has(wordsOf(message)) && !message.isHeld);
-  const isInTheWay = covered > COVERED_MAX;
-  // A request's card says the same as its messages.
-  const isSpare = isCopy
-    ? first.look === "twopc" || (first.isCrowded && isInTheWay)
-    : first.look === "client" && layout.isPhone && isInTheWay;
-  if (isSpare) {
+  if (isSpare(first, isCopy, covered > COVERED_MAX, layout)) {
     for (const message of stack) message.isDot = true;
     return;
   }
