@@ -117,7 +117,9 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     rows = [{**row, "title": title(row)} for row in map(api.summary, await records.newest(RUNS_LISTED_MAX))]
     rates = {row["id"]: row["throughput_tps"] for row in rows if row["throughput_tps"] is not None}
     ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal() and len(text) < 19]
-    found = await records.find_many(ids[:COMPARED_MAX] if "run" in request.GET else list(rates)[:2])
+    found = await records.find_many(
+        sorted(ids[:COMPARED_MAX], reverse=True) if "run" in request.GET else list(rates)[:2]
+    )
     # A dry run has no rate.
     compared = [
         {**row, "title": title(row)} for row in map(api.detail, found) if row["throughput_tps"] is not None

@@ -129,7 +129,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
         "recorded": bool(run_json["recording"]) and recordings.find(run_json["recording"]) is not None,
         "snippets": {
             "shell": shell_line(row),
-            **post_snippets(request, route, _body_to_repeat_run(kind, parameters)),
+            "curl": post_snippets(request, route, _body_to_repeat_run(kind, parameters))["curl"],
         },
         "cases": reports.cases(run_json["progress"], run_json["result"]) if kind == REPORT else [],
         "single": kind == SIMULATION and parameters["seed"] == parameters["last"],

@@ -26,7 +26,7 @@ class Family(NamedTuple):
 FAMILIES: Final = (
     Family("a node is down", "down", (PROCESS, NODE)),
     Family("messages are lost or late", "link", (LINK, NETWORK)),
-    Family("a disk, a clock or the site fails", "other", (DISK, CLOCK, SITE)),
+    Family("disks, clocks, the site and backups", "other", (DISK, CLOCK, SITE)),
 )
 
 
@@ -98,7 +98,8 @@ def _layout(bars: list[Bar], clusters: Sequence[Sequence[int]]) -> dict[str, Any
 
 
 def _look_of(bar: Bar) -> str:
-    return next(family.look for family in FAMILIES if BY_NAME[bar.kind].target_kind in family.hits)
+    target = SITE if bar.lane == "site" else BY_NAME[bar.kind].target_kind  # a backup takes no node down
+    return next(family.look for family in FAMILIES if target in family.hits)
 
 
 def _lane(bars: list[Bar], end_s: float) -> list[dict[str, Any]]:

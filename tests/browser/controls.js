@@ -89,7 +89,7 @@
     if (!element.closest("main, #timebar") || element.matches(".term")) return "frame";
     if (page === "error") return "a page that is not there";
     // A simulation's form is posted to /lab/, which shows /lab/verify/ again if it has errors.
-    return document.querySelector(".lab-grid") ? "/lab/verify/" : routeOf(location.pathname);
+    return document.querySelector("#simulate-title") ? "/lab/verify/" : routeOf(location.pathname);
   }
 
   function keyOf(element) {

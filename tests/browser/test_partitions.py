@@ -62,6 +62,9 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     expect(page.locator("#partition-state .tag")).to_have_text(re.compile("cancelled|done"), timeout=WAIT_MS)
     page.get_by_role("link", name="ladder.hgr").last.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("ladder.hgr in 3 parts")
+    page.goto("/partitions/")
+    page.get_by_role("link", name="ladder.hgr").last.click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("ladder.hgr in 3 parts")
 
     page.goto("/shards/")
     page.get_by_label("Account", exact=True).fill("7")

@@ -10,6 +10,7 @@ from typing import Any
 from django import template
 
 from consensus.benchmark.explain import number
+from consensus.protocol.faults import OUT_STATES
 from consensus.trace import words
 
 register = template.Library()
@@ -37,7 +38,7 @@ def have_majority(nodes: list[dict[str, Any]]) -> bool:
 
     ``nodes`` are rows from :func:`bankweb.orchestration.nodes.node_row`.
     """
-    unavailable = [node for node in nodes if node["state"] in ("failed", "paused", "killed", "down")]
+    unavailable = [node for node in nodes if node["state"] in OUT_STATES]
     return 2 * len(unavailable) < len(nodes)
 
 

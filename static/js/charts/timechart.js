@@ -24,7 +24,8 @@ export class TimeChart {
     this.spec = { x: SECONDS, ...spec };
     this.rows = [];
     this.cursorRow = null;
-    new ResizeObserver(() => this.draw()).observe(root);
+    addEventListener("resize", () => this.draw());
+    new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
     root.addEventListener("keydown", (event) => this.#onKey(event));
     root.addEventListener("blur", () => this.#moveCursor(null));
     this.draw();
@@ -56,8 +57,8 @@ export class TimeChart {
       legend: { markers: { dash: (_, index) => markerOf(lines[index - 1]?.[3]) } },
       scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, size: 2 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
-        { ...axis, size: 4.5 * em, values: (_, ticks) => ticks.map((tick) => count(tick)) },
+        { ...axis, size: 2 * em, space: 5 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
+        { ...axis, size: 4.5 * em, space: 3 * em, values: (_, ticks) => ticks.map((tick) => count(tick)) },
       ],
       series: [
         { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
@@ -117,9 +118,9 @@ export class TimeChart {
   }
 
   #size() {
-    const { clientWidth, clientHeight } = this.root;
-    const em = parseFloat(getComputedStyle(this.root).fontSize);
-    return { width: Math.max(160, clientWidth - em), height: clientHeight - LEGEND_EM * em };
+    const { fontSize, minHeight } = getComputedStyle(this.root);
+    const em = parseFloat(fontSize);
+    return { width: Math.max(160, this.root.clientWidth - em), height: parseFloat(minHeight) - LEGEND_EM * em };
   }
 }
 

@@ -25,7 +25,7 @@ function layout(text, xAxis, yAxis) {
   return {
     title: { text, font: { size }, x: 0.02 },
     showlegend: true,
-    legend: { x: 0.02, y: 1, bgcolor: "transparent" },
+    legend: { orientation: "h", y: -0.15 },
     paper_bgcolor: colour("--surface"),
     plot_bgcolor: colour("--surface"),
     margin: { t: 2.2 * size, r: 2 * size, b: 2 * size, l: size },
