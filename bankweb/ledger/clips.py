@@ -19,6 +19,7 @@ from django.conf import settings
 
 from bankweb.ledger import steps
 from bankweb.observatory import recordings
+from bankweb.store import StoreError
 from consensus.trace.events import TraceError
 from consensus.trace.reader import Recording
 
@@ -59,17 +60,17 @@ def _files() -> list[tuple[Path, int]]:
 
 async def keep(tx: str, recording_id: str) -> None:
     """Cut the clip of ``tx`` once the nodes have reported its steps."""
-    for _ in range(WAITS_MAX):
-        await asyncio.sleep(steps.QUIET_S)
-        found = await steps.steps().find(tx)
-        if found.settled and any(step["k"] == "tx.reply" for step in found.steps):
-            break
-    path = recordings.find(recording_id)
-    if found.steps and path is not None:
-        try:
+    try:
+        for _ in range(WAITS_MAX):
+            await asyncio.sleep(steps.QUIET_S)
+            found = await steps.steps().find(tx)
+            if found.settled and any(step["k"] == "tx.reply" for step in found.steps):
+                break
+        path = recordings.find(recording_id)
+        if found.steps and path is not None:
             await asyncio.to_thread(cut, tx, path, found.steps[0]["ts"], found.steps[-1]["ts"])
-        except (OSError, TraceError) as error:
-            _log.warning("the clip of %s is not kept: %s", tx, error)
+    except (OSError, StoreError, TraceError) as error:
+        _log.warning("the clip of %s is not kept: %s", tx, error)
 
 
 def cut(tx: str, recording_path: Path, first_us: int, last_us: int) -> None:

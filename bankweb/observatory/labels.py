@@ -81,10 +81,10 @@ def contents(path: Path) -> Contents:
     label = read(path)
     if label.contents is not None and label.stamp == stamp and label.clusters:
         return label.contents
-    summary = contents_of(recording)
     clusters = [cluster["nodes"] for cluster in recording.header["topology"]["clusters"]]
     faults = islice(recording.between(0, END_OF_TIME_US, FAULT_KINDS), NOTABLE_EVENTS_MAX)
     hit = sorted({event["n"] for event in faults if event["k"].startswith("node.")})
+    summary = contents_of(recording)
     try:
         _update_label(path, contents=summary, stamp=stamp, clusters=clusters, hit=hit)
     except OSError as error:

@@ -61,7 +61,7 @@ class Figures:
         self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
         """With aborts, which the bank has also answered. It is never shown: a run has one rate."""
         succeeded_rate = (self.committed + self.reads) / self.duration_s if self.duration_s else 0.0
-        self.throughput = float(result.get("throughput_tps", succeeded_rate))
+        self.throughput = float(result.get("throughput_tps") or succeeded_rate)
 
     @property
     def audit_passed(self) -> bool:

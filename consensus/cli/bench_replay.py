@@ -175,7 +175,7 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
 def remarks(trace: Trace, result: dict[str, Any], topology: Topology) -> list[str]:
     cluster = topology.initial_owner(trace.lowest)
     is_in_one_range = len(topology.clusters) > 1 and cluster == topology.initial_owner(trace.highest)
-    if not is_in_one_range or result["cross_shard_pct"]:
+    if cluster is None or not is_in_one_range or result["cross_shard_pct"]:
         return []
     remark = (
         f"All accounts of the file, {trace.lowest:,} to {trace.highest:,}, lie in one cluster: only cluster "

@@ -180,7 +180,7 @@ async def test_showing_a_simulation_with_many_failed_seeds_does_not_block(
         for seed in range(500)
     ]  # fmt: skip
     coverage = dict.fromkeys(("committed", "aborted", "cross", "migrated", "elections", "crashes"), 3)
-    runs = [{"coverage": {**coverage, "messages_lost": 1}, "seen": {"faults": {"crash": 3}}}] * 2_000
+    runs = [{"coverage": {**coverage, "faults": {"crash": 3}}, "seen": {"messages_lost": 1}}] * 2_000
 
     async def store_verdicts(verdict_count: int, result: dict[str, Any]) -> list[str]:
         """Store finished simulations with this ``result``, and return the paths that show them."""
@@ -195,8 +195,10 @@ async def test_showing_a_simulation_with_many_failed_seeds_does_not_block(
         return [f"/lab/{row_ids[0]}/", "/lab/", "/api/verdicts/", f"/api/verdicts/{row_ids[0]}/"]
 
     await site.sign_in()
-    await get_all(site, await store_verdicts(1, {"failures": failures[:1], "runs": runs[:2]}))
-    await get_all(site, await store_verdicts(4, {"failures": failures, "runs": runs}), loop_watch)
+    await get_all(site, await store_verdicts(1, {"seeds": 2, "failures": failures[:1], "runs": runs[:2]}))
+    await get_all(
+        site, await store_verdicts(4, {"seeds": 2_000, "failures": failures, "runs": runs}), loop_watch
+    )
 
 
 @pytest.mark.long

@@ -343,6 +343,8 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
     )  # each simulated start changes it
     monkeypatch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
     monkeypatch.setattr(control_socket, "ask", machines.answer_as_supervisor)
+    monkeypatch.setattr("bankweb.ledger.steps.QUIET_S", 0.01)
+    monkeypatch.setattr("bankweb.ledger.clips.WAITS_MAX", 1)
     monkeypatch.setattr(Processes, "_run", run_job)
     monkeypatch.setattr(runs, "bank_factory", open_bench)
     monkeypatch.setattr(runs, "live_bank_factory", open_bench)

@@ -165,7 +165,7 @@ async def test_form_shows_a_commit_only_if_money_moved(
         bank.balances[1] = bank.balances[2] = 10
         database.fail("locked", failing_use)
         answer = await site.form("/transactions/", headers, key=f"f{failing_use}", **form)
-        assert ("data-result-ballot" in answer.text) is (bank.balances[1] == 7), (
+        assert ('data-result="committed"' in answer.text) is (bank.balances[1] == 7), (
             "the page matches the balance"
         )
         database.heal()

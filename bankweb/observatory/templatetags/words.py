@@ -27,9 +27,9 @@ def explained(code: Any) -> str:
 
 
 @register.filter
-def rate(per_second: float) -> str:
-    """A benchmark's rate, rounded as in its sentences and reports."""
-    return number(per_second)
+def rate(per_second: object) -> str:
+    """A benchmark's rate, rounded as in its sentences and reports. A dry run has none."""
+    return number(per_second) if isinstance(per_second, int | float) else "\N{EN DASH}"
 
 
 @register.filter

@@ -201,5 +201,5 @@ def test_command_writes_an_html_page_next_to_the_recording(tmp_path: Path) -> No
         call_command("judge", str(PROGRAMS / "makes_money.py"), sets="4", save=tmp_path)
     assert exit_info.value.code == 1
     page = (tmp_path / "set-4.html").read_text(encoding="utf-8")
-    assert "<h1>" in page and "Set 4 of makes_money.py" in page
+    assert "<h1" in page and "Set 4 of makes_money.py" in page
     assert {path.name for path in tmp_path.iterdir()} == {"set-4.html", "set-4.ndjson.gz"}
