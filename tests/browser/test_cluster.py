@@ -104,7 +104,7 @@ def test_feed_follows_the_selected_filter_and_explanation_level(visit: Visit) ->
     expect(page.locator("[data-feed-empty]")).to_be_visible()
     back_to_live(page)
     feed_rows.get_by_role("link", name="from 321 to 322 aborted").first.click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("from account 321 to 322")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("321 pays 999,999 to 322")
 
 
 def test_chart_legends_hide_and_show_lines(visit: Visit) -> None:

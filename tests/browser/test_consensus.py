@@ -74,7 +74,7 @@ def test_a_transfer_plays_in_the_diagram_and_the_log_with_the_same_beats(visit: 
     open_view(page, "Nodes")
     step_to(page, "vote")
     page.locator("[data-account='3911']").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("Account 3911")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("account 3911")
 
 
 def test_the_address_of_a_slot_or_an_election_plays_its_messages(visit: Visit) -> None:
@@ -89,7 +89,7 @@ def test_the_address_of_a_slot_or_an_election_plays_its_messages(visit: Visit) -
     page.get_by_role("button", name=re.compile(rf"^Accept slot \d+, n{node} to .* on the way")).last.press(
         "Enter"
     )
-    expect(page.locator("[data-caption]")).to_contain_text("ms on the way")
+    expect(page.locator(".stage-tip")).to_contain_text("ms on the way")
     page.get_by_role("button", name="Cluster 3: open").click()
     expect(page.locator(".lane .node-name")).to_have_text(["n7", "n8", "n9"])
     page.goto(f"/consensus/2/?slot={slot}")

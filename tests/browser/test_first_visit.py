@@ -20,7 +20,7 @@ def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit)
     send_transfer(page, "2101", "5101")
     result = page.locator("[data-result=committed]")
     result.get_by_role("link", name="Details").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("1 from account 2101 to 5101")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("2101 pays 1 to 5101")
     expect(
         page.get_by_role("img", name=re.compile("lanes|waterfall|step", re.IGNORECASE)).first
     ).to_be_visible()

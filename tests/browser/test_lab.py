@@ -20,7 +20,7 @@ def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str
     form.get_by_label("What goes wrong").select_option("leader-crashes")
     form.get_by_text("Seeds and faults").click()
     form.get_by_label("Seed", exact=True).fill("7")
-    form.get_by_label("Steps under faults").fill("500")
+    form.get_by_label("Steps under faults").fill("5000")
     form.get_by_role("button", name="Simulate", exact=True).click()
     verdict = page.locator("#verdict-state")
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)

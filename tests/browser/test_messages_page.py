@@ -58,7 +58,7 @@ def test_diagram_shows_each_message_with_its_sender_and_receiver(
             re.compile("^gossip, n0 to n1: lost: cut")
         )
         page.locator(".pill").first.press("Enter")
-        expect(page.locator("[data-caption]")).to_contain_text('add, c1 to n0: 3.00 ms on the way. {"type"')
+        expect(page.locator(".stage-tip")).to_contain_text('add, c1 to n0: 3.00 ms on the way. {"type"')
         assert serious_violations(page, axe) == []
         assert script_errors == []
     finally:

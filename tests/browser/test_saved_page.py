@@ -25,7 +25,7 @@ def test_saved_page_supports_playing_stepping_and_the_why_dialog(
     page = visitor.open_live_page()
     send_transfer(page, "731", "732")
     choose(page, "Recordings")
-    page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
+    page.locator("[data-row^=live]").first.get_by_role("link").first.click()
     wait_for_replay(page)
     page.get_by_role("slider", name="Time", exact=True).press("End")
     open_about(page)

@@ -104,7 +104,7 @@ def test_narrow_screen_names_the_current_page_and_has_all_pages_in_the_menu(visi
     for link in navigation_links.all():
         expect(link).to_be_in_viewport(ratio=1)
     navigation_links.get_by_text("Transactions").click()
-    expect(page.locator("main h1")).to_have_text("Transactions")
+    expect(page.locator(".subnav [aria-current=page]")).to_have_text("Transactions")
     page.locator("#live[data-link=live]").wait_for()
     assert page.evaluate(TOP_BAR_FRACTION_JS) < 0.16
     # A laptop that is zoomed to 200 %.

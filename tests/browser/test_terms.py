@@ -12,7 +12,7 @@ Visit = Callable[..., Visitor]
 
 SCROLL_BY = """(pixels) => new Promise((resolve) => {
   addEventListener("scroll", resolve, { once: true, capture: true });
-  document.querySelector("main").scrollBy(0, pixels);
+  document.querySelector("[data-layer=figures]").scrollBy(0, -pixels);
 })"""
 """Scrolls the page, and returns after the page's own listeners have run."""
 
@@ -25,12 +25,14 @@ def distance_to_tooltip(page: Page, term_selector: str) -> float:
 
 
 def test_tooltip_stays_with_its_term_until_the_visitor_leaves_it(visit: Visit) -> None:
-    page = visit(width=390).open_live_page()
+    page = visit(width=390).open_live_page("/?view=figures")
     tooltip = page.get_by_role("tooltip")
     described = page.locator("[aria-describedby=term-tip]")
     first_term, second_term = (page.locator("#nodes .term[tabindex]:visible").nth(index) for index in (0, 1))
 
+    page.locator("[data-chart=latency] canvas").wait_for()
     first_term.focus()
+    first_term.evaluate("term => term.scrollIntoView({ block: 'center' })")
     distance = distance_to_tooltip(page, ".term:focus")
     page.evaluate(SCROLL_BY, 40)
     expect(tooltip).to_be_visible()

@@ -38,7 +38,7 @@ def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe
     page.get_by_label("Accounts drawn").select_option("zipf")
     page.get_by_label("Name").fill("from the page")
     page.get_by_role("button", name="Run", exact=True).click()
-    expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"Benchmark \d+"))
+    expect(page.get_by_role("heading", level=1)).to_have_text("from the page")
     expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
     expect(page.locator("#bench-state .finding")).to_be_visible()
@@ -56,12 +56,14 @@ def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe
     with page.expect_download() as report_download:
         page.get_by_role("link", name="Report (HTML)").click()
     assert "from the page" in Path(report_download.value.path()).read_text()
-    page.get_by_role("link", name="Curves").click()
+    page.get_by_role("link", name="Compare", exact=True).click()
     expect(page.locator("[data-plot=distribution] .main-svg").first).to_be_visible(timeout=RUN_TIMEOUT_MS)
     expect(page.locator("[data-plot=sweep]")).to_be_hidden()
     assert serious_violations(page, axe) == []
     page.goto("/benchmarks/")
-    expect(page.get_by_role("row", name="from the page")).to_contain_text("done")
+    expect(page.locator("#ticks li", has_text="from the page").locator("strong")).to_have_text(
+        re.compile(r"\d")
+    )
     assert serious_violations(page, axe) == []
     _check_selection_survives_polling(page)
     # The browser logs a 422 response as a console error, which would fail the test at teardown.
@@ -82,12 +84,12 @@ def _check_selection_survives_polling(page: Page) -> None:
     expect(page.locator("[data-course-rows] tr").first).to_be_attached(timeout=RUN_TIMEOUT_MS)
     running_benchmark_url = page.url
     page.goto("/benchmarks/")
-    checkbox = page.get_by_role("row", name="from the page").get_by_role("checkbox")
+    checkbox = page.locator("#ticks li", has_text="from the page").get_by_role("checkbox")
     checkbox.check()
     checkbox.focus()
     # Wait for two refreshes of the list.
     for _ in range(2):
-        with page.expect_response("**/benchmarks/"):
+        with page.expect_response(re.compile(r"/benchmarks/\?run=")):
             pass
     expect(checkbox).to_be_checked()
     expect(checkbox).to_be_focused()
@@ -95,4 +97,4 @@ def _check_selection_survives_polling(page: Page) -> None:
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.goto("/benchmarks/")
-    expect(page.locator("#runs[hx-get]")).to_have_count(0)
+    expect(page.locator("#ticks")).to_have_attribute("hx-trigger", "change")

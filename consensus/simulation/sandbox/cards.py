@@ -83,8 +83,11 @@ def _abort(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
     """What an abort of this happening means for the account."""
     for node, fields in moment.events("tx.apply"):
         is_news = node in cluster.members and fields["s"] > moment.before.applied[cluster.id]
+        # A node that restarts also applies the accounts' funding again, which is no request.
+        if not is_news or fields["outcome"] != "aborted":
+            continue
         request = moment.request(fields["tx"])
-        if not is_news or fields["outcome"] != "aborted" or account not in request.accounts:
+        if account not in request.accounts:
             continue
         is_payer = account == request.accounts[0]
         if is_payer and fields.get("why") == "insufficient_funds":

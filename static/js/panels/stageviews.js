@@ -27,7 +27,7 @@ export function startStageViews(bankStage, onView = () => {}) {
   const { store, player, root, stage } = bankStage;
   Object.assign(stage.picture.onPick, {
     beat: (index) => player.step(Number(index) - player.index),
-    arrow: (title) => player.say(title),
+    arrow: (_, element) => stage.picture.tip.show(element),
   });
   let [shown, lastPicture, interrupted, release] = ["", "nodes", "", null];
   const draw = async () => {

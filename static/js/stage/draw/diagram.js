@@ -217,7 +217,7 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
       .filter(Boolean)
       .join(": ");
     const pill = { ...arrow, cargo: [], font: FONT, ...restOf(arrow, taken, { lanes, left, right }) };
-    return [trailOf(`trail ${id}`, arrow, attributes), pillOf(pill, attributes, () => pick("arrow", title, title))];
+    return [trailOf(`trail ${id}`, arrow, attributes), pillOf(pill, attributes, () => pick("arrow", id, title))];
   });
   return [...marks.map(([trail]) => trail), ...marks.map(([, pill]) => pill)];
 }
