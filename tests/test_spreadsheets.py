@@ -37,7 +37,7 @@ UNCOMPRESSED_FILES = {
     "line ends of old Macs": TEXT.replace("\n", "\r").encode(),
 }
 COMPRESSED_FILES = {
-    "gzip": gzip.compress(TEXT.encode()),
+    "gzip": gzip.compress(TEXT.encode(), mtime=0),
     "bzip2": bz2.compress(TEXT.encode("utf-16")),
     "xz": lzma.compress(TEXT.encode()),
     "zip": make_zip("data/a.csv", "__MACOSX/data/._a.csv"),

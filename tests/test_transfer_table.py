@@ -44,7 +44,7 @@ def changed(rows, change):
         "from;to;amount\n5;60;1.400 €\n5;4100;9,00 €\n".encode("cp1252"),
         "from;to;amount\n5;60;CHF 1'400.00\n5;4100;9.0000\n",
         "from\tto\tamount\r\n5\t60\t1\u202f400\r\n5\t4100\t9.000000000000002\r\n".encode("utf-16"),
-        gzip.compress(b"sep=;\n5;60;1400\n5;4100;9\n"),
+        gzip.compress(b"sep=;\n5;60;1400\n5;4100;9\n", mtime=0),
         workbook([["Wages"], [], [None, *HEADER, "note"], *([None, *row] for row in ROWS)]),
         changed(ROWS, lambda sheet: setattr(sheet["XFD1"], "number_format", "0.00")),
         changed(ROWS, lambda sheet: setattr(sheet["A1048576"], "number_format", "0.00")),

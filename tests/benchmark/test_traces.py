@@ -100,7 +100,7 @@ PAYSIM_FILE_BY_VARIANT = {
     "utf-16": PAYSIM.encode("utf-16"),
     "utf-16 without a mark": PAYSIM.encode("utf-16-le"),
     "old code page": PAYSIM.replace("PAYMENT", "Zahlung für").encode("cp1252"),
-    "gzip": gzip.compress(PAYSIM.encode()),
+    "gzip": gzip.compress(PAYSIM.encode(), mtime=0),
     "carriage returns": PAYSIM.replace("\n", "\r").encode(),
     "title": b"Export of May,,,\n,,,\n" + PAYSIM.encode(),
     "separator line": b"sep=,\n" + PAYSIM.encode(),

@@ -31,7 +31,7 @@ ENCODERS: dict[str, Callable[[str], bytes]] = {
     "tabs and blanks": lambda text: text.replace(" ", "\t ").replace("\n", "  \n\n").encode(),
     "comments": lambda text: ("% 1 2 é\n" + text.replace("\n", "\n  % more, 99\n")).encode(),
     "no last line end": lambda text: text.rstrip().encode(),
-    "gzip": lambda text: gzip.compress(text.encode()),
+    "gzip": lambda text: gzip.compress(text.encode(), mtime=0),
 }
 
 

@@ -63,7 +63,7 @@ async def test_each_transfer_has_a_status_and_a_repeat_sends_nothing(site: Site,
     [
         b'\xef\xbb\xbfAmount;Note;To;From\r\n7,00;"a;\nb";2;1\r\n\r\n7;\xe9;40;1\r\n;;;\r\n1;;4;3',
         "sep=\t\nsender\treceiver\tamount\n1\t2\t7\n1\t40\t7\n3\t4\t1\n".encode("utf-16"),
-        gzip.compress(b"1, 2, 7\n1, 40, 7\n3, 4, 1\n"),
+        gzip.compress(b"1, 2, 7\n1, 40, 7\n3, 4, 1\n", mtime=0),
     ],
     ids=["spreadsheet", "unicode text", "packed"],
 )
