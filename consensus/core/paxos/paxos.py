@@ -280,6 +280,8 @@ class Paxos:
         ctx, acceptor = self.ctx, self.acceptor
         if self.leader is not None or acceptor.learner:
             return
+        if sender == acceptor.leader and message.ballot > acceptor.promised:
+            self.timer.on_leader_resigned()
         is_granted = (
             message.ballot > acceptor.promised
             and ctx.now_us - self.timer.leader_seen_us >= ctx.election_min_us

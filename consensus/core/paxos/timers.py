@@ -70,6 +70,10 @@ class ElectionTimer:
         timeout_us = self.timeout_us + self.patience.extra_us(ctx.now_us)
         self.deadline_us = max(arrived_us + timeout_us, self.held_until_us)
 
+    def on_leader_resigned(self) -> None:
+        """The leader campaigns, so it is not merely slow. Do not wait for it any longer than usual."""
+        self.deadline_us = max(min(self.deadline_us, self._ctx.now_us + self.timeout_us), self.held_until_us)
+
     def on_step_down(self) -> None:
         self._last_leader, self._silent_since_us = 0, self._ctx.now_us
         self.restart()
