@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
+from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled, compiled_in_place
 
 Bitmap = NDArray[np.uint64]
 
@@ -75,7 +75,7 @@ def bucket_of(gain: int) -> int:
     return _ZERO_BUCKET + offset_from_zero if gain >= 0 else _ZERO_BUCKET - offset_from_zero
 
 
-@compiled
+@compiled_in_place
 def remove(buckets: Buckets, vertex: int, target: int) -> None:
     """Remove the move of ``vertex`` to ``target``, if it is in a bucket."""
     bucket = buckets.where[vertex, target]
@@ -93,7 +93,7 @@ def remove(buckets: Buckets, vertex: int, target: int) -> None:
     buckets.where[vertex, target] = -1
 
 
-@compiled
+@compiled_in_place
 def put(buckets: Buckets, vertex: int, target: int, gain: int) -> None:
     """Add the move of ``vertex`` to ``target`` with ``gain``. If the move is present, update its bucket."""
     bucket = bucket_of(gain)
@@ -123,7 +123,7 @@ def _highest_bit(word: int) -> int:
     return bit
 
 
-@compiled
+@compiled_in_place
 def highest_bucket(buckets: Buckets, target: int) -> int:
     """The highest non-empty bucket of block ``target``, or -1 if there is none."""
     word_index = int(buckets.top[target])
@@ -135,7 +135,7 @@ def highest_bucket(buckets: Buckets, target: int) -> int:
     return word_index * _WORD_BITS + _highest_bit(buckets.used[target, word_index])
 
 
-@compiled
+@compiled_in_place
 def highest_bucket_below(buckets: Buckets, target: int, place: int) -> int:
     """The highest non-empty bucket of block ``target`` with an index below ``place``, or -1."""
     word_index = place // _WORD_BITS

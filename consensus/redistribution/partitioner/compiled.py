@@ -41,11 +41,23 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
     to ``[:]``. Those two constructs make Numba also compile code that formats error messages. That adds ten
     seconds to a compilation of about a minute.
     """
+    return _compile(function)
+
+
+def compiled_in_place(function: Callable[P, R]) -> Callable[P, R]:
+    """Like :func:`compiled`, for a function of an inner loop that neither makes nor returns an array.
+
+    Otherwise each call would count references, atomically, to every array in its arguments.
+    """
+    return _compile(function, _nrt=False)
+
+
+def _compile(function: Callable[P, R], **options: Any) -> Callable[P, R]:
     if INTERPRETED:
         return function
     import numba
 
-    jit: Any = numba.njit(cache=_CACHE_FOLDER is not None, nogil=True)
+    jit: Any = numba.njit(cache=_CACHE_FOLDER is not None, nogil=True, **options)
     return cast(Callable[P, R], jit(function))
 
 

@@ -27,7 +27,15 @@ from consensus.redistribution.partitioner.buckets import (
     put,
     remove,
 )
-from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, compiled, random_below, shuffled
+from consensus.redistribution.partitioner.compiled import (
+    Ids,
+    Ints,
+    Seeds,
+    compiled,
+    compiled_in_place,
+    random_below,
+    shuffled,
+)
 from consensus.redistribution.partitioner.gains import (
     GraphArrays,
     State,
@@ -53,7 +61,7 @@ class Pass(NamedTuple):
     gain: int
 
 
-@compiled
+@compiled_in_place
 def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int, k: int) -> None:
     """Update the candidate moves of ``vertex`` in the buckets.
 
@@ -72,7 +80,7 @@ def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int,
             remove(buckets, vertex, target)
 
 
-@compiled
+@compiled_in_place
 def _first_that_fits(graph: GraphArrays, state: State, term: Terms, buckets: Buckets, target: int) -> int:
     """Of the vertices that fit into ``target``, the one with the highest gain, or -1 if none is found."""
     tried_count = 0
@@ -90,7 +98,7 @@ def _first_that_fits(graph: GraphArrays, state: State, term: Terms, buckets: Buc
     return -1
 
 
-@compiled
+@compiled_in_place
 def _choose_move(
     graph: GraphArrays, state: State, term: Terms, buckets: Buckets, is_full: Ids, k: int
 ) -> tuple[int, int]:

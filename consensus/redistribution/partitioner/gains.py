@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, compiled
+from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, compiled, compiled_in_place
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, LOAD, Hypergraph
 
 UNLIMITED_BUDGET: Final = 2**62
@@ -139,7 +139,7 @@ def compute_state(graph: GraphArrays, term: Terms, part: Ids, k: int) -> State:
     return State(part, pins_in, sums, block_weight, accounts_away)
 
 
-@compiled
+@compiled_in_place
 def gain_of(state: State, term: Terms, vertex: int, target: int) -> int:
     """The cost saved by moving ``vertex`` to block ``target``. It is negative if the cost rises."""
     gain = state.sums[vertex, target] + state.sums[vertex, -1]
@@ -148,7 +148,7 @@ def gain_of(state: State, term: Terms, vertex: int, target: int) -> int:
     return int(gain)
 
 
-@compiled
+@compiled_in_place
 def fits(graph: GraphArrays, state: State, term: Terms, vertex: int, target: int) -> bool:
     """Whether ``target`` has room for ``vertex`` and the budget allows the move."""
     for column in range(2):  # accounts, then load
@@ -161,7 +161,7 @@ def fits(graph: GraphArrays, state: State, term: Terms, vertex: int, target: int
     return True
 
 
-@compiled
+@compiled_in_place
 def overload(state: State, term: Terms) -> float:
     """The sum of all excesses over a limit, each as a fraction of that limit. 0 if no block exceeds one."""
     overload_sum = 0.0
@@ -173,7 +173,7 @@ def overload(state: State, term: Terms) -> float:
     return overload_sum
 
 
-@compiled
+@compiled_in_place
 def move(
     graph: GraphArrays,
     state: State,

@@ -295,7 +295,7 @@ def plan(
     move_rows = _ordered_moves(graph, current, target_placement, options)
     figures_after = trial.prediction(_measure_placement(seen, graph, target_placement, options.k))
     table = _benefit_table(seen, graph, current, move_rows, options.k)
-    planned_moves = [_move_from_row(row) for row in move_rows.tolist()]
+    planned_moves = _moves_of(move_rows)
     return Plan(
         digest(planned_moves), "planned", "", planned_moves, figures_before, figures_after, table, method
     )
@@ -405,9 +405,9 @@ def _scale_net_weights(graph: Hypergraph, factor: int) -> Hypergraph:
     return replace(graph, net_weight=graph.net_weight * factor)
 
 
-def _move_from_row(row: list[int]) -> Move:
-    account, source, target, saved, here, there, load = row
-    return Move(account, source, target, saved // SCALE, here // SCALE, there // SCALE, load)
+def _moves_of(rows: Ints) -> list[Move]:
+    in_transactions = rows // np.array(Move(1, 1, 1, saved=SCALE, here=SCALE, there=SCALE, load=1))
+    return list(map(Move, *in_transactions.T.tolist()))
 
 
 def digest(moves: list[Move]) -> str:
