@@ -79,8 +79,9 @@ class Before(NamedTuple):
 class Moment:
     """One happening. It begins when this is made, and has the bank's notes from then on."""
 
-    def __init__(self, bank: Bank) -> None:
+    def __init__(self, bank: Bank, move: str = "") -> None:
         self.bank = bank
+        self.move = move
         self._notes: list[Note] = []
         bank.notes = self._notes
         roles = {node: role_of(each.replica) for node, each in bank.nodes.items() if each.replica}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from typing import Final
 
 from consensus.core.paxos.paxos import Phase
@@ -126,7 +125,7 @@ def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
         left_us = 0 if has_run_out else max(0, timer.deadline_us - bank.local_us(node))
         mark |= {"timer": round(min(1.0, left_us / timer.timeout_us), 2), "timerMs": -(-left_us // 1_000)}
     elif any(fields["name"] == "election" for _, fields in moment.events("timer.fire", node)):
-        mark["hasTimedOut"] = True
+        mark["isForced" if moment.move == f"stand {node}" else "hasTimedOut"] = True
     if replica.leader is not None:
         mark["canAnnounce"] = bool(replica.leader.commit_due_us)
     return mark | _deciding_votes(moment, node)
@@ -282,16 +281,14 @@ def _arcs(bank: Bank) -> list[Mark]:
             link = network.link_of(home.first_leader, other.first_leader)
             fault = network.faults.get(link, "")
             if len(topology.clusters) == 2 or fault or link in in_use:
-                arcs.append(
-                    {"from": _speaker(bank, home, max), "to": _speaker(bank, other, min), "fault": fault}
-                )
+                arcs.append({"from": _speaker(bank, home), "to": _speaker(bank, other), "fault": fault})
     return arcs
 
 
-def _speaker(bank: Bank, cluster: Cluster, nearest: Callable[[Iterable[NodeId]], NodeId]) -> NodeId:
-    """The leader, or else the node that is up and is drawn ``nearest`` to the other cluster."""
+def _speaker(bank: Bank, cluster: Cluster) -> NodeId:
+    """The leader, or else the first one: a link that jumped to a follower would suggest that it leads."""
     leader = bank.leader_of(cluster)
-    return leader.ctx.me if leader is not None else nearest(bank.replicas_of(cluster) or cluster.members)
+    return leader.ctx.me if leader is not None else cluster.first_leader
 
 
 def _mark_damage(bank: Bank, marks: Mark, damage: Damage) -> None:

@@ -148,7 +148,6 @@ class Run:
         self._first_trip = 0
         self._steps: list[str] = []
         """Those that were reached since the last move."""
-        self._move = ""
         self._end = "at rest"
 
     def beats(self) -> Iterator[Beat]:
@@ -213,8 +212,7 @@ class Run:
         return self._beat(caption, [])
 
     def _begin_happening(self, move: str = "") -> None:
-        self._move = move
-        self._moment = Moment(self.bank)
+        self._moment = Moment(self.bank, move)
 
     def _fresh_news(self) -> list[News]:
         fresh = []
@@ -240,7 +238,7 @@ class Run:
         self._first_trip = bank.network.next_id
         steps = [f"{moment.cluster(each.node)} {step}" for each in news for step in each.steps]
         self._steps += steps
-        return Beat(caption, (bank.now_us - bank.start_us) / 1_000, marks, self._move, steps, self._end)
+        return Beat(caption, (bank.now_us - bank.start_us) / 1_000, marks, moment.move, steps, self._end)
 
 
 def _caption(sentences: list[str]) -> str:

@@ -73,7 +73,7 @@
   title: Two candidates duel
   about: Safe, but stuck.
   bank: 1x3
-  moves: [cut 2-3, stand 2, "1", stand 3, "4", deliver 1-2 Nack, stand 2, deliver 2-1 Prepare 2, until 1 elected]
+  moves: [cut 2-3, stand 2, "1", stand 3, "4", deliver 1-2 Nack, stand 2, deliver 2-1 Prepare 2, "1", mend 2-3]
   card: 5
   captions:
     0: n2 and n3 are about to want the lead at the same time. Each needs n1 for a majority.
@@ -83,7 +83,8 @@
     10: But n2 tries again, with a still higher ballot.
     11: Again a Prepare gets to n1 before the other’s Accept.
     12: n1 refuses n3’s Accept. Nothing wrong is ever chosen, but this could go on for ever.
-    13: It ends when one of them waits long enough. That is why timeouts are random.
+    13: The link is back, and this time nobody forces n3’s timer.
+    14: It ends when one of them waits long enough. That is why timeouts are random.
   questions:
     11: {ask: "Is n3’s value chosen?", choices: ["Yes, it has won", "No"], answer: 1}
 

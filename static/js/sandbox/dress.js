@@ -3,7 +3,6 @@
 import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/notation.js";
 
 const CARGO_MAX = 2;
-const VOID_WORDS = { prepare: "lock fails", transfer: "no effect" };
 /** In a lone cluster, the ballots of each node have a colour. */
 const BALLOT_HUES = [1, 2, 3, 5, 7];
 
@@ -56,13 +55,13 @@ function styleOf({ nodes }, { clusters }) {
   return { hueOf, hasRivalBallots, showsBallots: isLone || hasRivalBallots };
 }
 
-function noteOf({ state, role, ballot, isCutOff, isStalled, hasTimedOut }, showsBallots) {
+function noteOf({ state, role, ballot, isCutOff, isStalled, hasTimedOut, isForced }, showsBallots) {
   if (state !== "up") return state;
   const trouble = [isCutOff && "cut off", isStalled && "disk stalled"].filter(Boolean);
   if (role === "learner") return [...trouble, "no vote yet"].join(", ");
   const rank = role === "follower" ? showsBallots && trouble.length === 0 && "promised" : role;
   return [
-    hasTimedOut && role === "candidate" && "timed out",
+    role === "candidate" && ((isForced && "forced") || (hasTimedOut && "timed out")),
     rank && (showsBallots ? `${rank} ${ballotText(ballot)}` : rank),
     ...trouble,
   ]
@@ -112,7 +111,7 @@ const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${d
 /** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
 function lettering(deeds) {
   const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
-  if (deeds.length === 1) return { txs, label: deeds[0].isVoid ? VOID_WORDS[deeds[0].word] : deedText(deeds[0]) };
+  if (deeds.length === 1) return { txs, label: `${deedText(deeds[0])}${deeds[0].isVoid ? " fails" : ""}` };
   const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
   const others = deeds.filter((deed) => wordOf(deed) === "…").map(deedWords);
   return {

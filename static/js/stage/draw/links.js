@@ -34,10 +34,11 @@ function linkOf(a, b, { scene, layout, pick }) {
     .map(({ name, text }) => [name, text].filter(Boolean).join(" "))
     .join("; ");
   const note = linkNoteOf(a, b, scene, layout);
-  const isUsed = [a, b].every(({ state }) => state === "up") && [a, b].some(({ role }) => role !== "follower");
+  const isDead = [a, b].some(({ state }) => state !== "up");
+  const isIdle = !isDead && [a, b].every(({ role }) => role === "follower");
   const middle = pointOn(way, 0.5);
   const attributes = {
-    class: classes("link", { "is-idle": !isUsed, "is-slow": fault === "slow" }),
+    class: classes("link", { "is-dead": isDead, "is-idle": isIdle, "is-slow": fault === "slow" }),
     "data-link": `${a.id}-${b.id}`,
     "data-cut": flag(fault),
   };

@@ -22,7 +22,7 @@ function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
   const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
   // A small node's colour says that it leads or stands, so its note can say what it counts.
   const [, word] = votes && r < ROOMY ? gaugeOf(node, cluster.nodes.length) : [];
-  return word ? text.replace(/^(timed out, )?(leader|candidate)/, `${votes.length} ${word}`) : text;
+  return word ? text.replace(/^(timed out, |forced, )?(leader|candidate)/, `${votes.length} ${word}`) : text;
 }
 
 /** The words beside a node, and the box that they take; null if there are none. */
