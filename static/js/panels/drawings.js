@@ -3,6 +3,7 @@
 import { diagramOf } from "../stage/draw/diagram.js";
 import { longLogOf } from "../stage/draw/longlog.js";
 import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
+import { mark } from "../stage/marks.js";
 import { clustersOf } from "../stage/scene.js";
 import { worldOf } from "../stage/world.js";
 
@@ -20,6 +21,19 @@ function recordedSlots(_, nodes) {
   return [...slots, Math.max(0, ...slots, ...nodes.map(({ chosen }) => chosen)) + 1];
 }
 
+/** An idle bank chooses nothing but audits. Each run of them that all nodes hold becomes one column. */
+function withAuditsFolded(cluster) {
+  const isAudit = (slot) =>
+    cluster.nodes.every(({ cells }) => cells[slot]?.value === "audit" && cells[slot].state === "chosen");
+  const slots = cluster.slots.filter((slot) => !isAudit(slot) || !isAudit(slot + 1));
+  const firstOf = {};
+  for (const slot of slots.filter((last) => isAudit(last) && isAudit(last - 1))) {
+    firstOf[slot] = cluster.slots.findLast((first) => first < slot && !isAudit(first - 1));
+    for (const { cells } of cluster.nodes) cells[slot].label = `${slot - firstOf[slot] + 1} audits`;
+  }
+  return { ...cluster, slots, firstOf };
+}
+
 export function drawingsOf({ store, player }) {
   const topOf = (scene, width) => ((player.isOpen ? width >= PHONE_WIDTH : scene.hasBand) ? BAND : 0);
   const messages = (scene, width, height, { opened, picks }) => {
@@ -33,10 +47,13 @@ export function drawingsOf({ store, player }) {
       hasClient: player.beats.some((beat) => beat.scene.requests?.length > 0),
       opens: !player.isOpen,
     };
-    return diagramOf(exchange, room, pickerOf(picks));
+    const marks = diagramOf(exchange, room, pickerOf(picks));
+    return player.isOpen ? marks : [mark("g", "recent", { class: "recent-messages" }, marks)];
   };
   const log = (scene, width, height, { opened, picks }) => {
-    const clusters = player.isOpen ? scene.clusters : clustersOf(store.view, worldOf(store.view), recordedSlots);
+    const clusters = player.isOpen
+      ? scene.clusters
+      : clustersOf(store.view, worldOf(store.view), recordedSlots).map(withAuditsFolded);
     return longLogOf({ ...scene, clusters }, { top: topOf(scene, width), width, height, opened }, pickerOf(picks));
   };
   return { messages, log };

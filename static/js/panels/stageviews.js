@@ -14,7 +14,7 @@ const DETAILED = new Set(["messages", "log", "events"]);
 /** What is said while the bank has nothing to report. */
 const CAPTIONS = {
   messages: "The last messages within one cluster. Send a transfer to follow its own, across clusters.",
-  log: "Each row is one node's copy of its cluster's log. A click on a slot plays how it was chosen.",
+  log: "Each row is one node's log. Audits add up the money. Send a transfer, or click a slot to play it.",
   events: "What has happened, newest first. Play shows it in slow motion.",
   figures: "How fast the bank is, and how far each node has come.",
 };

@@ -18,6 +18,7 @@ const MARGIN_SHARE = 0.1;
 const MARK_POSITIONS = 120;
 /** How often the marks are redrawn while the bar's range advances. */
 const MARKS_EVERY_MS = 1_000;
+const NEW_MARKS_EVERY_MS = 400;
 /** Marks are not redrawn for this long after the pointer has moved over them, so that they can be clicked. */
 const FREEZE_MARKS_MS = 2_000;
 
@@ -101,7 +102,8 @@ export class TimeBar {
     const now = performance.now();
     if (now - this.pointerMovedAt < FREEZE_MARKS_MS) return;
     const isRedrawDue = rangeChanged && now - this.marksDrawnAt >= MARKS_EVERY_MS;
-    if (this.marks.version !== this.drawnVersion || isRedrawDue) {
+    const mayAddMarks = store.held || now - this.marksDrawnAt >= NEW_MARKS_EVERY_MS;
+    if ((this.marks.version !== this.drawnVersion && mayAddMarks) || isRedrawDue) {
       this.marksDrawnAt = now;
       this.drawnVersion = this.marks.version;
       this.#drawMarks();

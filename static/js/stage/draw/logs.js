@@ -32,8 +32,17 @@ export function logOf(cluster, log, pick) {
   );
 }
 
+/** A column may stand for a run of slots, which ends with `slot`. */
+const firstSlotOf = ({ firstOf }, slot) => firstOf?.[slot] ?? slot;
+
+function headingOf(first, slot, index) {
+  if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
+  return index === 0 && slot < 1e5 ? `slot ${slot}` : slot;
+}
+
 function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
   const slot = slots[index];
+  const first = firstSlotOf(cluster, slot);
   const gap = row > 40 ? 8 : 4;
   const title = holdingsOf(cluster, slot);
   const isCurrent = slot === cluster.slot;
@@ -49,15 +58,8 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
     { x: x + index * column, y },
     { class: classes("slot", { "is-other": isOther }), "data-slot": slot, ...picks },
     box("frame", -1, -font - 12, column + 2, cluster.nodes.length * row + font + 13 + gap / 2, 8, frame),
-    words(
-      "number",
-      column / 2,
-      -7,
-      index === 0 && slot < 1e5 ? `slot ${slot}` : slot,
-      `centred ${isCurrent ? "strong" : "note"}`,
-      font,
-    ),
-    slot > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
+    words("number", column / 2, -7, headingOf(first, slot, index), `centred ${isCurrent ? "strong" : "note"}`, font),
+    first > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
     cluster.nodes.map((node, line) => cellOf(node, node.cells?.[slot], { x: gap / 2, y: line * row + gap / 2 }, size)),
   );
 }
