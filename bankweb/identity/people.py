@@ -18,6 +18,7 @@ from django.views.decorators.http import require_http_methods, require_POST
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
+from bankweb.identity.action_words import deed_of
 from bankweb.identity.models import Action
 from bankweb.identity.roles import Role, role_of
 from bankweb.identity.sign_in import people
@@ -64,8 +65,9 @@ async def people_page(request: HttpRequest) -> HttpResponse:
     context = {
         "form": form,
         "roles": _ROLE_CHOICES,
+        "plain_results": ("ok", "planned"),
         "people": await sync_to_async(_rows)(),
-        "actions": [action async for action in Action.objects.all()[:ACTIONS_SHOWN]],
+        "actions": [(action, deed_of(action)) async for action in Action.objects.all()[:ACTIONS_SHOWN]],
     }
     return render(request, "people.html", context, status=422 if form.is_bound else 200)
 

@@ -57,6 +57,7 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     waiting_step = None if is_over or _is_waiting_step_clicked(row) else row.progress.get("waits")
     guessed_answers = [answer for answer in answers if answer["guess"]]
     correct_count = sum(answer["right"] for answer in guessed_answers)
+    rounds = _rounds(row, steps)
     context = {
         "id": row.pk,
         "title": row.name,
@@ -66,7 +67,8 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "by_step": is_step_by_step(row),
         **_source(row),
         "on_show": runs_on_live_bank(row),
-        "rounds": _rounds(row, steps),
+        "rounds": rounds,
+        "round_count": len(rounds) + 1 + len(waiting_step.get("later", ())) if waiting_step else None,
         "of": row.progress.get("of"),
         "waits": waiting_step,
         "now": _current_activity(row),

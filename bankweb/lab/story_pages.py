@@ -21,11 +21,11 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
-from consensus.scenarios.checking import misfit
+from consensus.scenarios.checking import NODES_PER_CLUSTER, misfit
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.recording import lines_so_far
 from consensus.scenarios.scenario import LESSON, scenarios
-from consensus.scenarios.steps import without_placeholders
+from consensus.scenarios.steps import Scenario, without_placeholders
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -50,11 +50,24 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         "name": name,
         "scenario": definition,
         "steps": [without_placeholders(step.caption) for step in definition.steps],
+        "hit": _first_victims(definition),
         "questions": sum(step.ask is not None for step in definition.steps),
         "misfit": misfit(definition, topology()),
         "own": name not in scenarios(),
     }
     return render(request, "scenario.html", context)
+
+
+def _first_victims(definition: Scenario) -> list[int]:
+    """The nodes that the first fault of a node hits. On a fresh bank, each cluster's first node leads."""
+    node_spec = next((step.fault.node for step in definition.steps if step.fault and step.fault.node), "")
+    role, _, cluster = node_spec.partition(" of ")
+    if not cluster:
+        return [int(role[1:])] if role.startswith("n") else []
+    leader, *followers = range(
+        (int(cluster) - 1) * NODES_PER_CLUSTER + 1, int(cluster) * NODES_PER_CLUSTER + 1
+    )
+    return {"leader": [leader], "follower": followers[:1], "followers": followers}[role]
 
 
 @require_safe

@@ -28,7 +28,7 @@ from consensus.scenarios.actions import (
 from consensus.scenarios.checking import accounts_of
 from consensus.scenarios.observer import ScenarioObserver
 from consensus.scenarios.questions import Answer, PreparedQuestion, Questions
-from consensus.scenarios.steps import Scenario, Step, Trade
+from consensus.scenarios.steps import Scenario, Step, Trade, without_placeholders
 from consensus.scenarios.target_bank import TargetBank
 from consensus.supervisor.audit import audit
 from consensus.supervisor.consistent_cut import CutError
@@ -124,12 +124,14 @@ class WaitingStep(msgspec.Struct, frozen=True):
         step: the index of the step.
         of: the total number of steps.
         asked: the step's question, if it has one.
+        later: the captions of the steps that will wait after it.
     """
 
     step: int
     of: int
     caption: str
     asked: PreparedQuestion | None
+    later: tuple[str, ...] = ()
 
 
 class Guide(Protocol):
@@ -221,7 +223,13 @@ class _Run:
             self._finish_step(first_step, time.monotonic(), str(error), ok=False)
             return False
         if guide is not None:
-            await guide.wait(WaitingStep(step_indexes[0], len(self._scenario.steps), caption, shown_question))
+            steps = self._scenario.steps
+            later = (
+                without_placeholders(step.caption)
+                for step in steps[step_indexes[-1] + 1 :]
+                if not step.at_once
+            )
+            await guide.wait(WaitingStep(step_indexes[0], len(steps), caption, shown_question, tuple(later)))
         since_us = SYSTEM.wall_us()
         for index in step_indexes:
             if not await self._run_step(self._scenario.steps[index]):

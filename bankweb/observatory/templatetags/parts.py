@@ -81,14 +81,13 @@ def miniature(
 
 def _ring(members: Sequence[int], hit: Collection[int]) -> list[dict[str, Any]]:
     radius = RING_RADIUS if len(members) > 1 else 0
-    leader = next((node for node in members if node not in hit), None)
     return [
         {
             "id": node,
             "x": round(-radius * math.sin(2 * math.pi * index / len(members))),
             "y": round(-radius * math.cos(2 * math.pi * index / len(members))) + 8 * (len(members) == 3),
             "r": min(16, 80 // len(members)),
-            "state": "down" if node in hit else "leader" if node == leader else "up",
+            "state": "down" if node in hit else "leader" if index == 0 else "up",
         }
         for index, node in enumerate(members)
     ]

@@ -1,0 +1,43 @@
+"""Says in words what an entry of the action log did."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+from bankweb.identity.models import Action
+from consensus.protocol.faults import NODE_ACTIONS
+
+_DEEDS: Final = {
+    "sign-in": "signed in",
+    "sign-out": "signed out",
+    "person": "added {name} as {role}",
+    "person-change": "changed the access of {name}",
+    "token": "made the token “{name}”",
+    "token-revoke": "revoked the token “{name}”",
+    "batch": "sent a batch of {transactions} transactions",
+    "bulk": "sent a bulk of {transfers} transfers",
+    "ambient": "switched the site's own traffic",
+    "link": "changed links between nodes",
+    "heal": "healed everything",
+    "reset": "reset the bank",
+    "recording": "kept a recording",
+    "benchmark": "started a benchmark",
+    "partition": "partitioned a graph",
+    "lab": "started a {kind} run",
+    "scenario": "started the scenario “{scenario}”",
+    "testset": "opened the test sets “{name}”",
+    "testset-next": "ran a test set",
+    "testset-all": "ran all test sets",
+    "redistribution-plan": "planned to move {moves} accounts",
+    "redistribution-apply": "began to move {moves} accounts",
+    "redistribution-rollback": "began to take {moves} moves back",
+}
+
+
+def deed_of(action: Action) -> str:
+    """What follows the actor's name. A rarer command stands as it is logged; the admin has its arguments."""
+    if action.command in NODE_ACTIONS:
+        return f"used “{action.command}” on n{action.arguments.get('node', '?')}"
+    deed = _DEEDS.get(action.command, f"used “{action.command}”")
+    return deed.format_map(defaultdict(lambda: "?", action.arguments))
