@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test controls deep sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution playground docs screenshots requirements clean
+.PHONY: help setup run start stop status lint check test controls deep sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -120,6 +120,9 @@ bench-traces: $(RUN) ## A folder of traces in epochs, under our placement and ot
 
 bench-redistribution: $(RUN) ## Throughput, unavailability and outcomes while accounts move
 	@exec $(PY) -m consensus.cli.redistribution_bench $(ARGS)
+
+bench-sandbox: $(RUN) ## How long a class waits for the sandbox, and what that costs the bank: ARGS="--visitors 60"
+	@exec $(PY) -m consensus.cli.sandbox_bench $(ARGS)
 
 bench-ui: $(DEV) ## Frame rate and memory of the live pages at 20,000 events a second: ARGS="--heap 300"
 	@scripts/setup.sh chromium

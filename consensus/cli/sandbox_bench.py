@@ -1,4 +1,4 @@
-"""Measures how long a class of visitors waits for the sandbox, and what it costs the live bank.
+"""``make bench-sandbox``: measures how long a class waits for the sandbox, and what that costs the live bank.
 
 Visitors ask a temporary site what the page would ask: a move, and soon after it all that follows. Each has
 amounts of their own, so no two moves are alike.
@@ -100,6 +100,15 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
         async def both(number: int) -> tuple[float, list[float]]:
             return await asyncio.gather(load(number), clicking(number))
 
+        async def lone(_: int) -> float:
+            result = await run_bench(
+                topology, bank.secret, BenchOptions(clients=1, duration_s=options.duration)
+            )
+            return float(result["latency_ms"]["p99"])
+
+        async def lone_beside(number: int) -> tuple[float, list[float]]:
+            return await asyncio.gather(lone(number), clicking(number))
+
         async def same_story(_: int) -> list[float]:
             moves = [*_opening(), *_BLOCKING]
             return await _together(options.visitors, lambda _: [_wait_ms(bank.url, moves)])
@@ -110,7 +119,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
         await same_story(0)  # a warm-up
         await own_moves(0)
         measurements: dict[str, Any] = {
-            each.__name__: each for each in (clicking, same_story, own_moves, load, both)
+            each.__name__: each for each in (clicking, same_story, own_moves, lone, lone_beside, load, both)
         }
         await report.measure(Group("The sandbox", measurements, _figures), options.rounds)
 
@@ -125,6 +134,11 @@ def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     yield waiting("a move beside a full load", waits_ms, None)
     yield Figure("all open one story at once, the last in ms", max(results["same_story"]))
     yield Figure("all make a move at once, the last in ms", max(results["own_moves"]))
+    yield Figure(
+        "p99 of one client's transfers in ms",
+        results["lone_beside"][0],
+        details={"without visitors": results["lone"]},
+    )
     yield Figure("cost to a full load in %", 100 * (1 - tps / results["load"]), details={"per second": tps})
 
 
@@ -132,7 +146,7 @@ def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m consensus.cli.sandbox_bench", description=__doc__)
     parser.add_argument("--visitors", type=int, default=30, help="each moves every 1 to 5 seconds (30)")
     parser.add_argument("--duration", type=float, default=8.0, help="seconds of each measurement (8)")
-    return run_program("sandbox_bench", parser, argv, _benchmark, rounds=3)
+    return run_program("bench-sandbox", parser, argv, _benchmark, rounds=3)
 
 
 if __name__ == "__main__":
