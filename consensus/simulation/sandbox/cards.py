@@ -175,7 +175,7 @@ def _progress(bank: Bank, request: Request) -> str:
         return "decided, client not told"
     prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
     if prepared:
-        return "holds a lock" if all(each.coordinates for each in prepared) else "all locked, undecided"
+        return "holds a lock" if all(each.coordinates for each in prepared) else "holds all its locks"
     if request.refusal is not None:
         return f"refused: {_REFUSALS.get(request.refusal, request.refusal.name.lower().replace('_', ' '))}"
     return "no answer yet"

@@ -69,10 +69,10 @@ function noteOf({ state, role, ballot, isCutOff, isStalled, hasTimedOut, isForce
     .join(", ");
 }
 
-function dressNode(node, { first = 0, nodes }, { hueOf, showsBallots }) {
+function dressNode(node, { first = 0 }, { hueOf, showsBallots }) {
   const cells = Object.entries(node.cells).map(([slot, cell]) => [
     slot,
-    cell.deeds ? dressCell(withEffect(cell, slot, nodes), slot < first, { hueOf, showsBallots }) : cell,
+    cell.deeds ? dressCell(cell, slot < first, { hueOf, showsBallots }) : cell,
   ]);
   return {
     ...node,
@@ -81,12 +81,6 @@ function dressNode(node, { first = 0, nodes }, { hueOf, showsBallots }) {
     hue: hueOf(node.ballot),
     cells: Object.fromEntries(cells),
   };
-}
-
-/** Only a node that has applied a value knows what came of it, but that holds for all who have the value. */
-function withEffect(cell, slot, nodes) {
-  const isSame = (other) => other?.state === "chosen" && String(other.ballot) === String(cell.ballot);
-  return { ...cell, deeds: nodes.map(({ cells }) => cells[slot]).find(isSame)?.deeds ?? cell.deeds };
 }
 
 const lettersOf = (deeds) => [...new Set(deeds.map(({ tx }) => tx).filter(Boolean))];

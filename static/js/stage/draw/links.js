@@ -132,13 +132,18 @@ function arcOf({ from, to, label, fault, isHealed }, index, { layout, pick }) {
   const way = wayOf(layout, from, to);
   const middle = pointOn(way, 0.5);
   const [home, other] = [from, to].map((id) => layout.nodes.get(id).cluster.id);
+  const isDown = (id) => layout.nodes.get(id).cluster.nodes.some((node) => node.id === id && node.state !== "up");
   const picks = label
     ? {}
     : pick("arc", `${from} ${to}`, `Link from cluster ${home} to cluster ${other}${fault ? `: ${fault}` : ""}`);
   return mark(
     "g",
     `arc ${index}`,
-    { class: classes("link", { "is-slow": fault === "slow" }), "data-cut": flag(fault), ...picks },
+    {
+      class: classes("link", { "is-dead": [from, to].some(isDown), "is-slow": fault === "slow" }),
+      "data-cut": flag(fault),
+      ...picks,
+    },
     mark("path", "hit", { class: "hit", d: curve(way) }),
     mark("path", "line", { class: label ? "arc" : "line", d: curve(way) }),
     arcNote(fault, isHealed, middle, layout),

@@ -132,8 +132,13 @@ function contentOf(cell, { width, height, font }) {
   ];
 }
 
-const fitted = (label, width, font) =>
-  shortened(widthOf(label, font) > width ? label.replace(/ transfers$/, " tx").replace(", ", " ") : label, width, font);
+const briefly = (label) =>
+  label
+    .replace(/ transfers$/, " tx")
+    .replace(/, \S+ fails$/, " fails")
+    .replace(", ", " ");
+
+const fitted = (label, width, font) => shortened(widthOf(label, font) > width ? briefly(label) : label, width, font);
 
 const replacedWidth = (text) => widthOf(text, 13) + 10;
 
