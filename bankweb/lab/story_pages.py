@@ -49,7 +49,10 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     context = {
         "name": name,
         "scenario": definition,
-        "steps": [without_placeholders(step.caption) for step in definition.steps],
+        "steps": [
+            " ".join(without_placeholders(definition.steps[index].caption) for index in indexes)
+            for indexes in definition.rounds()
+        ],
         "hit": _first_victims(definition),
         "questions": sum(step.ask is not None for step in definition.steps),
         "misfit": misfit(definition, topology()),

@@ -293,6 +293,14 @@ async def test_click_runs_the_next_step_and_the_visitors_answer_is_graded(site: 
     assert (await site.get(f"{path}trace/", token=None)).json == [], "the run is over"
 
 
+@pytest.mark.parametrize(("name", "down"), [("kill-the-leader", 1), ("first-transfer", 0)])
+async def test_scenario_page_draws_the_nodes_that_its_first_fault_hits(
+    site: Site, name: str, down: int
+) -> None:
+    page = (await site.get(f"/lab/scenarios/{name}/")).text
+    assert (page.count('<g data-state="down"'), page.count('<g data-state="leader"')) == (down, 3 - down)
+
+
 async def test_scenario_can_be_stepped_through_over_rest(site: Site) -> None:
     start_answer = await site.post("/api/scenarios/", {"name": "first-transfer", "by_step": True})
     run_url = f"/api/verdicts/{start_answer.json['id']}/"

@@ -301,6 +301,8 @@ async def test_people_page_adds_a_person_and_changes_role_and_password(site: Sit
     await site.form(f"/people/{ann.pk}/", role="viewer", password="a new one")
     await ann.arefresh_from_db()
     assert ann.check_password("a new one")
-    assert "a new one" not in (await site.get("/people/", token=None)).text
+    page = (await site.get("/people/", token=None)).text
+    assert "a new one" not in page
+    assert "<strong>local</strong> changed the access of ann" in page
     bank_token_user = await User.objects.aget(username="local")
     assert (await site.form(f"/people/{bank_token_user.pk}/", role="viewer")).status == 404

@@ -337,7 +337,15 @@ async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench
     await wait_until_idle(site, run_id)
     page = (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert "every 400ms" not in page
-    for text in ("(1, 2, 3)", "n1 : 7", "ballot (2, n2)", "a note of it", "Next: set 2", "mean 2.0 ms"):
+    for text in (
+        "1 pays 3 to 2",
+        "1 committed",
+        "n1 : 7",
+        "ballot (2, n2)",
+        "a note of it",
+        "Next: set 2",
+        "mean 2.0 ms",
+    ):
         assert text in page, text
     print_fragment = await site.get(
         f"/testsets/{run_id}/print/?function=printbalance&argument=5", token=None, headers=HTMX_HEADERS

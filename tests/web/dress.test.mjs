@@ -13,3 +13,7 @@ test("a slot with several entries says of no transfer what is true of another", 
   assert.equal(cellOf({ tx: "A", word: "commit" }, { tx: "B", word: "commit" }), "A B commit");
   assert.equal(cellOf({ tx: "A", word: "commit" }, { tx: "B", word: "abort" }), "A commit, …");
 });
+
+test("an entry that had no effect keeps its value", () => {
+  assert.equal(cellOf({ tx: "A", word: "prepare", amount: -15, isVoid: true }), "A lock, −15 fails");
+});

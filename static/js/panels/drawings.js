@@ -1,7 +1,7 @@
 /** The stage's other drawings (stage/drawing.js is the first), of its beats or else of the store's view. */
 
 import { diagramOf } from "../stage/draw/diagram.js";
-import { longLogOf } from "../stage/draw/longlog.js";
+import { folded, longLogOf } from "../stage/draw/longlog.js";
 import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
 import { mark } from "../stage/marks.js";
 import { clustersOf } from "../stage/scene.js";
@@ -19,19 +19,6 @@ const pickerOf = (picks) => (kind, id, title) =>
 function recordedSlots(_, nodes) {
   const slots = [...new Set(nodes.flatMap(({ log }) => Object.keys(log).map(Number)))].sort((a, b) => a - b);
   return [...slots, Math.max(0, ...slots, ...nodes.map(({ chosen }) => chosen)) + 1];
-}
-
-/** An idle bank chooses nothing but audits. Each run of them that all nodes hold becomes one column. */
-function withAuditsFolded(cluster) {
-  const isAudit = (slot) =>
-    cluster.nodes.every(({ cells }) => cells[slot]?.value === "audit" && cells[slot].state === "chosen");
-  const slots = cluster.slots.filter((slot) => !isAudit(slot) || !isAudit(slot + 1));
-  const firstOf = {};
-  for (const slot of slots.filter((last) => isAudit(last) && isAudit(last - 1))) {
-    firstOf[slot] = cluster.slots.findLast((first) => first < slot && !isAudit(first - 1));
-    for (const { cells } of cluster.nodes) cells[slot].label = `${slot - firstOf[slot] + 1} audits`;
-  }
-  return { ...cluster, slots, firstOf };
 }
 
 export function drawingsOf({ store, player }) {
@@ -53,7 +40,7 @@ export function drawingsOf({ store, player }) {
   const log = (scene, width, height, { opened, picks }) => {
     const clusters = player.isOpen
       ? scene.clusters
-      : clustersOf(store.view, worldOf(store.view), recordedSlots).map(withAuditsFolded);
+      : clustersOf(store.view, worldOf(store.view), recordedSlots).map(folded);
     return longLogOf({ ...scene, clusters }, { top: topOf(scene, width), width, height, opened }, pickerOf(picks));
   };
   return { messages, log };

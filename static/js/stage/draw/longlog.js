@@ -4,7 +4,7 @@ import { box, group, hueOf, mark, words } from "../marks.js";
 import { logOf } from "./logs.js";
 
 const COLUMN = 100;
-const ROW = { least: 22, most: 62 };
+const ROW = { least: 22, most: 100 };
 const GAP = 8;
 /** The room above a line, for the numbers of its slots, and below it. */
 const HEAD = 30;
@@ -24,7 +24,13 @@ export function longLogOf(scene, { top, width, height, opened }, pick) {
     const row = Math.min(ROW.most, (pitch - HEAD - FOOT) / nodes.length);
     const y = top + index * (share + GAP);
     const isAlone = clusters.length < scene.clusters.length;
-    const log = { x: left, row, column: (width - left - 12) / perLine, font: row < 27 ? 13 : 14, isAtFoot: true };
+    const log = {
+      x: left,
+      row,
+      column: (width - left - 12) / perLine,
+      font: row < 27 ? 13 : row < 70 ? 14 : 17,
+      isAtFoot: true,
+    };
     return mark(
       "g",
       id,
@@ -44,6 +50,23 @@ export function longLogOf(scene, { top, width, height, opened }, pick) {
   });
 }
 
+/**
+ * A cluster at rest, without the slots whose values are not recorded. An idle bank chooses nothing but audits, so each
+ * run of them that all nodes hold becomes one column.
+ */
+export function folded(cluster) {
+  const allHold = (slot, value) =>
+    cluster.nodes.every(({ cells }) => cells[slot]?.value === value && cells[slot].state === "chosen");
+  const isAudit = (slot) => allHold(slot, "audit");
+  const slots = cluster.slots.filter((slot) => !allHold(slot, "") && !(isAudit(slot) && isAudit(slot + 1)));
+  const firstOf = {};
+  for (const slot of slots.filter((last) => isAudit(last) && isAudit(last - 1))) {
+    firstOf[slot] = cluster.slots.findLast((first) => first < slot && !isAudit(first - 1));
+    for (const { cells } of cluster.nodes) cells[slot].label = `${slot - firstOf[slot] + 1} audits`;
+  }
+  return { ...cluster, slots, firstOf, isAtEnd: true };
+}
+
 /** The opened cluster, or those that take part, as far as their rows have room. */
 function shownClusters({ clusters, open }, opened, height) {
   const wanted = clusters.filter(({ id }) => (opened === null ? (open?.includes(id) ?? true) : id === opened));
@@ -51,8 +74,10 @@ function shownClusters({ clusters, open }, opened, height) {
   return wanted.slice(0, Math.max(1, Math.floor(height / least)));
 }
 
-function linesOf({ slots, last }, perLine, linesMax) {
+/** If the log `isAtEnd`, free slots fill its last line. */
+function linesOf({ slots, last, isAtEnd }, perLine, linesMax) {
   const shown = slots.filter((slot) => slot <= last).slice(-perLine * Math.max(1, linesMax));
+  while (isAtEnd && shown.length % perLine > 0) shown.push(shown.at(-1) + 1);
   return Array.from({ length: Math.ceil(shown.length / perLine) }, (_, line) =>
     shown.slice(line * perLine, (line + 1) * perLine),
   );

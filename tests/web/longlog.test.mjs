@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import test from "node:test";
+
+import { folded } from "../../static/js/stage/draw/longlog.js";
+
+/** A node whose slots from 1 on hold these values, of which the first `chosen` are chosen. */
+const nodeOf = (values, chosen) => ({
+  cells: Object.fromEntries(
+    values.map((value, index) => [index + 1, { value, label: value, state: index < chosen ? "chosen" : "accepted" }]),
+  ),
+});
+
+test("the long log folds only runs of audits that all nodes know to be chosen", () => {
+  const values = ["", "audit", "audit", "audit", "7→12", "audit", "audit"];
+  const { slots, firstOf, nodes } = folded({
+    slots: [1, 2, 3, 4, 5, 6, 7, 8],
+    nodes: [nodeOf(values, 7), nodeOf(values, 6)],
+  });
+  assert.deepEqual(slots, [4, 5, 6, 7, 8]);
+  assert.deepEqual(firstOf, { 4: 2 });
+  assert.deepEqual(
+    [4, 6].map((slot) => nodes[1].cells[slot].label),
+    ["3 audits", "audit"],
+  );
+});
