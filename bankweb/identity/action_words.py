@@ -12,7 +12,7 @@ _DEEDS: Final = {
     "sign-in": "signed in",
     "sign-out": "signed out",
     "person": "added {name} as {role}",
-    "person-change": "changed the access of {name}",
+    "person-change": "changed {name}, who is now {role}",
     "token": "made the token “{name}”",
     "token-revoke": "revoked the token “{name}”",
     "batch": "sent a batch of {transactions} transactions",

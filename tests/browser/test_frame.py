@@ -57,7 +57,6 @@ def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
     sections = page.get_by_role("navigation", name="Sections")
     pages = page.get_by_role("navigation", name="Pages", exact=True)
     expect(sections.get_by_role("link")).to_have_count(5)
-    expect(pages).to_have_count(0)
     current = page.locator("#menu [aria-current=page]")
     for section, names in PAGES_BY_SECTION.items():
         sections.get_by_role("link", name=section).click()
@@ -66,11 +65,10 @@ def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
             choose(page, name)
             expect(current).to_have_text(name)
             expect(sections.locator("[aria-current]")).to_have_text(section)
-        # The first comes last, because the home page has no second row.
-        for name in reversed(names):
+        for name in names if len(names) > 1 else ():
             pages.get_by_role("link", name=name).click()
             expect(current).to_have_text(name)
-            if name == "Sandbox":  # like the home page, it gives the second row's room to the stage
+            if name == "Sandbox":  # it gives the second row's room to the stage
                 page.go_back()
     page.get_by_role("link", name="Paxos Bank").click()
     expect(current).to_have_text("Stage")

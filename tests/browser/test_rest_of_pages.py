@@ -41,9 +41,9 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
     assert schema_download.value.suggested_filename
 
 
-def test_home_page_links_to_accounts(visit: Visit) -> None:
+def test_an_account_is_found_by_its_number(visit: Visit) -> None:
     page = visit().open_live_page()
-    for path in ("/", "/accounts/1/"):
+    for path in ("/transactions/", "/accounts/1/"):
         page.goto(path)
         page.get_by_label("Statement of account").fill("765")
         page.get_by_role("button", name="Open", exact=True).click()

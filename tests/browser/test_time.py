@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, moment_url
-from tests.browser.test_consensus import api_post, force_election
+from tests.browser.test_consensus import force_election
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.browser.test_recordings import wait_for_replay
 
@@ -89,16 +89,14 @@ def test_time_bar_moves_the_view_on_live_pages_and_in_a_recording(visit: Visit) 
     # Cause two elections, so that the time bar has two marks.
     for _ in range(2):
         force_election(visitor, cluster=3)
-    transaction = api_post(visitor, "/api/transactions/", sender=741, receiver=742, amount=1)
-    for path in ("/shards/", f"/transactions/{transaction['id']}/"):
-        page = visitor.open_live_page(path)
-        bar = page.get_by_role("region", name="Time", exact=True)
-        expect(bar.locator(".mark-of-election").nth(1)).to_be_attached()
-        bar.get_by_role("button", name="Pause").click()
-        expect(page.locator("#held")).to_be_visible()
-        check_time_bar_controls(page)
-        page.get_by_role("button", name="jump to live").click()
-        expect(page.locator("#held")).to_be_hidden()
+    page = visitor.open_live_page("/shards/")
+    bar = page.get_by_role("region", name="Time", exact=True)
+    expect(bar.locator(".mark-of-election").nth(1)).to_be_attached()
+    bar.get_by_role("button", name="Pause").click()
+    expect(page.locator("#held")).to_be_visible()
+    check_time_bar_controls(page)
+    page.get_by_role("button", name="jump to live").click()
+    expect(page.locator("#held")).to_be_hidden()
 
     page = visitor.open_live_page()
     expect(page.locator("#timebar .mark-of-election").nth(1)).to_be_attached()

@@ -14,6 +14,8 @@ export function startViews(onView) {
     onView(view);
   };
   for (const button of buttons) button.addEventListener("click", () => choose(button.dataset.view));
-  choose(names.find((name) => name === queryParameter("view")) ?? names[0]);
+  // A link to a recorded transaction's steps names no view.
+  const linked = queryParameter("view") || (queryParameter("tx") && "transfers");
+  choose(names.includes(linked) ? linked : names[0]);
   return choose;
 }
