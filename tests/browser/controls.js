@@ -12,7 +12,7 @@
     + "[role=button], [role=switch], [role=tab], [role=slider], [role=option], [role=menuitem]";
   const PLACES = "section, dialog, nav, fieldset, .toasts";
   // These attributes hold state, so they cannot name a control.
-  const STATE_DATA = /^data-(state|role|lead|hue|cut|off|timed|term|live|tab|why|follow|copy|location|f)$/;
+  const STATE_DATA = /^data-(state|role|lead|hue|cut|off|timed|term|live|tab|why|follow|copy|location|f|tint|look|picture)$/;
   const seen = new Set();
   const used = new Set();
   const keyCache = new WeakMap();
@@ -26,7 +26,7 @@
   };
 
   // A container that listens on behalf of its children is not a widget.
-  const isWidget = (element) => listenerTargets.has(element) && !element.querySelector(CONTROLS) && !element.matches("form, main, body, ol, ul, [data-picture] > svg");
+  const isWidget = (element) => listenerTargets.has(element) && !element.querySelector(CONTROLS) && !element.matches("form, main, body, ol, ul, [data-picture], svg[role=group]");
   const isControl = (element) => element instanceof Element && (element.matches(CONTROLS) || isWidget(element));
   const isVisible = (element) => element.checkVisibility({ visibilityProperty: true });
   const isDisabled = (element) => element.matches(":disabled, [aria-disabled=true]");
@@ -67,6 +67,8 @@
     if (element.matches("[data-why]")) return `Why? of a ${element.dataset.why.split(" ")[0]}`;
     if (element.matches("[data-copy]")) return `Copy ${element.closest("figure").querySelector(".label").textContent}`;
     if (element.matches("[data-pick=account]")) return "an account";
+    if (element.matches("[data-story]")) return "a story's card";
+    if (element.matches(".recording-name")) return "the recording's name";
     if (element.matches("button[data-phase]")) return "button phase"; // its value says only whether it is past
     if (element.matches(".u-over")) return "plot";
     if (element.matches("tr")) return "row";
@@ -88,8 +90,11 @@
     const { page } = document.body.dataset;
     if (!element.closest("main, #timebar") || element.matches(".term")) return "frame";
     if (page === "error") return "a page that is not there";
+    // The map's page also answers at /redistributions/, and its stage goes on to a plan's address without loading.
+    const route = routeOf(location.pathname);
+    if (route === "/redistributions/" || (route === "/redistributions/<id>/" && element.closest("#stage"))) return "/shards/";
     // A simulation's form is posted to /lab/, which shows /lab/verify/ again if it has errors.
-    return document.querySelector("#simulate-title") ? "/lab/verify/" : routeOf(location.pathname);
+    return document.querySelector("#simulate-title") ? "/lab/verify/" : route;
   }
 
   function keyOf(element) {

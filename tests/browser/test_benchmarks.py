@@ -276,3 +276,11 @@ def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
     for button in page.locator("[data-png]").all():
         with page.expect_download():
             button.click()
+    for name, lines in (("across", 3), ("imbalance", 1)):
+        chart = page.locator(f"[data-course={name}]")
+        label = str(chart.get_attribute("aria-label"))
+        chart.press("Home")
+        expect(chart).not_to_have_attribute("aria-label", label)
+        check_legend_toggles(chart, lines)
+    page.get_by_role("link", name="On the map").click()
+    expect(page).to_have_url(re.compile(r"/shards/epochs/\d+/"))

@@ -70,6 +70,8 @@ def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
             expect(current).to_have_text(name)
             if name == "Sandbox":  # it gives the second row's room to the stage
                 page.go_back()
+    choose(page, "Reset the bank…")
+    expect(page.get_by_role("button", name="Reset everything")).to_be_visible()
     page.get_by_role("link", name="Paxos Bank").click()
     expect(current).to_have_text("Stage")
     for key, name in PAGE_BY_KEY.items():

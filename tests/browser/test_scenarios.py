@@ -11,7 +11,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.stage import beats, save
+from tests.browser.stage import beats, open_view, save
 from tests.waiting import until_blocking
 
 Visit = Callable[..., Visitor]
@@ -157,6 +157,12 @@ def _open_recorded_transfer(page: Page, account: int) -> None:
     page.goto(path)
     page.get_by_role("link", name="Open the recording").click()
     page.locator("body[data-replay-ready]").wait_for()
+    expect(page.locator("[data-recorded-rows] [data-account]").first).to_have_text(str(account))
+    open_view(page, "Nodes")
+    for step, name in ((1, "Next step"), (2, "Next step"), (1, "Previous step")):
+        page.get_by_role("button", name=name).click()
+        expect(page.locator("[data-story-count]")).to_contain_text(f"step {step} of")
+    page.get_by_role("button", name="Back to the recording").click()
     page.locator(".node[data-node='1']").click()
     drawer = page.locator("#node-1")
     drawer.get_by_text("All figures of n1").click()

@@ -104,6 +104,14 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
 
     preview(page, file)
     expect(page.get_by_text("1 of 2 paid")).to_be_visible()
+    for place, link, heading in (
+        (".remarks", "pay.csv", "pay.csv"),
+        (".bulk-payers", "851", "account 851"),
+        (".bulk-rows", "3851", "account 3851"),
+    ):
+        page.locator(place).get_by_role("link", name=link, exact=True).click()
+        expect(page.get_by_role("heading", level=1)).to_contain_text(heading)
+        page.go_back()
     assert not any(problems_by_layout(page, axe).values())
     page.get_by_role("link", name="Do not pay").click()
     page.get_by_role("link", name="pay.csv").click()

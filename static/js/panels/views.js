@@ -14,8 +14,9 @@ export function startViews(onView) {
     onView(view);
   };
   for (const button of buttons) button.addEventListener("click", () => choose(button.dataset.view));
-  // A link to a recorded transaction's steps names no view.
-  const linked = queryParameter("view") || (queryParameter("tx") && "transfers");
+  // A link into a layer need not name its view.
+  const layerOfTarget = document.getElementById(location.hash.slice(1))?.closest("[data-layer]")?.dataset.layer;
+  const linked = queryParameter("view") || layerOfTarget || (queryParameter("tx") && "transfers");
   choose(names.includes(linked) ? linked : names[0]);
   return choose;
 }
