@@ -31,8 +31,11 @@ export class Seating {
     })));
   }
 
-  /** How bad it is for `vertex` to sit at `seat`: crowding, long nets, nets through vertices, and crossings. */
-  #cost(seats, vertex, seat) {
+  /**
+   * How bad it is for `vertex` to sit at `seat`: crowding, long nets, nets through vertices, and crossings. Most seats
+   * are far worse than the best so far, so the counting stops at `enough`.
+   */
+  #cost(seats, vertex, seat, enough = Infinity) {
     const { radii, spacing, lines } = this;
     const grazing = (other, place, a, b, line) => {
       const room = radii[other] * (line.isHull ? 2.9 : 1.7);
@@ -45,7 +48,9 @@ export class Seating {
       cost += (0.42 * spacing / gap) ** 2 + (gap < 24 ? 40 : 0);
     }
     for (const line of lines) {
-      const [a, b] = [line.a, line.b].map((end) => (end === vertex ? seat : seats[end]));
+      if (cost > enough) break;
+      const a = line.a === vertex ? seat : seats[line.a];
+      const b = line.b === vertex ? seat : seats[line.b];
       if (!a || !b) continue;
       if (line.a !== vertex && line.b !== vertex) {
         cost += grazing(vertex, seat, a, b, line);
@@ -68,7 +73,7 @@ export class Seating {
     for (let column = 0; column <= columns; column += 1) {
       for (let row = 0; row <= rows; row += 1) {
         const seat = { x: x + radius + (width - 2 * radius) * column / columns, y: y + radius + (height - 2 * radius) * row / rows };
-        const cost = this.#cost(seats, vertex, seat) + (near ? 0.8 * distance(seat, near) / this.spacing : 0);
+        const cost = this.#cost(seats, vertex, seat, best.cost) + (near ? 0.8 * distance(seat, near) / this.spacing : 0);
         if (cost < best.cost) best = { ...seat, cost };
       }
     }

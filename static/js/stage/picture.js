@@ -127,8 +127,8 @@ export class Picture {
   }
 
   #keepCursor(hadFocus) {
-    if (!this.cursor?.isConnected || !this.cursor.dataset.pick)
-      this.#placeCursor(this.svg.querySelector("[data-pick=node]") ?? this.svg.querySelector("[data-pick]"));
+    const kept = this.cursor?.isConnected && this.cursor.dataset.pick ? this.cursor : null;
+    this.#placeCursor(kept ?? this.svg.querySelector("[data-pick=node]") ?? this.svg.querySelector("[data-pick]"));
     if (hadFocus && !this.svg.contains(document.activeElement)) this.cursor?.focus({ preventScroll: true });
   }
 
