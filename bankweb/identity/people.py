@@ -65,7 +65,8 @@ async def people_page(request: HttpRequest) -> HttpResponse:
     context = {
         "form": form,
         "roles": _ROLE_CHOICES,
-        "plain_results": ("ok", "planned"),
+        "bank_actor": settings.BANK_ACTOR,
+        "plain_results": ("ok", "planned", "begun"),
         "people": await sync_to_async(_rows)(),
         "actions": [(action, deed_of(action)) async for action in Action.objects.all()[:ACTIONS_SHOWN]],
     }

@@ -12,15 +12,38 @@ from bankweb.ledger import bulks
 from bankweb.ledger.bulk_files import MAY_BE_PAID
 from bankweb.ledger.bulk_statuses import NOT_RUN
 from bankweb.ledger.bulks import Transfers
+from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Bulk
 from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
+from bankweb.rest.problems import Problem
+from consensus.protocol.messages.client import Level
 
 PAYERS_SHOWN: Final = 5
+BALANCE_WAIT_S: Final = 0.5
 SAME_MAX: Final = 3
 COMPARED_MAX: Final = 30
 COMPARED_TRANSFERS_MAX: Final = 500_000
 """A file is compared row by row with the newest requests, up to these two limits."""
+
+
+class Payer(NamedTuple):
+    account: int
+    amount: int
+    balance: int | None
+
+    @property
+    def exists(self) -> bool:
+        return 1 <= self.account <= topology().accounts
+
+    @property
+    def is_short(self) -> bool:
+        return self.balance is not None and self.amount > self.balance
+
+    @property
+    def percent(self) -> int:
+        """How much of its balance it would pay."""
+        return max(1, min(100, round(100 * self.amount / (self.balance or 1))))
 
 
 class Repeat(NamedTuple):
@@ -41,16 +64,31 @@ def totals(transfers: Transfers) -> dict[str, Any]:
         "sum": total,
         "payer_count": len(sum_by_payer),
         "receiver_count": len(set(transfers.receivers)),
-        "payers": [
-            (payer, payer in accounts, amount, max(1, round(100 * amount / total)))
-            for payer, amount in sum_by_payer.most_common(PAYERS_SHOWN)
-        ],
+        "payers": sum_by_payer.most_common(PAYERS_SHOWN),
         "strays": [
             index
             for index, pair in enumerate(zip(transfers.senders, transfers.receivers, strict=True))
             if pair[0] not in accounts or pair[1] not in accounts
         ],
     }
+
+
+async def payer_rows(payers: list[tuple[int, int]]) -> list[Payer]:
+    balances = await asyncio.gather(*(_balance_of(account) for account, _ in payers))
+    return [
+        Payer(account, amount, balance) for (account, amount), balance in zip(payers, balances, strict=True)
+    ]
+
+
+async def _balance_of(account: int) -> int | None:
+    """None if the bank does not tell it at once. The preview then says so, and does not wait."""
+    if not 1 <= account <= topology().accounts:
+        return None
+    try:
+        result = await asyncio.wait_for(gateway().read(account, Level.LINEARIZABLE, 0, ()), BALANCE_WAIT_S)
+    except (TimeoutError, Problem):
+        return None
+    return result.values[account][1] if result.outcome == "ok" else None
 
 
 async def repeats(draft: Bulk, transfers: Transfers) -> list[Repeat]:

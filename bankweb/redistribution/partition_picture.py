@@ -50,7 +50,7 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
         net = pins[start:end]
         spans_parts = len({parts[pin] for pin in net}) > 1
         lines = lines_across if spans_parts else lines_within
-        lines += [f"M{positions[net[0]]}L{positions[pin]}" for pin in net[1:]]
+        lines.append(_star([positions[pin] for pin in net]))
     return {
         "box": f"0 {top} {SIZE} {max(y for _, y in centres) + radius + LABEL_ROOM - top}",
         "grounds": [
@@ -70,6 +70,13 @@ def _dots_path(positions: list[str], parts: list[int], number: int) -> str:
     return "".join(
         f"M{position}h0" for position, part in zip(positions, parts, strict=True) if part == number
     )
+
+
+def _star(points: list[str]) -> str:
+    """A net's path: its vertices are joined to their middle, so that it is one shape."""
+    xs, ys = zip(*(map(int, point.split()) for point in points), strict=True)
+    middle = f"{sum(xs) // len(xs)} {sum(ys) // len(ys)}"
+    return "".join(f"M{middle}L{point}" for point in points)
 
 
 def _layout(

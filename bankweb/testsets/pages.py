@@ -239,6 +239,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
         "report": report,
         "on_show": on_live_bank,
         "deviations": finished_set.deviations,
+        "is_right": finished_set.deviations is not None and not finished_set.deviations,
     }
     if report is not None:
         reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations

@@ -37,6 +37,7 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
     add_viewer(visitor, "cleo")
     page = visitor.open_live_page("/help/")
     choose(page, "People")
+    page.locator("summary", has_text="of cleo").click()
     page.get_by_label("Role of cleo").select_option("operator")
     page.get_by_label("New password of cleo").fill("another-9")
     page.get_by_role("button", name="Save cleo").click()

@@ -159,10 +159,6 @@ def _open_recorded_transfer(page: Page, account: int) -> None:
     page.locator("body[data-replay-ready]").wait_for()
     expect(page.locator("[data-recorded-rows] [data-account]").first).to_have_text(str(account))
     open_view(page, "Nodes")
-    for step, name in ((1, "Next step"), (2, "Next step"), (1, "Previous step")):
-        page.get_by_role("button", name=name).click()
-        expect(page.locator("[data-story-count]")).to_contain_text(f"step {step} of")
-    page.get_by_role("button", name="Back to the recording").click()
     page.locator(".node[data-node='1']").click()
     drawer = page.locator("#node-1")
     drawer.get_by_text("All figures of n1").click()
@@ -172,6 +168,10 @@ def _open_recorded_transfer(page: Page, account: int) -> None:
     page.locator(".node[data-node='1']").click()
     drawer.get_by_role("button", name="Why is n1 as it is?").click()
     expect(page.get_by_role("dialog").get_by_role("heading", level=2)).to_contain_text("n1")
+    page.keyboard.press("Escape")
+    for step, name in ((1, "Next step"), (2, "Next step"), (1, "Previous step")):
+        page.get_by_role("button", name=name).click()
+        expect(page.locator("[data-story-count]")).to_contain_text(f"step {step} of")
 
 
 @pytest.mark.controls

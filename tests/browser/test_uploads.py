@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -84,6 +85,9 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
     page = visit().open_live_page("/transactions/")
     preview(page, file)
     expect(page.locator(".answer dd")).to_have_text(["1,000,001", "2", "2", "2"])
+    expect(page.locator(".bulk-payers > [data-kind=bad]")).to_have_text(
+        re.compile("852.*but it has only", re.DOTALL)
+    )
     page.get_by_role("button", name="Pay 1,000,001").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
     assert not any(problems_by_layout(page, axe).values())

@@ -113,13 +113,20 @@ export class BankStage {
     const event = store.paused ? store.currentEvent : null;
     const around = event && view.src !== "judged" && store.timeline.player.around(INSTANT_EVENTS);
     const scene = around ? instantScene(around.state, around.events, event) : restScene(view);
-    const told = event ?? (store.held && view.feed.at(-1));
-    const caption = told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(view, this.calmCaption);
+    const caption = this.#captionOf(event ?? (store.held && view.feed.at(-1)));
     this.stage.show({ ...scene, hasBand: Boolean(find("#transfer", this.root)) }, this.pending?.caption ?? caption);
     attribute(this.root, "data-still", store.paused ? "" : null);
     const button = find("[data-follow-current]", this.root);
     attribute(button, "data-follow", event ? followWordOf(event, view) : "");
     show(button, Boolean(button.dataset.follow));
+  }
+
+  /** A check that holds is no news, so a recording says instead what there is to see. */
+  #captionOf(told) {
+    const { store } = this;
+    if (!store.live && store.paused && told?.k === "check" && told.ok)
+      return `Recorded: ${find("[data-replays]").textContent}. Play goes on from here; the marks lead to what happened.`;
+    return told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(store.view, this.calmCaption);
   }
 
   #begin(caption, stop = () => {}) {

@@ -5,11 +5,12 @@
 
 import { FAULTS, RETURNS } from "../base/declared.js";
 import { find, findAll, icon, make, show } from "../base/dom.js";
-import { timeOfDay } from "../base/format.js";
+import { count, timeOfDay } from "../base/format.js";
 import { Paced } from "../base/paced.js";
 import { followWordOf } from "../stage/address.js";
 import { markTerms } from "../shell/terms.js";
 import { whyButton } from "../shell/why.js";
+import { clusterOf } from "../feed/select.js";
 import { isAmbient } from "../feed/fold/tx.js";
 
 const ROWS_MAX = 60;
@@ -66,6 +67,15 @@ export function whyQuestionOf(event) {
 export function playButton(event, view) {
   const word = followWordOf(event, view);
   return word ? [make("button", { class: "why-button", type: "button", "data-follow": word, title: "Play it on the stage" }, "Play")] : [];
+}
+
+/** The parts of a sentence. A transfer at its start is drawn as on its card, in the colours of its clusters. */
+function withPayment({ from, to, amt }, sentence, view) {
+  const start = `${amt} from ${from} to ${to}`;
+  if (!sentence.startsWith(start)) return [sentence];
+  const party = (account) => make("span", { "data-hue": clusterOf(view, account)?.id ?? "" }, String(account));
+  const payment = make("span", { class: "feed-payment" }, party(from), ` pays ${count(amt)} to `, party(to));
+  return [payment, sentence.slice(start.length)];
 }
 
 export class Feed {
@@ -129,7 +139,7 @@ export class Feed {
 
   #makeRow(event, sentence, view) {
     const time = make("time", { datetime: new Date(event.ts / 1000).toISOString() }, timeOfDay(event.ts));
-    const description = make("span", {}, sentence);
+    const description = make("span", {}, ...withPayment(event, sentence, view));
     if (isAmbient(event.tx)) description.append(" ", make("span", { class: "tag" }, "ambient"));
     markTerms(description, this.list);
     const question = whyQuestionOf(event);

@@ -101,7 +101,7 @@ function territories({ scene, layout }) {
     return mark("g", side, { class: "ground", "data-hue": hue(scene, side) },
       box("ground", x, 0, width, height, 16),
       words("name", edge, 28, `Cluster ${scene.clusters[side]}`, `cluster-name ${anchor}`, layout.isNarrow ? 16 : 19),
-      scene.sides && words("held", edge, 47, `${held} of ${scene.limit}${held >= scene.limit ? ": full" : ""}`, `${anchor} ${held >= scene.limit ? "strong" : "note"}`, 14));
+      scene.sides && words("held", edge, 47, `holds ${held}${held >= scene.limit ? ": full" : `, at most ${scene.limit}`}`, `${anchor} ${held >= scene.limit ? "strong" : "note"}`, 14));
   }));
 }
 
@@ -213,9 +213,10 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     });
   }).sort((a, b) => a.key - b.key);
   const hidden = all.length - shown.length;
-  return group("buckets", panel, { class: scene.buckets ? "buckets" : "buckets is-unused", title: "The accounts on a cut net that are not locked, by gain." },
+  return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
     heading("Gain buckets", isNarrow),
-    mark("g", "rows", {}, Array.from({ length: hidden > 0 ? shown.length : rowCount }, (_, row) => {
+    !scene.buckets && ["A pass sorts the accounts here by", "how much a move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
+    mark("g", "rows", {}, Array.from({ length: hidden > 0 || !scene.buckets ? shown.length : rowCount }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
         box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", isNarrow ? 14 : 16));
