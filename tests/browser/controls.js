@@ -67,6 +67,7 @@
     if (element.matches("[data-why]")) return `Why? of a ${element.dataset.why.split(" ")[0]}`;
     if (element.matches("[data-copy]")) return `Copy ${element.closest("figure").querySelector(".label").textContent}`;
     if (element.matches("[data-pick=account]")) return "an account";
+    if (element.matches(".pill")) return `a ${element.dataset.pick}`;
     if (element.matches("[data-story]")) return "a story's card";
     if (element.matches(".recording-name")) return "the recording's name";
     if (element.matches("button[data-phase]")) return "button phase"; // its value says only whether it is past

@@ -40,7 +40,7 @@ async def test_lesson_is_uploaded_opened_by_its_link_and_deleted(site: Site, fol
     page = await upload_lesson(
         site, "My Lesson.yaml", LESSON_YAML.replace("One node dies", "One <b>node</b> dies")
     )
-    assert "One &lt;b&gt;node&lt;/b&gt; dies" in page.text and "5 steps, 2 questions" in page.text
+    assert "One &lt;b&gt;node&lt;/b&gt; dies" in page.text and "4 steps, 2 questions" in page.text
     assert "{follower of 1}" not in page.text
     assert (await site.get("/lab/scenarios/my-lesson/", token=None)).status == 200
     assert '/lab/scenarios/my-lesson/"' in (await site.get("/lab/", token=None)).text

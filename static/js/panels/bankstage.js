@@ -74,6 +74,7 @@ export class BankStage {
       goLive();
     };
     this.wordToOpen = queryParameter("follow");
+    this.introduces = !queryParameter("t");
   }
 
   /** Stop following, and show the view again. */
@@ -121,11 +122,12 @@ export class BankStage {
     show(button, Boolean(button.dataset.follow));
   }
 
-  /** A check that holds is no news, so a recording says instead what there is to see. */
+  /** Unless its link names a moment, a recording first says what there is to see. */
   #captionOf(told) {
     const { store } = this;
-    if (!store.live && store.paused && told?.k === "check" && told.ok)
-      return `Recorded: ${find("[data-replays]").textContent}. Play goes on from here; the marks lead to what happened.`;
+    if ("replayReady" in document.body.dataset) this.openedAt ??= store.timeline.clock;
+    if (this.introduces && !store.live && store.paused && store.timeline.clock === (this.openedAt ?? store.timeline.clock))
+      return `A recording: ${find("[data-replays]").textContent}. Press Play, or a mark on its time line.`;
     return told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(store.view, this.calmCaption);
   }
 
