@@ -133,7 +133,14 @@ class Reconnecting:
         loop = asyncio.get_running_loop()
         while True:
             started_at = loop.time()
-            await self._connect_once()
+            try:
+                await self._connect_once()
+            except Exception as error:  # nobody awaits this task, so the link would stay down unnoticed
+                _log.exception("connecting to %s failed unexpectedly", self._target.name)
+                self.failure = repr(error)
+                if self.wire is not None:
+                    self.wire.abort(self.failure)
+                    await self._disconnected.wait()
             if self._was_hello_accepted:
                 self._was_hello_accepted = False
                 back_off_s = min_s

@@ -18,6 +18,7 @@ from unittest.mock import Mock
 import pytest
 from websockets.asyncio.server import ServerConnection, serve
 
+from consensus.net import sockets
 from consensus.net.control import Control, parse_url
 from consensus.net.peers import Peers
 from consensus.net.server import Server
@@ -205,3 +206,20 @@ async def test_idle_messages_are_sent_as_pongs_only_if_the_peer_supports_it(
 async def test_control_connection_dials_with_the_operator_role() -> None:
     control = Control(Mock(), "secret", 1, Mock())
     assert control._connection._role is Role.OPERATOR
+
+
+async def test_an_unexpected_error_is_logged_and_does_not_end_the_dialling(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    errors = [RuntimeError("the event loop is confused")]
+
+    async def connect(host: str, port: int):
+        if errors:
+            raise errors.pop()
+        return await real_connect(host, port)
+
+    real_connect = sockets.connect
+    monkeypatch.setattr(sockets, "connect", connect)
+    async with listening_node() as node, dialling(node.port) as (owner, _, _):
+        await owner.wait_for_events("connected")
+    assert "the event loop is confused" in caplog.text

@@ -104,8 +104,11 @@ class Injector:
             if status is not None and status["state"] == "up" and status["role"] in VOTING_ROLES:
                 return
             if time.monotonic() > deadline_s:
+                members = self._bank.topology.cluster_by_node[node].members
+                others = [await self._try_call(other, "status") for other in members if other != node]
                 raise TimeoutError(
-                    f"n{node} has not rejoined {REJOIN_TIMEOUT_S:g} s after its fault; its status is {status}"
+                    f"n{node} has not rejoined {REJOIN_TIMEOUT_S:g} s after its fault; "
+                    f"its status is {status}, and its peers' are {others}"
                 )
             await asyncio.sleep(0.05)
 
