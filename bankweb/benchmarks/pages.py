@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from django.contrib import messages
@@ -28,7 +28,7 @@ from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import explain_result, explain_unfinished_run, format_latency, number
 from consensus.benchmark.options import build_options
-from consensus.benchmark.parameters import LABELS, format_value, label
+from consensus.benchmark.parameters import LABELS, PRESETS, format_value, label
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
@@ -38,7 +38,7 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 DEFAULT_PRESET: Final = "default"
 SAMPLES: Final = (
     ("high-throughput", "as fast as it goes"),
-    ("smallbank", "a mix of bank operations"),
+    ("stress", "some of each kind, at a fixed rate"),
     ("read-only", "no transfers at all"),
 )
 """The presets that the empty list offers."""
@@ -142,7 +142,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
             | {name: row["result"].get(name) or [] for name in ("distribution", "sweep")}
             for row in compared
         ],
-        "samples": SAMPLES,
+        "samples": [(name, about, _shares_of(PRESETS[name])) for name, about in SAMPLES],
         "left_out": max(0, len(ids) - COMPARED_MAX),
         "differing": [
             (name, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
@@ -319,3 +319,10 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
         ratio = highest_tps / lowest_tps
         comparison = f", {ratio:.1f} times as many as “{title(slowest)}” ({number(lowest_tps)})"
     return f"“{title(fastest)}” did most: {number(highest_tps)} operations a second{comparison}."
+
+
+def _shares_of(preset: Mapping[str, Any]) -> list[tuple[str, int]]:
+    """The percentage of each kind of operation."""
+    reads = round(preset.get("read_pct", 0))
+    across = round((100 - reads) * preset.get("cross_pct", 0) / 100)
+    return [("within a cluster", 100 - reads - across), ("across clusters", across), ("reads", reads)]

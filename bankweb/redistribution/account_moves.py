@@ -147,7 +147,7 @@ async def describe_placement(account: AccountId) -> str:
             f"{row['transactions']:,} with cluster {row['cluster']}" for row in traffic["clusters"]
         )
         sentences += [
-            f"{location}. The next plan would count these transfers of it: {counts_text}.",
+            f"{location}. Its recent transfers, as a plan sees them: {counts_text}.",
             savings,
         ]
     else:

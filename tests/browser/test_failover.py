@@ -49,7 +49,7 @@ def test_transfer_commits_after_failover_and_the_old_leader_catches_up(visit: Vi
     open_view(page, "Nodes")
 
     send_transfer(page, "3101", "3102")
-    details_url = page.get_by_role("link", name="Details").get_attribute("href")
+    details_url = page.get_by_role("link", name="Details", exact=True).get_attribute("href")
     [position] = api_get(visitor, f"/api{details_url}")["positions"]
     assert str(position["ballot"][1]) in other_nodes_pattern
     slot = position["slot"]

@@ -106,7 +106,7 @@ class TestSetPage {
       }
       const { trace } = this.cached;
       if (index < 0) return [startBeat(trace, nameOf(section))];
-      if (!button) return [stillBeat(trace, `${nameOf(section)}: ${find("[data-tally]", section).textContent}.`, { note: trace.isTruncated ? "Only the start of this long set is read." : "" })];
+      if (!button) return [stillBeat(trace, `${nameOf(section)} ${find("[data-tally]", section).textContent}.`, { note: trace.isTruncated ? "Only the start of this long set is read." : "" })];
       const command = parseJson(button.dataset.command);
       const isBeside = (other) => other !== button && parseJson(other.dataset.command).from < command.to && parseJson(other.dataset.command).to > command.from;
       const note = findAll("[data-command]", section).some(isBeside) ? "Concurrent commands are not drawn." : "";

@@ -69,13 +69,21 @@ export function playButton(event, view) {
   return word ? [make("button", { class: "why-button", type: "button", "data-follow": word, title: "Play it on the stage" }, "Play")] : [];
 }
 
-/** The parts of a sentence. A transfer at its start is drawn as on its card, in the colours of its clusters. */
-function withPayment({ from, to, amt }, sentence, view) {
-  const start = `${amt} from ${from} to ${to}`;
-  if (!sentence.startsWith(start)) return [sentence];
+/** The outcome of a transaction, which leads to its page if it has one. */
+function outcomeOf({ tx, outcome }, sentence) {
+  const look = { class: `tag ${{ committed: "tag-good", aborted: "tag-bad" }[outcome] ?? "tag-warn"}` };
+  if (!hasPage(tx)) return make("span", look, outcome);
+  return make("a", { ...look, href: `/transactions/${tx}/`, "aria-label": `Details of: ${sentence}` }, outcome);
+}
+
+/** The parts of a sentence. A transfer and its outcome are drawn as on its card, in the colours of its clusters. */
+function partsOf(event, sentence, view) {
+  const { from, to, amt, outcome, tx } = event;
+  const start = `${amt} from ${from} to ${to} ${outcome}`;
+  if (!sentence.startsWith(start)) return hasPage(tx) && outcome ? [sentence, " ", outcomeOf(event, sentence)] : [sentence];
   const party = (account) => make("span", { "data-hue": clusterOf(view, account)?.id ?? "" }, String(account));
   const payment = make("span", { class: "feed-payment" }, party(from), ` pays ${count(amt)} to `, party(to));
-  return [payment, sentence.slice(start.length)];
+  return [payment, " ", outcomeOf(event, sentence), " ", make("span", { class: "muted" }, sentence.slice(start.length).replace(/^[:.]/, ""))];
 }
 
 export class Feed {
@@ -139,13 +147,10 @@ export class Feed {
 
   #makeRow(event, sentence, view) {
     const time = make("time", { datetime: new Date(event.ts / 1000).toISOString() }, timeOfDay(event.ts));
-    const description = make("span", {}, ...withPayment(event, sentence, view));
+    const description = make("span", {}, ...partsOf(event, sentence, view));
     if (isAmbient(event.tx)) description.append(" ", make("span", { class: "tag" }, "ambient"));
     markTerms(description, this.list);
     const question = whyQuestionOf(event);
-    if (hasPage(event.tx)) {
-      description.append(" ", make("a", { href: `/transactions/${event.tx}/`, "aria-label": `Details of: ${sentence}` }, "Details"));
-    }
     return make("li", { "data-tone": toneOf(event), "data-kind": event.k }, time, icon(iconOf(event)), description,
       make("span", { class: "nowrap" }, ...playButton(event, view), " ", ...(question ? [whyButton(question, `Why? ${sentence}`)] : [])));
   }
