@@ -279,9 +279,11 @@ def _in_words(command: Command) -> str:
 
 
 def _tally(report: SetReport) -> str:
-    """How the transfers ended, as in "2 committed, 1 unknown"."""
+    """How the transfers ended, as in "2 committed, 1 got no answer"."""
     counts = Counter(command.outcome for command in report.commands if command.kind == "transfer")
-    return ", ".join(f"{count:,} {outcome}" for outcome, count in counts.most_common()) or "no transfers"
+    words = {"unknown": "got no answer"}
+    parts = (f"{count:,} {words.get(outcome, outcome)}" for outcome, count in counts.most_common())
+    return ", ".join(parts) or "no transfers"
 
 
 def _plan_of_set(report: SetReport) -> str:
