@@ -122,11 +122,12 @@ export class BankStage {
     show(button, Boolean(button.dataset.follow));
   }
 
-  /** Unless its link names a moment, a recording first says what there is to see. */
+  /** A bank's recording first says what there is to see, unless its link names a moment. Others open at a finding. */
   #captionOf(told) {
     const { store } = this;
     if ("replayReady" in document.body.dataset) this.openedAt ??= store.timeline.clock;
-    if (this.introduces && !store.live && store.paused && store.timeline.clock === (this.openedAt ?? store.timeline.clock))
+    const isOfABank = !store.live && store.view.src === "live";
+    if (this.introduces && isOfABank && store.paused && store.timeline.clock === (this.openedAt ?? store.timeline.clock))
       return `A recording: ${find("[data-replays]").textContent}. Press Play, or a mark on its time line.`;
     return told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(store.view, this.calmCaption);
   }
