@@ -37,6 +37,7 @@ LOAD_S: Final = 0.5
 PAUSE_S: Final = 0.02
 FINISH_S: Final = 30.0
 ASKED_AT_ONCE: Final = 8
+SUSPECTS_SHOWN: Final = 4
 
 Transfer = tuple[AccountId, AccountId, int]
 Ask = Callable[[], Awaitable[list[str] | None]]
@@ -148,11 +149,22 @@ class Books:
                 told[sender] = told.get(sender, initial) - amount * (status == COMMITTED)
                 told[receiver] = told.get(receiver, initial) + amount * (status == COMMITTED)
         held = await self._client.balances(told, deadline_s=FINISH_S)
-        wrong = tuple(
-            f"account {each} has {held[each]}, not {told[each]}" for each in told if held[each] != told[each]
-        )
+        wrong = [each for each in told if held[each] != told[each]]
+        evidence = [f"account {each} has {held[each]}, not {told[each]}" for each in wrong]
+        # A wrong answer is among the first after the backup began, or the last that still have a commit.
+        asked = [
+            (entry, statuses)
+            for entry, statuses in zip(self.entries, answers, strict=True)
+            if entry.ended_s >= since_s and any(sender in wrong for sender, _, _ in entry.transfers)
+        ]
+        kept = [each for each in asked[SUSPECTS_SHOWN:] if COMMITTED in each[1]][-SUSPECTS_SHOWN:]
+        evidence += [
+            f"{entry.ended_s - since_s:.2f} s after the backup began: {entry.transfers[:5]} "
+            f"were {entry.told[:5]}, and are {statuses[:5]}"
+            for entry, statuses in (*asked[:SUSPECTS_SHOWN], *kept)
+        ]
         text = "after a restore, the answers do not explain the balances"
-        return [Anomaly("untrue_answer", text, wrong)] if wrong else []
+        return [Anomaly("untrue_answer", text, tuple(evidence))] if wrong else []
 
 
 def _body(path: str, transfers: list[Transfer]) -> Any:
