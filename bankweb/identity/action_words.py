@@ -16,7 +16,7 @@ _DEEDS: Final = {
     "token": "made the token “{name}”",
     "token-revoke": "revoked the token “{name}”",
     "batch": "sent a batch of {transactions} transactions",
-    "bulk": "sent a bulk of {transfers} transfers",
+    "bulk": "began to send a bulk of {transfers} transfers",
     "ambient": "switched the site's own traffic",
     "link": "changed links between nodes",
     "heal": "healed everything",
@@ -27,8 +27,8 @@ _DEEDS: Final = {
     "lab": "started a {kind} run",
     "scenario": "started the scenario “{scenario}”",
     "testset": "opened the test sets “{name}”",
-    "testset-next": "ran a test set",
-    "testset-all": "ran all test sets",
+    "testset-next": "began a test set",
+    "testset-all": "began to run all test sets",
     "redistribution-plan": "planned to move {moves} accounts",
     "redistribution-apply": "began to move {moves} accounts",
     "redistribution-rollback": "began to take {moves} moves back",
@@ -41,3 +41,9 @@ def deed_of(action: Action) -> str:
         return f"used “{action.command}” on n{action.arguments.get('node', '?')}"
     deed = _DEEDS.get(action.command, f"used “{action.command}”")
     return deed.format_map(defaultdict(lambda: "?", action.arguments))
+
+
+def remark_on(action: Action) -> str:
+    """The result, unless the deed implies it. An action that was cut off halfway keeps the result "begun"."""
+    implied = {"ok", "planned", "begun"} if deed_of(action).startswith("began") else {"ok", "planned"}
+    return "" if action.result in implied else action.result

@@ -18,7 +18,7 @@ from django.views.decorators.http import require_http_methods, require_POST
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.identity.action_words import deed_of
+from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
 from bankweb.identity.roles import Role, role_of
 from bankweb.identity.sign_in import people
@@ -66,9 +66,11 @@ async def people_page(request: HttpRequest) -> HttpResponse:
         "form": form,
         "roles": _ROLE_CHOICES,
         "bank_actor": settings.BANK_ACTOR,
-        "plain_results": ("ok", "planned", "begun"),
         "people": await sync_to_async(_rows)(),
-        "actions": [(action, deed_of(action)) async for action in Action.objects.all()[:ACTIONS_SHOWN]],
+        "actions": [
+            (action, deed_of(action), remark_on(action))
+            async for action in Action.objects.all()[:ACTIONS_SHOWN]
+        ],
     }
     return render(request, "people.html", context, status=422 if form.is_bound else 200)
 

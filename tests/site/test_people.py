@@ -284,6 +284,17 @@ async def test_menu_offers_people_and_tokens_only_where_there_are_people(site: S
     assert await offers((await sign_in_with_password(site, "ann"))[0]) == [False, True]
 
 
+async def test_people_page_does_not_tell_an_unfinished_action_as_done(site: Site) -> None:
+    from bankweb.identity import action_log
+
+    await site.sign_in()
+    await action_log.begin("ann", "reset", {})
+    await action_log.record("ann", "redistribution-apply", {"moves": 5}, "begun")
+    page = (await site.get("/people/", token=None)).text
+    assert "began to move 5 accounts" in page
+    assert page.count(">begun</span>") == 1
+
+
 async def test_people_page_adds_a_person_and_changes_role_and_password(site: Site) -> None:
     from django.contrib.auth.models import User
 
