@@ -13,7 +13,6 @@ from pathlib import Path
 
 EXCEPTIONS: dict[str, str] = {
     "frame: button “×”": "closes Plotly's hint about zooming out, which disappears by itself",
-    "/lab/step/: button move=(audit|migrate)": "next events of a failed run; its test makes another one",
 }
 """Controls that need no test, each with the reason.
 

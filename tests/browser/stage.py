@@ -105,3 +105,10 @@ def play_to_the_end(page: Page) -> list[str]:
         forward.click()
         captions.append(page.locator("[data-caption]").inner_text())
     return captions
+
+
+def go_to_the_diagrams_first_beat(page: Page) -> None:
+    column = page.locator("[data-pick=beat]").first
+    caption = str(column.locator("> title").text_content())
+    column.press("Enter")
+    expect(page.locator("[data-caption]")).to_have_text(caption)

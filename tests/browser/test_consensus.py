@@ -10,7 +10,14 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.stage import back_to_live, beats, open_view, start_transfer, step_to
+from tests.browser.stage import (
+    back_to_live,
+    beats,
+    go_to_the_diagrams_first_beat,
+    open_view,
+    start_transfer,
+    step_to,
+)
 
 Visit = Callable[..., Visitor]
 
@@ -67,10 +74,7 @@ def test_a_transfer_plays_in_the_diagram_and_the_log_with_the_same_beats(visit: 
     expect(page.locator("[data-cell=chosen]", has_text="lock, +1").first).to_be_visible()
     expect(page.locator("[data-caption]")).to_have_text(caption)
     open_view(page, "Messages")
-    earlier = page.locator("[data-pick=beat]").first
-    earlier_caption = str(earlier.locator("> title").text_content())
-    earlier.press("Enter")
-    expect(page.locator("[data-caption]")).to_have_text(earlier_caption)
+    go_to_the_diagrams_first_beat(page)
     open_view(page, "Nodes")
     step_to(page, "vote")
     page.locator("[data-account='3911']").click()

@@ -354,10 +354,13 @@ def test_failed_simulation_is_stepped_by_keyboard_from_just_before_the_failure(
     expect(page.locator("[data-caption]")).to_contain_text(failure["invariant"])
     page.keyboard.press(",")
     expect(page.locator("#live")).to_have_text(state_before_failure, use_inner_text=True)
-    page.get_by_role("button", name="More", exact=True).click()
-    page.get_by_role("button", name="Clients and faults").click()
-    page.get_by_role("menuitem").first.click()
-    expect(page.locator("#live")).not_to_have_text(state_before_failure, use_inner_text=True)
+    for offer in ("", "[data-move=audit]", "[data-move=migrate]"):
+        page.get_by_role("button", name="More", exact=True).click()
+        page.get_by_role("button", name="Clients and faults").click()
+        page.locator(f"[role=menuitem]{offer}").first.click()
+        expect(page.locator("#live")).not_to_have_text(state_before_failure, use_inner_text=True)
+        page.keyboard.press(",")
+        expect(page.locator("#live")).to_have_text(state_before_failure, use_inner_text=True)
     assert_is_accessible(page, axe)
 
 

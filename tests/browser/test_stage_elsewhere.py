@@ -10,7 +10,13 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
-from tests.browser.stage import back_to_live, open_view, start_transfer, step_to
+from tests.browser.stage import (
+    back_to_live,
+    go_to_the_diagrams_first_beat,
+    open_view,
+    start_transfer,
+    step_to,
+)
 from tests.browser.test_consensus import api_post, force_election
 from tests.browser.test_frame import check_legend_toggles
 from tests.browser.test_recordings import wait_for_replay
@@ -36,10 +42,7 @@ def test_a_transfers_page(visit: Visit) -> None:
     step_to(page, "chosen")
     page.locator("[data-pick=arrow]").first.press("Enter")
     expect(page.locator(".stage-tip")).to_contain_text(" to n")
-    earlier = page.locator("[data-pick=beat]").first
-    caption = str(earlier.locator("> title").text_content())
-    earlier.press("Enter")
-    expect(page.locator("[data-caption]")).to_have_text(caption)
+    go_to_the_diagrams_first_beat(page)
     open_view(page, "Nodes")
     re_enact(page, "961 pays 1 to 962")
     page.goto(path)

@@ -321,6 +321,14 @@ async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank
     assert url in await clerk.read("/transactions/") and len(bank.submitted) == 2
 
 
+async def test_a_preview_names_a_short_payer_and_guesses_no_balance(clerk: Clerk, bank: FakeBank):
+    url = await clerk.preview("1,2,7\n1,3,7\n4,5,1\n")
+    page = await clerk.read(url)
+    assert ("but it has only 10" in page, "of its 10" in page) == (True, True)
+    bank.read_refusal = "no_majority"
+    assert (await clerk.read(url)).count("of an unknown balance") == 2
+
+
 @pytest.mark.parametrize("again", ["1,2,1\n1,3,99\n", "1,3,2\n1,2,1\n"], ids=["same", "mended and sorted"])
 async def test_rows_that_were_paid_before_need_a_confirmation_that_names_them(clerk: Clerk, bank, again):
     first, second = await clerk.preview("1,2,1\n1,3,99\n"), await clerk.preview(again)
