@@ -96,8 +96,7 @@ async def claim(key: Key, reservation: Reservation, items: Sequence[Legs]) -> St
     Raises:
         Problem: the key belongs to another request, or it could not be claimed; nothing was done.
     """
-    await _wait_until_resolvable(key, reservation, items)
-    found = _find_claim_in_memory(key)
+    found = await _find_or_wait_until_resolvable(key, reservation, items)
     if found is None:
         attempt = Claiming(*key, spans_of(reservation.tx_ids), gateway().incarnation)
         try:
@@ -135,25 +134,30 @@ def refuse_if_recent(claim: StoredClaim) -> None:
         raise Problem("conflict", detail, "Idempotency-Key", headers={"Retry-After": "1"})
 
 
-async def _wait_until_resolvable(key: Key, reservation: Reservation, items: Sequence[Legs]) -> None:
-    """Wait until another process could request the outcomes of the reserved ids if this one is killed."""
-    # A repeated request does not use the new ids, so it need not wait for them.
-    if await gateway().wait_safe_to_store(reservation, items, wait_s=0.0) or await _is_claimed(key):
-        return
-    if not await gateway().wait_safe_to_store(
-        reservation, items, topology().timings.client_deadline_ms / 1e3
-    ):
-        reservation.drop()
-        detail = "the cluster of a paying account does not answer; nothing was done, send it again"
-        raise Problem("unavailable", detail)
+async def _find_or_wait_until_resolvable(
+    key: Key, reservation: Reservation, items: Sequence[Legs]
+) -> StoredClaim | None:
+    """An earlier claim of ``key``, which needs no new ids; or None once a new claim may be written.
+
+    Another process must be able to request the outcomes of the reserved ids if this one is killed. The client
+    has then also heard of the incarnation, without which a restore could not correct the key's answer.
+    """
+    if not await gateway().wait_safe_to_store(reservation, items, wait_s=0.0):
+        if found := _find_claim_in_memory(key) or await _read_claim(key):
+            return found
+        deadline_s = topology().timings.client_deadline_ms / 1e3
+        if not await gateway().wait_safe_to_store(reservation, items, deadline_s):
+            reservation.drop()
+            detail = "the cluster of a paying account does not answer; nothing was done, send it again"
+            raise Problem("unavailable", detail)
+    return _find_claim_in_memory(key)
 
 
-async def _is_claimed(key: Key) -> bool:
-    if unstored().under_key(key.owner, key.text) is not None:
-        return True
-    with contextlib.suppress(DatabaseError):
-        return await read(records.is_claimed, key.owner, key.text)
-    return False  # writing the claim reports the database error
+async def _read_claim(key: Key) -> StoredClaim | None:
+    if not _is_being_released(key):
+        with contextlib.suppress(DatabaseError):  # writing the claim reports the error
+            return await read(records.find_claim, key.owner, key.text)
+    return None
 
 
 async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim:

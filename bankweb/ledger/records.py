@@ -248,12 +248,20 @@ def _claim_holding_key(
             created=_now(),
             incarnation=attempt.incarnation,
         )
-    row = Claim.objects.select_related("batch").get(pk=row_id)
+    return _earlier_claim(Claim.objects.select_related("batch").get(pk=row_id))
+
+
+def find_claim(actor: str, key: str) -> StoredClaim | None:
+    row = Claim.objects.select_related("batch").filter(actor=actor, key=key).first()
+    return None if row is None else _earlier_claim(row)
+
+
+def _earlier_claim(row: Claim) -> StoredClaim:
     answer = bytes(row.answer) if row.answer is not None else None
     if row.batch is not None:
         answer = zlib.decompress(row.batch.body)
     return StoredClaim(
-        id=row_id,
+        id=row.pk,
         is_new=False,
         actor=row.actor,
         key=row.key,

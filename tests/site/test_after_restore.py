@@ -7,6 +7,7 @@ import datetime
 import pytest
 
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
+from tests.site.restart import kill_site
 from tests.site.test_people import create_user, fast_password_hasher, sign_in_with_password
 from tests.site.test_personal_tokens import create_token
 from tests.site.test_redistributions import PLAN_KEY, FakeLeader, leader, store_plan, wait_for_result
@@ -79,6 +80,40 @@ async def test_key_is_not_answered_from_the_past_if_the_bank_cannot_vouch_for_it
     repeated = await pay(site)
     assert (repeated.status, repeated.json.get("outcome")) == (status, outcome)
     assert len(bank.submitted) == 1
+
+
+@pytest.mark.parametrize("path", ["/api/transactions/", "/api/transactions/batch/"])
+async def test_key_that_a_killed_site_failed_to_claim_is_undone_by_a_restore(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker], database, monkeypatch, path
+):
+    """The retry is the new site's first request, so its client has yet to learn the incarnation."""
+    from bankweb.ledger.unstored import unstored
+
+    is_batch = "batch" in path
+
+    async def post():
+        return await site.post(path, [TRANSFER] if is_batch else TRANSFER, headers={"Idempotency-Key": "k"})
+
+    async def outcome():
+        body = (await post()).json
+        return (body["results"][0] if is_batch else body)["outcome"]
+
+    async def open_after_first_contact(tx_id, payers, *, timeout_s):
+        bank.incarnation = bank.incarnation or int(timeout_s > 0)
+        return bank.incarnation > 0
+
+    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 60.0)
+    bank.incarnation = 1
+    database.fail("locked", 1)
+    assert (await post()).status == 503
+    await until(lambda: unstored()._spill.load(), "the release of the key is in the spill file")
+    await kill_site()
+    database.heal()
+    bank.incarnation, bank.wait_open = 0, open_after_first_contact
+    assert await outcome() == "committed"
+    bank.incarnation = 9
+    workers[1].answers["origin"] = {"incarnation": 9, "origin": {"complete": True}}
+    assert await outcome() == "aborted"
 
 
 @pytest.fixture
