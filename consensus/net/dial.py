@@ -96,6 +96,11 @@ async def dial(
         handshake.cancel()
         wire.abort("given up")
         raise
+    finally:
+        # uvloop closes the descriptor itself, and does not tell ``sock`` if the connection breaks at once.
+        # When collected, ``sock`` would close whatever has that number by then: another link, or the journal.
+        if not isinstance(loop, asyncio.BaseEventLoop):
+            sock.detach()
     if lost_reason:
         raise ConnectionError(lost_reason)
     has_returned = True

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import select
 import socket
+import ssl
 import struct
 import threading
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import uvloop
 
 from consensus.net import reconnect, sockets, wire
+from consensus.net.dial import dial
 from consensus.net.peers import Peers
 from consensus.protocol.topology import Node
 from tests.net.nodes import SECRET, Owner, listening_node
@@ -182,3 +187,26 @@ async def test_timed_out_dial_is_retried_without_back_off(monkeypatch: pytest.Mo
             await original_sleep(0.01)
     await connection.stop()
     assert max(sleep_delays) <= 0
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize("tls", [None, ssl.create_default_context()], ids=["plain", "tls"])
+def test_connection_that_is_reset_at_once_closes_its_descriptor_only_once(
+    monkeypatch: pytest.MonkeyPatch, listener: socket.socket, new_loop: Any, tls: ssl.SSLContext | None
+) -> None:
+    """The next file or connection gets the same number, so a second close would hit that."""
+    connected = [socket.create_connection(listener.getsockname())]
+    number = connected[0].fileno()
+    with listener.accept()[0] as accepted:
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    assert select.select(connected, [], [], 10)[0], "the reset has arrived"
+
+    async def connect(host: str, port: int) -> socket.socket:
+        return connected[0]
+
+    monkeypatch.setattr(sockets, "connect", connect)
+    with asyncio.Runner(loop_factory=new_loop) as runner, pytest.raises(ConnectionError):
+        runner.run(dial("127.0.0.1", 1, SECRET, print, print, tls=tls))
+    assert connected[0].detach() == -1, "the socket would close the number again when it is collected"
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        os.fstat(number)
