@@ -234,7 +234,7 @@ class LocalBank:
         last_progress_line = ""
         while True:
             for node in nodes:
-                self._require_alive(node)
+                self.require_alive(node)
             statuses = await self.statuses(nodes)
             ready_clusters = self.clusters_with_leader(statuses)
             silent_nodes = {node for node in nodes if node not in statuses}
@@ -281,7 +281,8 @@ class LocalBank:
                 return await self._probe(self.topology.nodes[node_id], self.secret)
         return None
 
-    def _require_alive(self, node_id: NodeId) -> None:
+    def require_alive(self, node_id: NodeId) -> None:
+        """Raises StartError, with the end of the node's log, if its process has ended."""
         child = self.children[node_id]
         if not child.running:
             how_it_exited = f"node {node_id} {child.describe_exit()}"

@@ -21,7 +21,7 @@ from consensus.cli import verify_command
 from consensus.cli.verify_command import build_verdict_document
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.nemesis import payers, run, schedule
-from consensus.verification.nemesis.faults import NODE_KINDS
+from consensus.verification.nemesis.faults import NODE_KINDS, Injector
 from consensus.verification.nemesis.outcome import Gap, Outage, Outcome, Period, RestCounters
 from tests.process.served import ROOT
 from tests.process.small_bank import small_topology
@@ -74,6 +74,25 @@ def test_bank_survives_short_faults(
     output, errors = capsys.readouterr()
     assert output, errors
     check_faults_and_history(assert_verdict_is_ok(output), path)
+
+
+@pytest.mark.timeout(300)
+def test_node_that_dies_by_itself_fails_the_run(monkeypatch, capsys) -> None:
+    async def harmless_fault_with_a_crash_elsewhere(injector, node, span_s):
+        members = injector._bank.topology.cluster_by_node[node].members
+
+        async def undo() -> None:
+            injector._bank.kill(next(member for member in members if member != node))
+
+        return "nothing", undo
+
+    monkeypatch.setattr(Injector, "_clock", harmless_fault_with_a_crash_elsewhere)
+    monkeypatch.setattr(verify_command, "topology_of", small_topology)
+    parser = argparse.ArgumentParser()
+    verify_command.add_arguments(parser)
+    options = parser.parse_args(["--duration", "5", "--clients", "1", "--faults", "clock"])
+    assert verify_command.main(vars(options)) == 1
+    assert "was ended by SIGKILL" in capsys.readouterr().err
 
 
 @pytest.mark.deep

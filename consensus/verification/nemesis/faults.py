@@ -173,11 +173,23 @@ class Injector:
             await self._try_call(source, "link", to=target, **fault.arguments())
 
         async def undo() -> None:
-            for source, target in links:
-                await self._try_call(source, "link", to=target)  # no fault arguments: heal the link
+            await asyncio.gather(*(self._heal(source, target) for source, target in links))
 
         template = CUT_DESCRIPTIONS.get(variant, "links of n{} are faulty: {}")
         return template.format(node, fault), undo
+
+    async def _heal(self, source: NodeId, target: NodeId) -> None:
+        """``source`` may have a fault of its own for a while, and would then keep this one for good."""
+        deadline_s = time.monotonic() + REJOIN_TIMEOUT_S
+        while True:
+            try:
+                await self._admin.call(source, "link", timeout_s=CALL_TIMEOUT_S, to=target)
+            except (TimeoutError, ConnectionError):
+                if time.monotonic() > deadline_s:
+                    raise
+                await asyncio.sleep(0.05)
+            else:
+                return
 
     async def _clock(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         skew_ms = self._random.choice(SKEWS_MS)

@@ -93,6 +93,7 @@ class Schedule:
         self.faults: list[Period] = []
         self.outages: list[Outage] = []
         self._topology = bank.topology
+        self._bank = bank
         self._site = site
         self._admin = admin
         self._probes = {probe.cluster: probe for probe in probes}
@@ -109,7 +110,7 @@ class Schedule:
         """Cause faults for ``duration_s``; returns when the last one is over.
 
         Raises:
-            TimeoutError, StartError: a node or the site did not recover from a fault.
+            TimeoutError, StartError: a node or the site did not recover from a fault, or a node crashed.
         """
         async with asyncio.TaskGroup() as group:
             if any(kind in NODE_KINDS for kind in self._kinds):
@@ -122,6 +123,8 @@ class Schedule:
                 group.create_task(self._break_network())
             await asyncio.sleep(duration_s)
             self._stop.set()
+        for node in self._topology.nodes:
+            self._bank.require_alive(node)
 
     async def _sleep_unless_stopped(self, seconds: float) -> None:
         """Sleep for ``seconds``, or until the run ends if that is sooner."""
@@ -136,6 +139,8 @@ class Schedule:
             async with self._fault_locks[cluster.id]:
                 if self._stop.is_set():
                     return
+                for member in cluster.members:  # a restart after the next fault would hide a crash
+                    self._bank.require_alive(member)
                 statuses = await self._admin.statuses(cluster.members)
                 leader = leaders_in(statuses).get(cluster.id, _NO_NODE)
                 followers = [member for member in cluster.members if member != leader]
