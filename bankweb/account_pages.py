@@ -37,11 +37,13 @@ MISSED_MAX: Final = 3
 
 @require_safe
 async def find_account(request: HttpRequest) -> HttpResponse:
-    """``/accounts/?account=7``: redirects to the account's page; with no number, to the transfer form."""
+    """``/accounts/?account=7``: redirects to the account's page; with no number, to the last payer's."""
     number = request.GET.get("account", "").strip()
     if number.isascii() and number.isdecimal() and len(number) < 19:  # fits in an int64
         return redirect("account", int(number))
-    return redirect("transactions")
+    newest = (await stored_transactions.page({}, "", limit=2)).rows
+    payer = newest[0]["sender"] if newest else None
+    return redirect("account", payer if payer and payer <= topology().accounts else 1)
 
 
 @require_safe

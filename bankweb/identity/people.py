@@ -31,6 +31,10 @@ ROLE_LABELS: Final = {
     Role.NOBODY: "no access",
 }
 _ROLE_CHOICES: Final = [(role.name.lower(), label) for role, label in ROLE_LABELS.items()]
+_RIGHTS: Final = [
+    (right, [role.name.lower() for role in Role if role >= least])
+    for right, least in (("Watch", Role.VIEWER), ("Use the bank", Role.OPERATOR), ("Add people", Role.ADMIN))
+]
 
 
 class NewPersonForm(UserCreationForm):
@@ -65,6 +69,7 @@ async def people_page(request: HttpRequest) -> HttpResponse:
     context = {
         "form": form,
         "roles": _ROLE_CHOICES,
+        "rights": _RIGHTS,
         "bank_actor": settings.BANK_ACTOR,
         "people": await sync_to_async(_rows)(),
         "actions": [

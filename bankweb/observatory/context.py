@@ -42,7 +42,8 @@ NAVIGATION: Final = (
         "Bank",
         (
             Link("Stage", "cluster", "c"),
-            Link("Transactions", "transactions", "t", ("transaction", "account", "bulk", "bulk-upload")),
+            Link("Transactions", "transactions", "t", ("transaction", "bulk", "bulk-upload")),
+            Link("Accounts", "accounts", below=("account",)),
             Link("Recordings", "recordings", "v", ("recording",)),
         ),
     ),

@@ -104,6 +104,8 @@ def _layout(
         dot_y = SIZE * (y + dot_distance * math.sin(dot_angle))
         positions.append(f"{dot_x:.0f} {dot_y:.0f}")
     label_distance = disc_radius + 0.02
+    if part_count == 2:  # side by side, they have room only above them
+        centres = {number: (x, y, -math.pi / 2) for number, (x, y, _) in centres.items()}
     labels = [
         (
             number,

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
 CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 PAGES_BY_SECTION = {
-    "Bank": ("Stage", "Transactions", "Recordings"),
+    "Bank": ("Stage", "Transactions", "Accounts", "Recordings"),
     "Shards": ("Map", "My graph", "Partitioner by hand"),
     "Learn": ("Stories", "Sandbox", "Help"),
     "Measure": ("Benchmarks", "Verify"),

@@ -43,11 +43,10 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
 
 def test_an_account_is_found_by_its_number(visit: Visit) -> None:
     page = visit().open_live_page()
-    for path in ("/transactions/", "/accounts/1/"):
-        page.goto(path)
-        page.get_by_label("Statement of account").fill("765")
-        page.get_by_role("button", name="Open", exact=True).click()
-        expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 765")
+    page.get_by_role("link", name="Accounts").click()
+    page.get_by_label("Another account").fill("765")
+    page.get_by_role("button", name="Open", exact=True).click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 765")
     page.locator("main").get_by_role("link", name="Send a transfer").click()
     expect(page).to_have_url(re.compile(r"/\?sender=765$"))
 

@@ -33,7 +33,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV.replace("31, 3", "31, x").encode()}
     )
-    page.get_by_text("Its bank").click()
+    page.get_by_text("Size of the bank").click()
     page.get_by_label("Clusters", exact=True).fill("2")
     page.get_by_label("Nodes in each").fill("1")
     page.get_by_label("Accounts", exact=True).first.fill("60")
@@ -60,8 +60,9 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     first_set = page.locator("#set-1")
     expect(first_set).to_contain_text("Your prediction: 2 of 4 right")
     expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
-    expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
     expect(page.locator("#next-set")).to_be_focused()
+    first_set.get_by_text("Balances and figures").click()
+    expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
     # The set plays by itself, from its start to its first command.
     expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_have_attribute("aria-current", "step")
     expect(page.locator("[data-picture]")).to_contain_text("1 pays 3 to 31")
@@ -127,7 +128,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "shown.csv", "mimeType": "text/csv", "buffer": CSV.encode()}
     )
-    page.get_by_text("Its bank").click()
+    page.get_by_text("Size of the bank").click()
     balance_field = page.get_by_label("Initial balance")
     balance_field.fill("0")
     assert balance_field.evaluate("field => field.checkValidity()")
@@ -156,6 +157,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     expect(command_output).to_contain_text("led by")
     page.get_by_role("button", name="Performance").click()
     expect(command_output).to_contain_text("ms")
+    page.locator("#set-1").get_by_text("Balances and figures").click()
     page.locator("#set-1 a.account").first.click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Statement of account")
     page.go_back()

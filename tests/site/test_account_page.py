@@ -281,6 +281,9 @@ async def test_replica_table_is_resent_only_after_a_change(site: Site, nodes: Wo
 async def test_unknown_account_gives_404_and_invalid_search_redirects(site: Site, nodes: Workers) -> None:
     answer = await site.get("/accounts/61/")
     assert (answer.status, "this bank has accounts 1 to 60" in answer.text) == (404, True)
+    assert (await site.get("/accounts/")).headers["location"] == "/accounts/1/"
+    await site.post("/api/transactions/", {"sender": 5, "receiver": 6, "amount": 1})
+    assert (await site.get("/accounts/")).headers["location"] == "/accounts/5/"
     assert (await site.get("/accounts/?account=7")).headers["location"] == "/accounts/7/"
     for invalid_query in (
         "",
@@ -290,7 +293,7 @@ async def test_unknown_account_gives_404_and_invalid_search_redirects(site: Site
         "?account=²",
         "?account=" + 30 * "9",
     ):
-        assert (await site.get(f"/accounts/{invalid_query}")).headers["location"] == "/transactions/"
+        assert (await site.get(f"/accounts/{invalid_query}")).headers["location"] == "/accounts/5/"
 
 
 async def test_page_renders_when_no_node_is_connected(site: Site) -> None:

@@ -21,6 +21,14 @@ test("a message to a node that has died does not arrive", () => {
   assert.deepEqual(trips(exchangeOfBeats(beats, 1)), [[0, 1, "lost"]]);
 });
 
+test("a message after a pause has a column of its own, from which time counts anew", () => {
+  const message = (mid, n, to, sent) => ({ mid, m: "accept", n, to, sent, got: sent + 500 });
+  const state = { paxos: { 1: { messages: [message(1, 2, 1, 1_000), message(2, 1, 2, 5_001_500)] } }, clusters: {} };
+  const { columns, arrows } = exchangeOfState(state, { clusters: [] }, 1);
+  assert.deepEqual(columns.map(({ ms, pauseMs }) => [ms, pauseMs]), [[0, 0], [0.5, 0], [0, 5_000], [0.5, 0]]);
+  assert.deepEqual(arrows.map(({ start }) => start), [0, 2]);
+});
+
 test("recorded messages keep their order, and none arrives before it leaves, whatever the clocks say", () => {
   const message = (m, n, to, sent, got) => ({ mid: `${n}.${sent}`, m, n, to, s: 4, b: [1, 1], sent, got, lost: "" });
   const messages = [message("accept", 1, 2, 100, 90), message("accept", 1, 3, 100, 900), message("accepted", 2, 1, 300, 400)];

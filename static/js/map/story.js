@@ -172,7 +172,7 @@ function planFacts({ method, predicted: { unseen_pct: unseen, paid_after: paidAf
 function restingFacts({ picture, now }) {
   if (!["ambient", "none", "other"].includes(now?.source)) return "";
   return now.own_window || picture.transactions <= FEW_MAX
-    ? "Redistribute brings its own transfers, which change balances"
+    ? "Redistribute's own transfers change balances"
     : `Redistribute plans for your ${count(picture.transactions)} transfers`;
 }
 

@@ -28,6 +28,9 @@ async function draw(engine, { name, bank, moves, card }) {
   const picture = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, "aria-hidden": "true" });
   patch(picture, drawingOf(miniatureOf(beats[0].scene), WIDTH, HEIGHT));
   find(`[data-story="${name}"] .stage-picture`).append(picture);
+  // Pills may stack above the clusters.
+  const top = Math.min(0, picture.getBBox().y);
+  attribute(picture, "viewBox", `0 ${top} ${WIDTH} ${HEIGHT - top}`);
 }
 
 // The way back from a story shows this page from the browser's cache.

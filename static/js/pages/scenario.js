@@ -26,7 +26,7 @@ const FAULT_BEATS = new Set(["fault", "return", "link.cut", "link.heal"]);
 /** The actions that send messages. */
 const SENDING = new Set(["transfer", "legs", "burst", "trade", "resolve", "read", "move", "reshard"]);
 const CAPTIONS = {
-  asks: "What do you expect? Answer, then watch.", waits: "The bank waits for the next step.",
+  asks: "What do you expect? Answer, then watch.", waits: "Take the next step, and watch it here in slow motion.",
   runs: "It runs at full speed first. Then you see it in slow motion.", over: "The scenario is over. A step's number plays it again.",
 };
 

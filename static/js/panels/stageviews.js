@@ -13,7 +13,7 @@ const DETAILED = new Set(["messages", "log", "events"]);
 
 /** What is said while the bank has nothing to report. */
 const CAPTIONS = {
-  messages: "One cluster's last messages, in order but not to scale. A click on a heart or a dot names it.",
+  messages: "The last messages within one cluster. Send a transfer to see yours, step by step.",
   log: "Each row is one node's log. Audits add up the money. Send a transfer, or click a slot to play it.",
   events: "What has happened, newest first. Play shows it in slow motion.",
   figures: "How fast the bank is, and how far each node has come.",

@@ -215,7 +215,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
     heading("Gain buckets", isNarrow),
-    !scene.buckets && ["A pass sorts the accounts here by", "how much a move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
+    !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
     mark("g", "rows", {}, Array.from({ length: hidden > 0 || !scene.buckets ? shown.length : rowCount }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },

@@ -119,11 +119,18 @@ export class TimeLine {
           mark("path", `past ${row.row}`, { class: "line is-past", d: lineOf(row, rows, reached[row.row]) }),
         ),
       ...rows.flatMap((row) => stopsOf(row, reached[row.row])),
+      ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
       group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 })),
     ]);
     this.root.scrollTo(here.x * scale - this.root.clientWidth / 2, (here.y + 6) * scale - this.root.clientHeight / 2);
   }
 }
+
+/** Before the first deed, the line shows where it will go. */
+const invitationOf = ({ xs, y }) => [
+  mark("path", "ahead", { class: "line is-ahead", d: `M${round(xs.at(-1))} ${y}h80` }),
+  words("invitation", xs.at(-1) + 92, y + 5, "your moves will line up here", "", 14),
+];
 
 function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
   const stop = (index, name, states, ...parts) =>

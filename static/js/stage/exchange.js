@@ -2,8 +2,8 @@
  * What a space-time diagram shows (draw/diagram.js), from beats or from the last recorded messages. Pure functions.
  *
  * @typedef {object} Exchange
- * @property {{label?: string, ms?: number, clusters: object[], title?: string}[]} columns instants, the present last,
- *   each with the clusters of a scene (stage.js)
+ * @property {{label?: string, ms?: number, pauseMs?: number, clusters: object[], title?: string}[]} columns instants,
+ *   the present last, each with the clusters of a scene (stage.js). After a pause, `ms` counts from 0 again.
  * @property {object[]} arrows messages of a scene, each with the columns `start` and `end`; `isFlying` if it has not
  *   arrived yet
  * @property {number} total how many columns there will be in the end
@@ -15,6 +15,7 @@ import { writeMessage } from "./notation.js";
 
 /** More than any window has room for. */
 const RECENT_MESSAGES = 60;
+const PAUSE_US = 100_000;
 
 const nodeIn = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
 const isAlike = (a, b) => a.from === b.from && a.to === b.to && a.type === b.type;
@@ -66,7 +67,7 @@ export function exchangeOfState(state, scene, clusterId) {
     .sort((a, b) => a.sent - b.sent)
     .slice(-RECENT_MESSAGES);
   const arrows = recent.map((message) => arrowOf(message, Boolean(names)));
-  const times = arrows.length > 0 ? placeInColumns(arrows) : [0];
+  const times = arrows.length > 0 ? placeInColumns(arrows) : [{}];
   // The clients and services of another program report no state, and get a lane only if they take part.
   const takesPart = ({ id, state: known }) =>
     !names || known !== "unknown" || arrows.some(({ from, to }) => from === id || to === id);
@@ -80,7 +81,7 @@ export function exchangeOfState(state, scene, clusterId) {
     ...cluster,
     nodes: cluster.nodes.map(({ id }) => ({ id, state: "up" })),
   }));
-  const columns = times.map((ts) => ({ clusters: plain, ms: (ts - times.at(-1)) / 1_000 }));
+  const columns = times.map((time) => ({ clusters: plain, ...time }));
   return { columns, total: columns.length, arrows, clusters, open: [clusterId] };
 }
 
@@ -102,7 +103,7 @@ function arrowOf(message, isForeign) {
   };
 }
 
-/** Set each arrow's `start` and `end`. Returns the time at which each column begins. */
+/** Set each arrow's `start` and `end`. Returns each column's `ms` and `pauseMs`. */
 function placeInColumns(arrows) {
   const points = arrows
     .flatMap((arrow) => [
@@ -112,11 +113,14 @@ function placeInColumns(arrows) {
     .filter(({ ts }) => ts)
     .sort((a, b) => a.ts - b.ts);
   const times = [];
-  let sent = [];
-  for (const { arrow, ts, node, isSend } of points) {
+  let [sent, origin] = [[], points[0].ts];
+  for (const [index, { arrow, ts, node, isSend }] of points.entries()) {
+    const gap = ts - (points[index - 1]?.ts ?? ts);
+    const isAfterPause = gap > PAUSE_US;
+    if (isAfterPause) origin = ts;
     const clashes = (other) => (isSend ? other.from === node && other.to === arrow.to : other.from === node);
-    if (times.length === 0 || sent.includes(arrow) || sent.some(clashes)) {
-      times.push(ts);
+    if (times.length === 0 || isAfterPause || sent.includes(arrow) || sent.some(clashes)) {
+      times.push({ ms: (ts - origin) / 1_000, pauseMs: isAfterPause ? gap / 1_000 : 0 });
       sent = [];
     }
     arrow.end = times.length - Number(!isSend);

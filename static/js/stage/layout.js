@@ -3,7 +3,8 @@
  * frame. A cluster is either open, with its nodes on a ring and its logs, or folded into a strip.
  */
 
-const LAPTOP = { width: 1240, height: 540 };
+const LAPTOP = { width: 1240, height: 540, window: 1280 };
+const BESIDE_WORDS_WIDTH = 830;
 /** A wide frame that is smaller than this shows the same picture, scaled down. */
 const SMALLEST = { width: 940, height: 430 };
 const PHONE_WIDTH = 700;
@@ -25,12 +26,14 @@ const REQUEST = { width: 226, least: 160, height: 56, gap: 10, adder: 56 };
 
 const clamp = (low, value, high) => Math.max(low, Math.min(high, value));
 
-export function scaleOf(width, height) {
+/** A picture that shares a large window with a column of words grows with that window too. */
+export function scaleOf(width, height, windowWidth = 0) {
   const isWide = width > 1.5 * height;
   const least = isWide
     ? Math.min(1, width / SMALLEST.width, height / SMALLEST.height)
     : clamp(NARROWEST.scale, width / NARROWEST.width, 1);
-  return Math.max(least, Math.min(width / LAPTOP.width, height / LAPTOP.height));
+  const byWidth = Math.max(width / LAPTOP.width, Math.min(width / BESIDE_WORDS_WIDTH, windowWidth / LAPTOP.window));
+  return Math.max(least, Math.min(byWidth, height / LAPTOP.height));
 }
 
 /** A phone has no room for the clusters that take no part in what is followed. */
@@ -220,7 +223,11 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
     ? rowOfCards(cardCount, { ...ring, y: ring.y + ring.height - 4 }, 1)
     : cornerCards(box, isLeft, length).slice(0, cardCount);
   const rMax = hasCornerCard && box.width < 420 ? 29 : Infinity;
-  const places = ringOf(length, ring).map((place) => ({ ...place, r: Math.min(place.r, rMax) }));
+  const slack = Math.max(0, ring.height - 1.2 * ring.width);
+  const places = ringOf(length, { ...ring, y: ring.y + slack / 2, height: ring.height - slack }).map((place) => ({
+    ...place,
+    r: Math.min(place.r, rMax),
+  }));
   return { places, log: { ...log, isAtFoot: true }, cards, hasCornerCard };
 }
 

@@ -107,7 +107,7 @@ export class Picture {
     this.arrival = 0;
     if (!this.scene || !this.size?.width || !this.size.height) return;
     if (!this.svg.isConnected) this.root.prepend(this.svg);
-    const scale = scaleOf(this.size.width, this.size.height);
+    const scale = scaleOf(this.size.width, this.size.height, innerWidth);
     const { width, height, marks } = this.describe(this.size.width / scale, this.size.height / scale);
     attribute(this.svg, "viewBox", `0 0 ${width} ${height}`);
     if (scale !== this.scale) this.root.style.setProperty("--unit", `${scale}px`);

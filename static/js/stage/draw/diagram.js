@@ -10,6 +10,9 @@ import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 
 /** The room after a column: if a message leaves there, if a phase's name stands on either side, and otherwise. */
 const STEP = { arrow: 104, label: 76, plain: 56 };
+/** Recorded messages have longer names than those of beats. */
+const RECORDED_STEP = 148;
+const PAUSE_WIDTH = 16;
 const STRETCH_MAX = 1.8;
 const HEAD = 44;
 const GAP = 8;
@@ -26,7 +29,7 @@ export function diagramOf(exchange, room, pick) {
   const left = room.width < 700 ? 84 : 150;
   const { bands, lanes } = layOutLanes(exchange, room);
   const right = room.width - 14;
-  const { first, x } = layOutColumns(exchange, left, right);
+  const { first, x } = layOutColumns(exchange, left, right, room.opens && room.width >= 700);
   const grid = { lanes, first, left, right, x };
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
@@ -47,15 +50,21 @@ export function diagramOf(exchange, room, pick) {
       {},
       [...lanes.values()].map((lane) => laneOf(lane, columns, grid)),
     ),
+    mark(
+      "g",
+      "pauses",
+      {},
+      columns.map(({ pauseMs }, column) => column > first && pauseMs > 0 && pauseOf(pauseMs, column, grid, room)),
+    ),
     mark("g", "arrows", {}, arrowsOf(shown, grid, pick)),
   ];
 }
 
 /** As many of the last columns as fit, and room for the messages that are on their way. */
-function layOutColumns({ columns, arrows, total }, left, right) {
+function layOutColumns({ columns, arrows, total }, left, right, isRoomy) {
   const stepAfter = ({ label }, column) => {
-    if (arrows.some(({ start }) => start === column)) return STEP.arrow;
-    return label || columns[column + 1]?.label ? STEP.label : STEP.plain;
+    if (arrows.some(({ start }) => start === column)) return isRoomy ? RECORDED_STEP : STEP.arrow;
+    return label || columns[column + 1]?.label || columns[column + 1]?.pauseMs ? STEP.label : STEP.plain;
   };
   const offsets = [0];
   for (const step of columns.map(stepAfter)) offsets.push(offsets.at(-1) + step);
@@ -102,7 +111,17 @@ function bandOf({ cluster, isOpen, hue, y, height }, { width }, pick) {
   );
 }
 
-const msText = (ms) => `${Math.abs(ms) < 100 ? ms.toFixed(1) : count(ms)} ms`.replace("-", "−");
+const msText = (ms) => `${ms < 100 ? ms.toFixed(1) : count(ms)} ms`;
+
+/** A cut through all lanes, before a column. */
+const pauseOf = (ms, column, { x }, { top, height }) =>
+  group(
+    column,
+    { x: x(column) - STEP.label / 2, y: top },
+    { class: "pause" },
+    box("cut", -PAUSE_WIDTH / 2, HEAD - 4, PAUSE_WIDTH, height - top - HEAD + 5, 0),
+    words("length", 0, 15, `${(ms / 1_000).toFixed(1)} s later`, "centred strong", 16),
+  );
 
 function instantOf({ label, ms, title }, column, { x }, { top, height, now, pick }) {
   return group(
@@ -222,7 +241,7 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
   return [...marks.map(([trail]) => trail), ...marks.map(([, pill]) => pill)];
 }
 
-/** A pill rests between two lanes, where no other does. A copy of its neighbour, or one without room, is a dot. */
+/** A pill rests between two lanes, near its sender. A copy shares the first one's; one without room is a dot. */
 function restOf({ way, label, tx, start, from }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
   const heights = [...lanes.values()].map(({ y }) => y);
@@ -230,14 +249,14 @@ function restOf({ way, label, tx, start, from }, taken, { lanes, left, right }) 
     .slice(1)
     .map((y, index) => ((y + heights[index]) / 2 - way[0].y) / (way[3].y - way[0].y))
     .filter((share) => share > 0 && share < 1)
-    .sort((a, b) => Math.abs(a - 0.5) - Math.abs(b - 0.5));
+    .sort((a, b) => a - b);
   const areaAt = (share) => {
     const { x, y } = pointOn(way, share);
     return { x: Math.max(left - 28 + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
   };
   const isCopy = taken.some((other) => other.label === label && other.start === start && other.from === from);
   const area = !isCopy && [...shares, 0.3, 0.7].map(areaAt).find((one) => overlap(one, taken) === 0);
-  if (!area) return { isDot: true, width: DOT, place: pointOn(way, 0.78) };
+  if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: pointOn(way, 0.78) };
   taken.push({ ...area, label, start, from });
   return { width, hasBadge: Boolean(tx), place: area };
 }
