@@ -3,7 +3,8 @@
 Each cluster has its own sequence of faults, and so do the site and the network.
 
 A node fault hits one node of a cluster, and the cluster's next fault begins only after that node has
-rejoined. So every cluster keeps a healthy majority, and the bank must stay available.
+rejoined and the cluster has committed again. So every cluster keeps a healthy majority, and the bank must
+stay available.
 
 The exception is a network cut, which may leave a cluster without a majority. The cluster gets no other fault
 during the cut.
@@ -77,7 +78,7 @@ class Schedule:
     network cut left clusters without a majority.
 
     ``probes`` are clients that send transfers continuously, one for each cluster. They show when a cluster
-    commits again after a network cut.
+    commits again after a fault.
     """
 
     def __init__(
@@ -160,7 +161,9 @@ class Schedule:
         self._on_fault(kind, injected.what, node, "begin")
         await asyncio.sleep(span_s)
         await injected.undo()
+        undone_s = time.monotonic()
         await self._injector.wait_until_rejoined(node)
+        await self._wait_for_commits([cluster.id], undone_s)  # or two faults would make one silence
         self._record_end(injected, cluster.id, is_leader, begin_s)
 
     def _record_end(self, injected: Injected, cluster_id: int, is_leader: bool, begin_s: float) -> None:
