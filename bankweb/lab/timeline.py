@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from consensus.protocol.faults import BY_NAME, CLOCK, DISK, LINK, NETWORK, NODE, PROCESS, SITE
@@ -85,7 +87,7 @@ def _layout(bars: list[Bar], clusters: Sequence[Sequence[int]]) -> dict[str, Any
     groups = [(number, [f"n{node}" for node in members]) for number, members in enumerate(clusters, 1)]
     if others := {bar.lane for bar in bars}.difference(*(lanes for _, lanes in groups)):
         groups.append((0, sorted(others)))
-    looks = {_look_of(bar) for bar in bars}
+    looks = Counter(map(_look_of, bars))
     return {
         "groups": [
             (number, [(lane, _lane([bar for bar in bars if bar.lane == lane], end_s)) for lane in lanes])
@@ -93,7 +95,7 @@ def _layout(bars: list[Bar], clusters: Sequence[Sequence[int]]) -> dict[str, Any
         ],
         "bars": bars,
         "ticks": [(round(100 * at_s / end_s, 2), f"{at_s:g}") for at_s in _tick_times_s(end_s) if bars],
-        "legend": [family for family in FAMILIES if family.look in looks],
+        "legend": [(family, looks[family.look]) for family in FAMILIES if family.look in looks],
     }
 
 
@@ -102,18 +104,42 @@ def _look_of(bar: Bar) -> str:
     return next(family.look for family in FAMILIES if target in family.hits)
 
 
-def _lane(bars: list[Bar], end_s: float) -> list[dict[str, Any]]:
+def _disjoint(bars: list[Bar]) -> list[Bar]:
+    """Where faults overlap, the gravest family is drawn. Those of one family become one bar."""
+    looks = [family.look for family in FAMILIES]
+    times = sorted({time for bar in bars for time in (bar.begin, bar.end)})
+    pieces: list[Bar] = []
+    for begin, end in pairwise(times):
+        active = [bar for bar in bars if bar.begin <= begin < bar.end]
+        if not active:
+            continue
+        shown = min(active, key=lambda bar: looks.index(_look_of(bar)))
+        if pieces and pieces[-1].end == begin and _look_of(pieces[-1]) == _look_of(shown):
+            pieces[-1] = pieces[-1]._replace(end=end)
+        else:
+            pieces.append(shown._replace(begin=begin, end=end))
+    instants = [
+        bar for bar in bars if bar.begin == bar.end and not any(p.begin <= bar.begin <= p.end for p in pieces)
+    ]
+    return sorted(pieces + instants, key=lambda bar: bar.begin)
+
+
+def _lane(overlapping: list[Bar], end_s: float) -> list[dict[str, Any]]:
     """A label stands in its bar, or else after it. It is left out where the next bar leaves no room."""
+    bars = _disjoint(overlapping)
     starts = [round(min(100 - BAR_WIDTH_MIN, 100 * bar.begin / end_s), 2) for bar in bars]
     drawn = []
     for bar, x, next_x in zip(bars, starts, [*starts[1:], 100], strict=False):
         width = round(max(BAR_WIDTH_MIN, 100 * (bar.end - bar.begin) / end_s), 2)
-        room = LETTER_WIDTH * (len(bar.kind) + 1)
+        covered = [other for other in overlapping if other.begin <= bar.end and bar.begin <= other.end]
+        alike = sum(_look_of(other) == _look_of(bar) for other in covered)
+        name = bar.kind.replace("_", " ") if alike == 1 else f"{alike} faults"
+        room = LETTER_WIDTH * (len(name) + 1)
         label_x = x if width >= room else round(x + width, 2)
-        label = bar.kind.replace("_", " ") if label_x + room <= next_x else ""
+        label = name if label_x + room <= next_x else ""
         drawn.append(
             {
-                "kind": bar.kind,
+                "kind": ", ".join(dict.fromkeys(other.kind for other in covered)),
                 "x": x,
                 "width": width,
                 "look": _look_of(bar),

@@ -16,6 +16,8 @@ SIZE: Final = 1_000
 """The width and height of the picture, in SVG units."""
 LABEL_ROOM: Final = 40
 DOT_MAX: Final = 40
+NUMBERED_MAX: Final = 8
+"""If there are at most four parts and none has more vertices, these stand on a ring with their numbers."""
 HUES: Final = 12
 """The number of colours; further parts repeat them."""
 GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))
@@ -37,32 +39,65 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
     * ``grounds``: for each part, the number of its colour and the centre of its disc of ``radius``.
     * ``within``: the path of the nets that lie inside one part.
     * ``across``: the path of the nets that span several parts.
+    * ``shaded``: with numbered vertices, each net of three or more, and whether it spans several parts.
+    * ``numbers``: each vertex's number, colour, x and y, if there are few.
+    * ``cut``, ``cut_at_random``: how many nets span several parts, and the mean of that for random parts.
     * ``parts``: for each part, the number of its colour and the path of its dots.
     * ``labels``: for each part, its number and the x and y of its label.
     """
     part_numbers = sorted(set(parts))
     positions, labels, centres, radius = _layout(parts, part_numbers)
     top = min(y for _, y in centres) - radius - LABEL_ROOM
-    lines_within: list[str] = []
-    lines_across: list[str] = []
     pins = graph.pins.tolist()
-    for start, end in pairwise(graph.net_start.tolist()):
-        net = pins[start:end]
-        spans_parts = len({parts[pin] for pin in net}) > 1
-        lines = lines_across if spans_parts else lines_within
-        lines.append(_star([positions[pin] for pin in net]))
+    nets = [pins[start:end] for start, end in pairwise(graph.net_start.tolist())]
+    is_cut = [len({parts[pin] for pin in net}) > 1 for net in nets]
+    is_numbered = len(part_numbers) <= 4 and max(Counter(parts).values()) <= NUMBERED_MAX
+    if is_numbered:
+        border = {pin for net, spans in zip(nets, is_cut, strict=True) if spans for pin in net}
+        positions = _on_rings(parts, dict(zip(part_numbers, centres, strict=True)), radius, border)
+    lines: dict[bool, list[str]] = {False: [], True: []}
+    shaded = []
+    for net, spans in zip(nets, is_cut, strict=True):
+        points = [positions[pin] for pin in net]
+        if is_numbered and len(net) > 2:
+            shaded.append((f"M{'L'.join(points)}z", spans))
+        else:
+            lines[spans].append(_star(points))
+    numbers = [(v + 1, parts[v] % HUES + 1, *at.split()) for v, at in enumerate(positions) if is_numbered]
     return {
         "box": f"0 {top} {SIZE} {max(y for _, y in centres) + radius + LABEL_ROOM - top}",
         "grounds": [
             (number % HUES + 1, *centre) for number, centre in zip(part_numbers, centres, strict=True)
         ],
         "radius": radius,
-        "dot": round(min(DOT_MAX, radius / math.sqrt(max(Counter(parts).values())))) or 1,
-        "within": "".join(lines_within),
-        "across": "".join(lines_across),
+        "dot": round(min(DOT_MAX * (1 + is_numbered / 2), radius / math.sqrt(max(Counter(parts).values()))))
+        or 1,
+        "within": "".join(lines[False]),
+        "across": "".join(lines[True]),
+        "shaded": shaded,
+        "numbers": numbers,
+        "cut": sum(is_cut),
+        "cut_at_random": round(sum(1 - len(part_numbers) ** (1 - len(set(net))) for net in nets)),
         "parts": [(number % HUES + 1, _dots_path(positions, parts, number)) for number in part_numbers],
         "labels": labels,
     }
+
+
+def _on_rings(
+    parts: list[int], centres: dict[int, tuple[int, int]], radius: int, border: set[int]
+) -> list[str]:
+    """Each ring is turned so that a vertex of its ``border`` faces the middle of the picture."""
+    positions = []
+    for vertex, part in enumerate(parts):
+        members = [other for other, its_part in enumerate(parts) if its_part == part]
+        facing = next((index for index, other in enumerate(members) if other in border), 0)
+        x, y = centres[part]
+        turn = (members.index(vertex) - facing) / len(members) + 0.06  # so that no lines coincide
+        angle = math.atan2(SIZE / 2 - y, SIZE / 2 - x) + math.tau * turn
+        positions.append(
+            f"{x + 0.68 * radius * math.cos(angle):.0f} {y + 0.68 * radius * math.sin(angle):.0f}"
+        )
+    return positions
 
 
 def _dots_path(positions: list[str], parts: list[int], number: int) -> str:

@@ -37,12 +37,14 @@ def test_each_kind_of_fault_has_the_look_of_its_family() -> None:
         assert bar["look"] == family.look
 
 
-def test_label_is_left_out_where_it_would_cover_the_next_fault() -> None:
-    schedule = [
-        {"at_us": at_us, "kind": "crash", "node": 1, "for_us": 1_000_000} for at_us in (0, 9, 3_000_000)
-    ]
-    layout = layout_of_schedule(schedule)
-    assert [bar["label"] for bar in lanes_of(layout)["n1"]] == ["", "crash", "crash"]
+def test_overlapping_faults_are_one_bar_of_the_gravest_and_labels_cover_nothing() -> None:
+    faults = ((0, "crash"), (9, "crash"), (500_000, "cut"), (1_950_000, "crash"), (3_000_000, "crash"))
+    schedule = [{"at_us": at_us, "kind": kind, "node": 1, "for_us": 1_000_000} for at_us, kind in faults]
+    layout = layout_of_schedule([*schedule, {"at_us": 1_900_000, "kind": "cut", "node": 1}])
+    assert [(bar["x"], bar["width"], bar["label"]) for bar in lanes_of(layout)["n1"]] == [
+        (0, 25, "2 faults"), (25, 12.5, "cut"), (47.5, 0.5, ""), (48.75, 25, "crash"), (75, 25, "crash")
+    ]  # fmt: skip
+    assert lanes_of(layout)["n1"][0]["kind"] == "crash, cut"
     assert layout["ticks"][::4] == [(0, "0"), (50, "2"), (100, "4")]
 
 

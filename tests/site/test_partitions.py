@@ -95,6 +95,16 @@ async def test_graph_with_as_many_edges_as_vertices_is_read_by_its_name(
     assert (await site.get(f"/api/partitions/{job['id']}/")).json["result"]["cut"] == 2
 
 
+def test_picture_counts_the_cut_nets_and_those_of_random_parts() -> None:
+    from bankweb.redistribution.partition_picture import picture
+    from consensus.redistribution.partitioner.hgr import parse
+
+    drawn = picture(parse(b"4 4\n1 2\n3 4\n1 2 3\n2 3 4\n", "a.hgr"), [0, 1, 1, 1])
+    assert (drawn["cut"], [is_cut for _, is_cut in drawn["shaded"]]) == (2, [True, False])
+    assert drawn["cut_at_random"] == round(1 / 2 + 1 / 2 + 3 / 4 + 3 / 4)
+    assert len({(x, y) for _, _, x, y in drawn["numbers"]}) == 4
+
+
 @pytest.mark.parametrize("count", [2, 3, 4, 7, 64])
 def test_part_labels_lie_inside_the_picture(count: int) -> None:
     from bankweb.redistribution.partition_picture import SIZE, picture

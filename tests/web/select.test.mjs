@@ -166,7 +166,7 @@ test("a moved account belongs to its new cluster, and range descriptions count t
   // `owners` has [cluster id, epoch] for each account that has moved. Account 9 is back in its initial cluster.
   const state = { clusters, owners: { 7: [2, 1], 8: [2, 1], 40: [1, 1], 9: [1, 2] } };
   assert.deepEqual([7, 9, 10, 40, 61].map((account) => clusterOf(state, account)?.id), [2, 1, 1, 1, undefined]);
-  assert.equal(rangeWords(state, clusters[1]), "accounts 1–30, 2 moved out, 1 moved in");
+  assert.equal(rangeWords(state, clusters[1]), "29 accounts, 1 moved in");
   assert.equal(rangeWords({ clusters, owners: {} }, clusters[2]), "accounts 31–60");
-  assert.equal(rangeWords({ owners: { 5: [3, 1] } }, { id: 3, first: 61, last: 60 }), "began without accounts, 1 moved in");
+  assert.equal(rangeWords({ owners: { 5: [3, 1], 6: [3, 1] } }, { id: 3, first: 61, last: 60 }), "2 accounts, 2 moved in");
 });

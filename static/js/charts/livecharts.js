@@ -2,17 +2,19 @@
 
 import { attribute, colour, find, findAll, make, text } from "../base/dom.js";
 import { millis, rate } from "../base/format.js";
+import { MARK_WORDS } from "../feed/landmarks.js";
 import { chartSeries, figures } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
+const ANNOTATED = ["epoch", "fault", "election", "benchmark"];
 
 const CHARTS = {
   throughput: {
     label: "Throughput", unit: "per second", format: rate,
     lines: [
-      { key: "committed", label: "committed", colour: "--c1" },
+      { key: "committed", label: "committed", colour: "--c1", isFilled: true },
       { key: "aborted", label: "aborted", colour: "--c2", dash: [5, 4] },
     ],
   },
@@ -28,8 +30,9 @@ const CHARTS = {
 const compactNumber = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 class Chart {
-  constructor(root, spec) {
+  constructor(root, spec, marks) {
     this.root = root;
+    this.marks = marks;
     this.spec = spec;
     this.shownSecond = 0;
     root.setAttribute("role", "img");
@@ -48,6 +51,9 @@ class Chart {
     this.#describe();
     const [{ key }] = this.spec.lines;
     text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key]));
+    const peak = Math.max(0, ...this.series[key]);
+    attribute(this.root, "data-idle", peak > 0 ? null : "");
+    text(find(`[data-peak=${key}]`), peak > 0 ? `, and ${this.spec.format(peak)} at most` : "");
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -64,6 +70,7 @@ class Chart {
       padding: [8, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { live: true },
+      hooks: { draw: [(plot) => this.#annotate(plot)] },
       scales: { y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, space: 90, values: "{HH}:{mm}:{ss}", size: 30 },
@@ -72,11 +79,28 @@ class Chart {
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
         ...this.spec.lines.map((line) => ({
-          label: line.label, stroke: colour(line.colour), width: 1.6, dash: line.dash, spanGaps: false,
+          label: line.label, stroke: colour(line.colour), width: 2.2, fill: line.isFilled ? colour("--line") : undefined, dash: line.dash, spanGaps: false,
           points: { show: false }, value: (_, value) => (value === null ? "–" : format(value)),
         })),
       ],
     }, this.data, this.root);
+  }
+
+  /** Write the time bar's marks on the plot, each kind in its own row and only where it has room. */
+  #annotate(plot) {
+    const { ctx, bbox } = plot;
+    const [from, to] = [this.series.time[0], this.series.time.at(-1)].map((second) => second * 1e6);
+    const line = 15 * devicePixelRatio;
+    const freeFrom = new Map();
+    Object.assign(ctx, { font: `600 ${0.87 * line}px Inter Variable, sans-serif`, fillStyle: colour("--text"), textAlign: "right" });
+    for (const [kind, { ts }] of this.marks.between(from, to, CHART_SECONDS).filter(([its]) => ANNOTATED.includes(its))) {
+      const x = plot.valToPos(ts / 1e6, "x", true);
+      const { width } = ctx.measureText(MARK_WORDS[kind]);
+      if (x - width < (freeFrom.get(kind) ?? bbox.left)) continue;
+      freeFrom.set(kind, x + line);
+      ctx.fillRect(x, bbox.top, 1, bbox.height);
+      ctx.fillText(MARK_WORDS[kind], x - line / 3, bbox.top + line * (ANNOTATED.indexOf(kind) + 0.5));
+    }
   }
 
   #size() {
@@ -111,8 +135,8 @@ function loadLibrary() {
 }
 
 /** uPlot is loaded at the first `update`. */
-export function startCharts(onError) {
-  const charts = findAll("[data-chart]").map((root) => new Chart(root, CHARTS[root.dataset.chart]));
+export function startCharts(marks, onError) {
+  const charts = findAll("[data-chart]").map((root) => new Chart(root, CHARTS[root.dataset.chart], marks));
   let library = null;
   return {
     async update(view) {

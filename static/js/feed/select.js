@@ -186,15 +186,14 @@ export function clusterOf(state, account) {
   return newOwner ?? Object.values(state.clusters).find((cluster) => cluster.first <= account && account <= cluster.last);
 }
 
-/** A cluster's initial range of accounts and the changes since: "accounts 1–3000, 40 moved out, 12 moved in". */
+/** A cluster's range of accounts, or once some have moved, their number: "2,972 accounts, 12 moved in". */
 export function rangeWords(state, { id, first, last }) {
   const isInRange = (account) => first <= account && account <= last;
   const moved = Object.entries(state.owners ?? {}).map(([account, [owner]]) => [Number(account), owner]);
   const movedOut = moved.filter(([account, owner]) => isInRange(account) && owner !== id).length;
   const movedIn = moved.filter(([account, owner]) => !isInRange(account) && owner === id).length;
-  const range = first <= last ? `accounts ${first}–${last}` : "began without accounts";
-  return [range, movedOut && `${count(movedOut)} moved out`, movedIn && `${count(movedIn)} moved in`]
-    .filter(Boolean).join(", ");
+  if (movedOut + movedIn === 0) return first <= last ? `accounts ${first}–${last}` : "began without accounts";
+  return `${count(Math.max(0, last - first + 1) - movedOut + movedIn)} accounts, ${count(movedIn)} moved in`;
 }
 
 /**

@@ -32,7 +32,7 @@ export function start(shell) {
   });
   if (find("#transfer")) startStageActions(shell, stage);
   else startRecordedViews(shell, stage.root, () => shown);
-  const charts = startCharts((error) => toast(`No charts: ${error.message}`, "bad"));
+  const charts = startCharts(shell.moves.marks, (error) => toast(`No charts: ${error.message}`, "bad"));
   const feed = new Feed(narrate);
   const updates = [startNodes(), startHosts(), (view) => picker?.update(view)];
   const nodes = new Paced((view) => updates.forEach((update) => update(view)), NODES_MS);
