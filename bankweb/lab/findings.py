@@ -97,7 +97,10 @@ def fault_layout(run: dict[str, Any]) -> dict[str, Any] | None:
         )
     if injected := (run["result"] or {}).get("injected"):
         return timeline.layout_of_schedule(
-            injected["faults"], injected["clusters"], injected["ended_us"] / 1e6
+            injected["faults"],
+            injected["clusters"],
+            injected["ended_us"] / 1e6,
+            (injected.get("commits", []), injected.get("commits_until_us", 0) / 1e6),
         )
     schedule = run["parameters"].get("schedule")
     return timeline.layout_of_schedule(schedule) if schedule else None

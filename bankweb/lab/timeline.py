@@ -15,6 +15,12 @@ VERIFIED_CLUSTERS: Final = ((1, 2, 3), (4, 5, 6), (7, 8, 9))
 BAR_WIDTH_MIN: Final = 0.5
 LETTER_WIDTH: Final = 1.0
 TICKS_MAX: Final = 10
+NAMED_MAX: Final = 60
+"""With more faults, a bar names only the node's state, and only where that fits inside it."""
+STATES: Final = {"down": "down", "link": "bad links"}
+
+Commits = tuple[Sequence[int], float]
+"""The number of commits in each of equal spans, and the time at which the last span ends."""
 
 
 class Family(NamedTuple):
@@ -40,7 +46,10 @@ class Bar(NamedTuple):
 
 
 def layout_of_schedule(
-    faults: Iterable[dict[str, Any]], clusters: Sequence[Sequence[int]] = (), end_s: float = math.inf
+    faults: Iterable[dict[str, Any]],
+    clusters: Sequence[Sequence[int]] = (),
+    end_s: float = math.inf,
+    commits: Commits = ((), 0.0),
 ) -> dict[str, Any]:
     """Lay out the faults of a simulation, which ended all of them at ``end_s``.
 
@@ -57,7 +66,7 @@ def layout_of_schedule(
         bars += [
             Bar(kind, lane, begin_s, min(end_s, begin_s + fault.get("for_us", 0) / 1e6)) for lane in lanes
         ]
-    return _layout(bars, clusters)
+    return _layout(bars, clusters, commits)
 
 
 def layout_of_verify_run(faults: Iterable[dict[str, Any]], now_s: float) -> dict[str, Any]:
@@ -80,21 +89,39 @@ def _lane_of(fault: dict[str, Any]) -> str:
     return f"n{fault['node']}" if fault["node"] else "site"
 
 
-def _layout(bars: list[Bar], clusters: Sequence[Sequence[int]]) -> dict[str, Any]:
+def _layout(
+    bars: list[Bar], clusters: Sequence[Sequence[int]], commits: Commits = ((), 0.0)
+) -> dict[str, Any]:
     """``groups`` has each cluster's number and lanes. Lanes outside the clusters have the number 0."""
     bars = sorted(bars, key=lambda bar: bar.begin)
-    end_s = max((bar.end for bar in bars), default=0.0) or 1.0
+    counts, counted_s = commits
+    end_s = max([counted_s, *(bar.end for bar in bars)]) or 1.0
+    span = 100 * counted_s / end_s / max(1, len(counts))
+    is_crowded = len(bars) > NAMED_MAX
     groups = [(number, [f"n{node}" for node in members]) for number, members in enumerate(clusters, 1)]
     if others := {bar.lane for bar in bars}.difference(*(lanes for _, lanes in groups)):
         groups.append((0, sorted(others)))
     looks = Counter(map(_look_of, bars))
     return {
         "groups": [
-            (number, [(lane, _lane([bar for bar in bars if bar.lane == lane], end_s)) for lane in lanes])
+            (
+                number,
+                [
+                    (lane, _lane([bar for bar in bars if bar.lane == lane], end_s, is_crowded))
+                    for lane in lanes
+                ],
+            )
             for number, lanes in groups
         ],
         "bars": bars,
+        "commits": [
+            (round(index * span, 2), 100 - height, round(0.85 * span, 2), height, count)
+            for index, count in enumerate(counts)
+            if count and (height := math.ceil(100 * count / max(counts)))
+        ],
+        "faults_end": round(100 * max((bar.end for bar in bars), default=0.0) / end_s, 2),
         "ticks": [(round(100 * at_s / end_s, 2), f"{at_s:g}") for at_s in _tick_times_s(end_s) if bars],
+        "is_crowded": is_crowded,
         "legend": [(family, looks[family.look]) for family in FAMILIES if family.look in looks],
     }
 
@@ -124,7 +151,7 @@ def _disjoint(bars: list[Bar]) -> list[Bar]:
     return sorted(pieces + instants, key=lambda bar: bar.begin)
 
 
-def _lane(overlapping: list[Bar], end_s: float) -> list[dict[str, Any]]:
+def _lane(overlapping: list[Bar], end_s: float, is_crowded: bool) -> list[dict[str, Any]]:
     """A label stands in its bar, or else after it. It is left out where the next bar leaves no room."""
     bars = _disjoint(overlapping)
     starts = [round(min(100 - BAR_WIDTH_MIN, 100 * bar.begin / end_s), 2) for bar in bars]
@@ -134,9 +161,10 @@ def _lane(overlapping: list[Bar], end_s: float) -> list[dict[str, Any]]:
         covered = [other for other in overlapping if other.begin <= bar.end and bar.begin <= other.end]
         alike = sum(_look_of(other) == _look_of(bar) for other in covered)
         name = bar.kind.replace("_", " ") if alike == 1 else f"{alike} faults"
+        name = STATES.get(_look_of(bar), "") if is_crowded else name
         room = LETTER_WIDTH * (len(name) + 1)
         label_x = x if width >= room else round(x + width, 2)
-        label = name if label_x + room <= next_x else ""
+        label = name if (width >= room if is_crowded else label_x + room <= next_x) else ""
         drawn.append(
             {
                 "kind": ", ".join(dict.fromkeys(other.kind for other in covered)),

@@ -271,6 +271,7 @@ class SimClient:
         self.checker = checkers[cluster.id]
         self.draining = False
         self.committed = 0
+        self.commit_times_us: list[int] = []
         self.aborted = 0
         self.resolved = 0
         self.sessions_lost = 0
@@ -538,6 +539,7 @@ class SimClient:
             self._retry_later(now_us, tx.item, outcome.status)
         else:
             self.committed += 1
+            self.commit_times_us.append(now_us)
             self.checker.record_seen_versions(tx.item.legs[::2], outcome.legs, now_us)
             # ``age_us`` is not a duration, but the time of the first attempt. It is 0 unless the
             # transaction is cross-cluster.
@@ -551,6 +553,7 @@ class SimClient:
         accounts = changed_accounts(bulk.senders, bulk.receivers, outcome.statuses)
         self.checker.record_seen_versions(tuple(accounts), outcome.legs, now_us)
         self.committed += bool(accounts)
+        self.commit_times_us += [now_us] * bool(accounts)
         self.bulk_commits += outcome.statuses.count(Status.COMMITTED)
         statuses = outcome.statuses.ljust(len(bulk.senders), bytes([NOT_RUN]))
         transfers = zip(bulk.senders, bulk.receivers, bulk.amounts, strict=True)

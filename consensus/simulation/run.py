@@ -33,6 +33,7 @@ STEPS: Final = 5_000
 """Number of replica steps during which faults are injected. Recovery afterwards takes additional steps."""
 COMMITS: Final = 100
 """Minimum number of commits per run. A run that has fewer continues without faults until it has enough."""
+COMMIT_SPANS: Final = 60
 SHRINK_SLACK_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
 _GC_THRESHOLD: Final = 50_000
@@ -74,7 +75,8 @@ class Run(msgspec.Struct, frozen=True):
     """Counts of other events, such as torn writes. A count of zero is normal here."""
     failure: Failure | None = None
     injected: dict[str, Any] = {}
-    """The ``faults`` that happened, until ``ended_us``, and the nodes of each of the ``clusters``."""
+    """The ``faults`` that happened, until ``ended_us``, the nodes of each of the ``clusters``, and how many
+    ``commits`` the clients heard of in each of equal spans up to ``commits_until_us``."""
 
 
 def play(
@@ -247,8 +249,20 @@ def run_seed(
             "faults": to_plain(world.injector.injected),
             "ended_us": world.injector.ended_us or world.now_us,
             "clusters": [list(cluster.members) for cluster in config.topology.clusters],
+            **_commits_over_time(world),
         },
     )
+
+
+def _commits_over_time(world: World) -> dict[str, Any]:
+    """They go a little beyond the faults, to show the recovery."""
+    until_us = max(1, min(world.now_us, (world.injector.ended_us or world.now_us) * 5 // 4))
+    counts = [0] * COMMIT_SPANS
+    for client in world.clients.values():
+        for time_us in client.commit_times_us:
+            if time_us < until_us:
+                counts[time_us * COMMIT_SPANS // until_us] += 1
+    return {"commits": counts, "commits_until_us": until_us}
 
 
 def _freeze_gc() -> None:

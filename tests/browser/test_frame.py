@@ -68,8 +68,6 @@ def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
         for name in names if len(names) > 1 else ():
             pages.get_by_role("link", name=name).click()
             expect(current).to_have_text(name)
-            if name == "Sandbox":  # it gives the second row's room to the stage
-                page.go_back()
     choose(page, "Reset the bank…")
     expect(page.get_by_role("button", name="Reset everything")).to_be_visible()
     page.get_by_role("link", name="Paxos Bank").click()

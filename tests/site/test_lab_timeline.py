@@ -6,7 +6,7 @@ import pytest
 
 from bankweb.lab.timeline import FAMILIES, layout_of_schedule, layout_of_verify_run
 from consensus.protocol.faults import BY_NAME
-from consensus.simulation.run import report, run_seed
+from consensus.simulation.run import config_of, report, run_seed
 from consensus.simulation.schedule import KINDS, Fault
 from consensus.verification.nemesis.faults import ALL_KINDS
 
@@ -58,6 +58,19 @@ async def test_simulation_shows_only_the_faults_that_happened() -> None:
     (bar,) = fault_layout(run)["bars"]
     assert (bar.lane, bar.begin, fault_count(run)) == ("n2", 0.001, 1)
     assert bar.end < 100, "the simulation ends all faults before it checks that the bank recovers"
+
+
+@pytest.mark.usefixtures("site")
+async def test_simulation_shows_that_nothing_commits_while_every_node_is_down() -> None:
+    from bankweb.lab.findings import fault_layout
+
+    nodes = config_of(7).topology.nodes
+    schedule = [Fault(300_000, "crash", node, for_us=1_000_000) for node in nodes]
+    layout = fault_layout({"kind": "simulation", "result": report([run_seed(7, 3_000, schedule)])})
+    (down,) = lanes_of(layout)["n1"]
+    starts = [x for x, *_ in layout["commits"]]
+    assert min(starts) < down["x"] < down["x"] + down["width"] < max(starts)
+    assert not [x for x in starts if down["x"] + down["width"] / 4 < x < down["x"] + down["width"] * 3 / 4]
 
 
 @pytest.mark.usefixtures("site")

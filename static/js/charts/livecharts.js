@@ -8,11 +8,11 @@ import { chartSeries, figures } from "../feed/select.js";
 export const CHART_SECONDS = 180;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
-const ANNOTATED = ["epoch", "fault", "election", "benchmark"];
+const ANNOTATED = ["epoch", "fault", "election"];
 
 const CHARTS = {
   throughput: {
-    label: "Throughput", unit: "per second", format: rate,
+    isAnnotated: true, label: "Throughput", unit: "per second", format: rate,
     lines: [
       { key: "committed", label: "committed", colour: "--c1", isFilled: true },
       { key: "aborted", label: "aborted", colour: "--c2", dash: [5, 4] },
@@ -21,7 +21,7 @@ const CHARTS = {
   latency: {
     label: "Latency", unit: "ms", format: millis,
     lines: [
-      { key: "p50", label: "p50", colour: "--c3" },
+      { key: "p50", label: "median", colour: "--c3" },
       { key: "p99", label: "p99", colour: "--c4", dash: [5, 4] },
     ],
   },
@@ -47,13 +47,12 @@ class Chart {
     this.data = [this.series.time, ...this.spec.lines.map((line) => this.series[line.key])];
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
-    this.#showLatestInLegend();
     this.#describe();
     const [{ key }] = this.spec.lines;
     text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key]));
     const peak = Math.max(0, ...this.series[key]);
     attribute(this.root, "data-idle", peak > 0 ? null : "");
-    text(find(`[data-peak=${key}]`), peak > 0 ? `, and ${this.spec.format(peak)} at most` : "");
+    if (this.spec.isAnnotated) text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -67,7 +66,7 @@ class Chart {
     const { format } = this.spec;
     this.plot = new globalThis.uPlot({
       ...this.#size(),
-      padding: [8, 22, 0, 0],
+      padding: [18, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { live: true },
       hooks: { draw: [(plot) => this.#annotate(plot)] },
@@ -86,31 +85,38 @@ class Chart {
     }, this.data, this.root);
   }
 
-  /** Write the time bar's marks on the plot, each kind in its own row and only where it has room. */
+  /** Name the long gaps, and above the plot the time bar's marks. Those that are close together share a label. */
   #annotate(plot) {
     const { ctx, bbox } = plot;
-    const [from, to] = [this.series.time[0], this.series.time.at(-1)].map((second) => second * 1e6);
-    const line = 15 * devicePixelRatio;
-    const freeFrom = new Map();
-    Object.assign(ctx, { font: `600 ${0.87 * line}px Inter Variable, sans-serif`, fillStyle: colour("--text"), textAlign: "right" });
-    for (const [kind, { ts }] of this.marks.between(from, to, CHART_SECONDS).filter(([its]) => ANNOTATED.includes(its))) {
-      const x = plot.valToPos(ts / 1e6, "x", true);
-      const { width } = ctx.measureText(MARK_WORDS[kind]);
-      if (x - width < (freeFrom.get(kind) ?? bbox.left)) continue;
-      freeFrom.set(kind, x + line);
-      ctx.fillRect(x, bbox.top, 1, bbox.height);
-      ctx.fillText(MARK_WORDS[kind], x - line / 3, bbox.top + line * (ANNOTATED.indexOf(kind) + 0.5));
+    const { time, committed } = this.series;
+    const xOf = (second) => plot.valToPos(second, "x", true);
+    const font = 13 * devicePixelRatio;
+    ctx.save();
+    Object.assign(ctx, { font: `${font}px Inter Variable, sans-serif`, fillStyle: colour("--muted"), textAlign: "center", textBaseline: "middle" });
+    const measured = [time[0], ...time.filter((_, index) => committed[index] !== null)].map(xOf);
+    for (const [index, x] of measured.entries()) {
+      if (x - measured[index - 1] > 8 * font && committed.some(Boolean)) ctx.fillText("not measured", (x + measured[index - 1]) / 2, bbox.top + bbox.height - font);
     }
+    const marks = this.spec.isAnnotated ? this.marks.between(time[0] * 1e6, time.at(-1) * 1e6, CHART_SECONDS) : [];
+    const labels = [];
+    for (const [kind, { ts }] of marks.filter(([its]) => ANNOTATED.includes(its))) {
+      const x = xOf(ts / 1e6);
+      if (!(x - labels.at(-1)?.x < 11 * font)) labels.push({ x, words: new Set() });
+      labels.at(-1).words.add(MARK_WORDS[kind]);
+    }
+    ctx.fillStyle = colour("--text");
+    for (const { x, words } of labels) {
+      const label = [...words].join(", ");
+      const half = ctx.measureText(label).width / 2;
+      ctx.fillRect(x, bbox.top, 1, bbox.height);
+      ctx.fillText(label, Math.max(half, Math.min(ctx.canvas.width - half, x)), bbox.top - 0.6 * font);
+    }
+    ctx.restore();
   }
 
   #size() {
     const legendHeight = 26;
     return { width: Math.max(160, this.root.clientWidth), height: Math.max(90, this.root.clientHeight - legendHeight - 4) };
-  }
-
-  /** While the pointer is off the plot, show the newest values in the legend. */
-  #showLatestInLegend() {
-    if ((this.plot.cursor.left ?? -1) < 0) this.plot.setLegend({ idx: this.series.time.length - 1 });
   }
 
   #resize() {
