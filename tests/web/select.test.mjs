@@ -9,6 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { lastStretch } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -169,4 +170,11 @@ test("a moved account belongs to its new cluster, and range descriptions count t
   assert.equal(rangeWords(state, clusters[1]), "29 accounts, 1 moved in");
   assert.equal(rangeWords({ clusters, owners: {} }, clusters[2]), "accounts 31–60");
   assert.equal(rangeWords({ owners: { 5: [3, 1], 6: [3, 1] } }, { id: 3, first: 61, last: 60 }), "2 accounts, 2 moved in");
+});
+
+test("the live charts begin after the last long gap, and bridge short ones", () => {
+  const time = Array.from({ length: 40 }, (_, second) => second);
+  const committed = time.map((second) => (second < 5 || second === 25 || second > 30 ? 7 : null));
+  assert.deepEqual(lastStretch({ time, committed }).time, time.slice(25));
+  assert.deepEqual(lastStretch({ time, committed: time.map(() => null) }).time, [39]);
 });

@@ -6,6 +6,8 @@ import { MARK_WORDS } from "../feed/landmarks.js";
 import { chartSeries, figures } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
+const CHART_SECONDS_MIN = 20;
+const GAP_SECONDS_MAX = 10;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
 const ANNOTATED = ["epoch", "fault", "election"];
@@ -14,20 +16,28 @@ const CHARTS = {
   throughput: {
     isAnnotated: true, label: "Throughput", unit: "per second", format: rate,
     lines: [
-      { key: "committed", label: "committed", colour: "--c1", isFilled: true },
-      { key: "aborted", label: "aborted", colour: "--c2", dash: [5, 4] },
+      { key: "committed", label: "committed", colour: "--good", isFilled: true },
+      { key: "aborted", label: "aborted", colour: "--bad", dash: [5, 4] },
     ],
   },
   latency: {
     label: "Latency", unit: "ms", format: millis,
     lines: [
-      { key: "p50", label: "median", colour: "--c3" },
-      { key: "p99", label: "p99", colour: "--c4", dash: [5, 4] },
+      { key: "p50", label: "median", colour: "--accent" },
+      { key: "p99", label: "p99", colour: "--muted", dash: [5, 4] },
     ],
   },
 };
 
 const compactNumber = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+
+/** Nodes measure only while a page is open. The charts begin after the last long gap. */
+export function lastStretch(series) {
+  const measured = series.time.filter((_, index) => series.committed[index] !== null);
+  const start = measured.findLast((second, index) => !(second - measured[index - 1] <= GAP_SECONDS_MAX));
+  const first = start === undefined ? -1 : series.time.indexOf(start);
+  return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
+}
 
 class Chart {
   constructor(root, spec, marks) {
@@ -43,7 +53,7 @@ class Chart {
     const second = Math.floor(view.ts / 1_000_000);
     if (second === this.shownSecond || second === 0) return;
     this.shownSecond = second;
-    this.series = chartSeries(view, CHART_SECONDS);
+    this.series = lastStretch(chartSeries(view, CHART_SECONDS));
     this.data = [this.series.time, ...this.spec.lines.map((line) => this.series[line.key])];
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
@@ -70,7 +80,7 @@ class Chart {
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { live: true },
       hooks: { draw: [(plot) => this.#annotate(plot)] },
-      scales: { y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
+      scales: { x: { range: (_, from, to) => [from, Math.max(to, from + CHART_SECONDS_MIN)] }, y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, space: 90, values: "{HH}:{mm}:{ss}", size: 30 },
         { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
@@ -78,25 +88,21 @@ class Chart {
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
         ...this.spec.lines.map((line) => ({
-          label: line.label, stroke: colour(line.colour), width: 2.2, fill: line.isFilled ? colour("--line") : undefined, dash: line.dash, spanGaps: false,
+          label: line.label, stroke: colour(line.colour), width: 2.2, fill: line.isFilled ? colour("--good-soft") : undefined, dash: line.dash, spanGaps: false,
           points: { show: false }, value: (_, value) => (value === null ? "–" : format(value)),
         })),
       ],
     }, this.data, this.root);
   }
 
-  /** Name the long gaps, and above the plot the time bar's marks. Those that are close together share a label. */
+  /** Name the time bar's marks above the plot. Those that are close together share a label. */
   #annotate(plot) {
     const { ctx, bbox } = plot;
-    const { time, committed } = this.series;
+    const { time } = this.series;
     const xOf = (second) => plot.valToPos(second, "x", true);
     const font = 13 * devicePixelRatio;
     ctx.save();
-    Object.assign(ctx, { font: `${font}px Inter Variable, sans-serif`, fillStyle: colour("--muted"), textAlign: "center", textBaseline: "middle" });
-    const measured = [time[0], ...time.filter((_, index) => committed[index] !== null)].map(xOf);
-    for (const [index, x] of measured.entries()) {
-      if (x - measured[index - 1] > 8 * font && committed.some(Boolean)) ctx.fillText("not measured", (x + measured[index - 1]) / 2, bbox.top + bbox.height - font);
-    }
+    Object.assign(ctx, { font: `${font}px Inter Variable, sans-serif`, fillStyle: colour("--text"), textAlign: "center", textBaseline: "middle" });
     const marks = this.spec.isAnnotated ? this.marks.between(time[0] * 1e6, time.at(-1) * 1e6, CHART_SECONDS) : [];
     const labels = [];
     for (const [kind, { ts }] of marks.filter(([its]) => ANNOTATED.includes(its))) {
@@ -104,7 +110,6 @@ class Chart {
       if (!(x - labels.at(-1)?.x < 11 * font)) labels.push({ x, words: new Set() });
       labels.at(-1).words.add(MARK_WORDS[kind]);
     }
-    ctx.fillStyle = colour("--text");
     for (const { x, words } of labels) {
       const label = [...words].join(", ");
       const half = ctx.measureText(label).width / 2;

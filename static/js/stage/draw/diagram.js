@@ -30,7 +30,7 @@ export function diagramOf(exchange, room, pick) {
   const { bands, lanes } = layOutLanes(exchange, room);
   const right = room.width - 14;
   const { first, x } = layOutColumns(exchange, left, right, room.opens && room.width >= 700);
-  const grid = { lanes, first, left, right, x };
+  const grid = { lanes, first, left, right, x, hasCells: !room.opens };
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .map((arrow) => ({ ...arrow, way: wayOf(arrow, grid) }));
@@ -68,8 +68,12 @@ function layOutColumns({ columns, arrows, total }, left, right, isRoomy) {
   };
   const offsets = [0];
   for (const step of columns.map(stepAfter)) offsets.push(offsets.at(-1) + step);
-  const first = offsets.findIndex((offset) => offsets.at(-1) - offset <= right - left);
-  const stretch = Math.max(1, Math.min(STRETCH_MAX, (right - left) / (total * STEP.arrow)));
+  const fitting = offsets.findIndex((offset) => offsets.at(-1) - offset <= right - left);
+  // Rather than in the middle of a round, begin after a pause.
+  const afterPause = fitting > 0 ? columns.findIndex(({ pauseMs }, column) => column >= fitting && pauseMs > 0) : -1;
+  const first = Math.max(fitting, afterPause);
+  const length = afterPause < 0 ? total * STEP.arrow : offsets.at(-1) - offsets[first];
+  const stretch = Math.max(1, Math.min(STRETCH_MAX, (right - left) / length));
   return { first, x: (column) => left + (offsets[column] - offsets[first]) * stretch };
 }
 
@@ -208,12 +212,12 @@ function changeOf(id, columns, column, place) {
 }
 
 /** An arrow that left before the first column comes in from the edge. */
-function wayOf({ from, to, start, end }, { lanes, left, x }) {
+function wayOf({ from, to, start, end }, { lanes, left, x, hasCells }) {
   const [a, b] = [
     { x: x(start), y: lanes.get(from).y },
     { x: x(end), y: lanes.get(to).y },
   ];
-  const rim = Math.min(0.2, RIM / Math.abs(b.y - a.y));
+  const rim = Math.min(0.2, (hasCells ? RIM : 3) / Math.abs(b.y - a.y));
   const [head, tail] = [1 - rim, Math.min(0.9 - rim, Math.max(rim, (left - 16 - a.x) / (b.x - a.x)))];
   return [0, 1, 2, 3]
     .map((third) => tail + ((head - tail) * third) / 3)
