@@ -258,6 +258,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
                 for result, reason, command in listed_rows
             ],
             "tally": _tally(report),
+            "absent": [f"n{node}" for node in topology.nodes if node not in report.live],
             "plan": _plan_of_set(report),
             "left_out": len(rows) - len(listed_rows),
             "balances": balances,

@@ -54,6 +54,21 @@ def test_invalid_fault_schedule_shows_an_error_at_its_field(visit: Visit) -> Non
     visitor.page_problems.clear()
 
 
+@pytest.mark.controls
+def test_queued_run_links_to_the_one_before_it(visit: Visit) -> None:
+    page = visit().open_live_page("/lab/verify/")
+    page.get_by_role("button", name="Start").click()
+    first_url = page.url
+    page.goto("/lab/verify/")
+    page.get_by_role("button", name="Simulate", exact=True).click()
+    second_url = page.url
+    page.locator(f"#verdict-state p a[href$='/{first_url.split('/')[-2]}/']").click()
+    expect(page).to_have_url(first_url)
+    page.get_by_role("button", name="Cancel").click()
+    page.goto(second_url)
+    expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)
+
+
 @pytest.mark.alone
 @pytest.mark.controls
 def test_real_bank_under_injected_faults_gets_the_verdict_ok(visit: Visit, axe: str) -> None:

@@ -98,6 +98,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(page.locator("#run")).to_contain_text("Set 2 is running")
     page.locator("#stop-set").click()
     expect(page.locator("#run")).to_contain_text("Next: set 2")
+    expect(page.locator("#next-set")).to_be_focused()
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
     expect(page.locator("[data-verdict=incomplete]")).to_be_visible()

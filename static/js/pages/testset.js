@@ -58,6 +58,7 @@ class TestSetPage {
       const section = button?.closest("[data-set]");
       if (section) this.#play(section.id, findAll("[data-command]", section).indexOf(button), "playSet" in button.dataset);
     });
+    root.addEventListener("htmx:beforeSwap", () => (this.wasOnButtons = Boolean(find(".run-next .buttons:focus-within"))));
     root.addEventListener("htmx:afterSwap", ({ target }) => target === root && this.#onRun());
     this.newest = find("[data-set]")?.id;
     this.stage.rest(FIRST_CAPTION);
@@ -81,6 +82,8 @@ class TestSetPage {
     } else if (newest !== this.newest && !isWhole) this.#play(newest, -1, true, REPORTS_MS);
     else if (!this.shown.id) this.stage.rest(idleCaption);
     this.newest = newest;
+    // Skip and Stop take turns.
+    if (this.wasOnButtons && !find(".run-next:focus-within")) find("#next-set")?.focus({ preventScroll: true });
     this.#markCommand();
   }
 
