@@ -92,9 +92,9 @@ def fault_count(run: dict[str, Any]) -> int:
 def fault_layout(run: dict[str, Any]) -> dict[str, Any] | None:
     """The time line of a run; of a simulation, that of its first seed."""
     if run["kind"] == VERIFY:
-        return timeline.layout_of_verify_run(
-            run["progress"].get("faults", ()), run["progress"].get("seconds", 0)
-        )
+        progress, result = run["progress"], run["result"] or {}
+        commits = result.get("commits", []), result.get("commits_until_s", 0.0)
+        return timeline.layout_of_verify_run(progress.get("faults", ()), progress.get("seconds", 0), commits)
     if injected := (run["result"] or {}).get("injected"):
         return timeline.layout_of_schedule(
             injected["faults"],

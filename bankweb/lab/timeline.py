@@ -13,11 +13,15 @@ from consensus.protocol.faults import BY_NAME, CLOCK, DISK, LINK, NETWORK, NODE,
 VERIFIED_CLUSTERS: Final = ((1, 2, 3), (4, 5, 6), (7, 8, 9))
 """The nodes of the bank that ``verify`` starts."""
 BAR_WIDTH_MIN: Final = 0.5
-LETTER_WIDTH: Final = 1.0
+LETTER_WIDTH: Final = 0.8
 TICKS_MAX: Final = 10
 NAMED_MAX: Final = 60
 """With more faults, a bar names only the node's state, and only where that fits inside it."""
 STATES: Final = {"down": "down", "link": "bad links"}
+NAMES: Final = {
+    "kill": "killed", "pause": "paused", "fail": "offline", "partition": "bad links", "disk": "bad disk",
+    "clock": "bad clock", "site": "stopped",
+}  # fmt: skip
 
 Commits = tuple[Sequence[int], float]
 """The number of commits in each of equal spans, and the time at which the last span ends."""
@@ -69,7 +73,9 @@ def layout_of_schedule(
     return _layout(bars, clusters, commits)
 
 
-def layout_of_verify_run(faults: Iterable[dict[str, Any]], now_s: float) -> dict[str, Any]:
+def layout_of_verify_run(
+    faults: Iterable[dict[str, Any]], now_s: float, commits: Commits = ((), 0.0)
+) -> dict[str, Any]:
     """``faults`` has an entry for each beginning and each end. One that has not ended lasts to ``now_s``."""
     begun: dict[tuple[str, str], float] = {}
     bars = []
@@ -80,12 +86,18 @@ def layout_of_verify_run(faults: Iterable[dict[str, Any]], now_s: float) -> dict
         elif key in begun:
             bars.append(Bar(*key, begun.pop(key), fault["at_s"]))
     bars += [Bar(*key, begin_s, now_s) for key, begin_s in begun.items()]
-    return _layout(bars, VERIFIED_CLUSTERS)
+    return {
+        **_layout(bars, VERIFIED_CLUSTERS, commits),
+        "is_real": True,
+        "has_restores": any(bar.kind == "restore" for bar in bars),
+    }
 
 
 def _lane_of(fault: dict[str, Any]) -> str:
     if BY_NAME[fault["kind"]].target_kind == NETWORK:
         return "net"
+    if fault["kind"] in ("backup", "restore"):
+        return "data"
     return f"n{fault['node']}" if fault["node"] else "site"
 
 
@@ -119,6 +131,7 @@ def _layout(
             for index, count in enumerate(counts)
             if count and (height := math.ceil(100 * count / max(counts)))
         ],
+        "commits_end": round(span * len(counts), 2),
         "faults_end": round(100 * max((bar.end for bar in bars), default=0.0) / end_s, 2),
         "ticks": [(round(100 * at_s / end_s, 2), f"{at_s:g}") for at_s in _tick_times_s(end_s) if bars],
         "is_crowded": is_crowded,
@@ -127,7 +140,9 @@ def _layout(
 
 
 def _look_of(bar: Bar) -> str:
-    target = SITE if bar.lane == "site" else BY_NAME[bar.kind].target_kind  # a backup takes no node down
+    target = (
+        SITE if bar.lane in ("site", "data") else BY_NAME[bar.kind].target_kind
+    )  # a backup takes no node down
     return next(family.look for family in FAMILIES if target in family.hits)
 
 
@@ -160,9 +175,9 @@ def _lane(overlapping: list[Bar], end_s: float, is_crowded: bool) -> list[dict[s
         width = round(max(BAR_WIDTH_MIN, 100 * (bar.end - bar.begin) / end_s), 2)
         covered = [other for other in overlapping if other.begin <= bar.end and bar.begin <= other.end]
         alike = sum(_look_of(other) == _look_of(bar) for other in covered)
-        name = bar.kind.replace("_", " ") if alike == 1 else f"{alike} faults"
+        name = NAMES.get(bar.kind, bar.kind.replace("_", " ")) if alike == 1 else f"{alike} faults"
         name = STATES.get(_look_of(bar), "") if is_crowded else name
-        room = LETTER_WIDTH * (len(name) + 1)
+        room = LETTER_WIDTH * (len(name) + 1 + is_crowded)
         label_x = x if width >= room else round(x + width, 2)
         label = name if (width >= room if is_crowded else label_x + room <= next_x) else ""
         drawn.append(

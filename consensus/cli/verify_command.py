@@ -99,6 +99,7 @@ async def _main(options: dict[str, Any]) -> int:
         outcome.after_restores,
     )
     document["leaders_hit"] = sum(fault.leader for fault in outcome.faults)  # faults aimed at a leader
+    document["commits"], document["commits_until_s"] = outcome.commits_over_time()
     if options["json"]:
         print_json(document)
     else:

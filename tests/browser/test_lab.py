@@ -27,7 +27,7 @@ def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str
     expect(verdict.locator(".findings [data-kind=good]")).to_have_count(4)
     expect(verdict.locator(".lanes rect[data-look=down]").first).to_be_visible()
     expect(verdict.locator(".commits rect").first).to_be_visible()
-    verdict.get_by_text("Speed and hash").click()
+    verdict.get_by_text("More figures").click()
     expect(verdict.get_by_text("steps a second")).to_be_visible()
     assert serious_violations(page, axe) == []
     page.emulate_media(color_scheme="dark")

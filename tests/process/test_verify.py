@@ -106,6 +106,7 @@ def test_the_bank_survives_faults_of_the_usual_length(tmp_path: Path) -> None:
 def check_faults_and_history(document: dict[str, Any], path: Path) -> None:
     """Check that the run had enough faults and operations, and that tampering with one read is detected."""
     assert document["acknowledged_lost"] == 0 and document["outcomes"]["ok"] > 500
+    assert 0 < sum(document["commits"]) < document["outcomes"]["ok"] and document["commits_until_s"] >= 3
     injected = document["faults_injected"]
     assert injected.pop("restore") == 2
     injected.pop("backup", 0)

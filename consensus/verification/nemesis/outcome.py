@@ -123,11 +123,21 @@ class Outcome(msgspec.Struct):
     rest: RestCounters = msgspec.field(default_factory=RestCounters)
     after_restores: list[Anomaly] = []
     """What the fault ``restore`` has found. It is not part of the history."""
+    started_s: float = 0.0
 
     @property
     def injected(self) -> dict[str, int]:
         """The number of injected faults of each kind."""
         return dict(sorted(Counter(fault.kind for fault in self.faults).items()))
+
+    def commits_over_time(self, spans: int = 60) -> tuple[list[int], float]:
+        """The probes' commits in each of equal spans, and the second of the run at which the last ends."""
+        until_s = max(gaps[-1].end_s for gaps in self.gaps.values()) - self.started_s
+        counts = [0] * spans
+        for gaps in self.gaps.values():
+            for gap in gaps[:-1]:  # the last one ends with the run, not with a commit
+                counts[min(spans - 1, int(spans * (gap.end_s - self.started_s) / until_s))] += 1
+        return counts, round(until_s, 2)
 
     def unavailable_ms(self) -> dict[str, float]:
         """For each kind of fault, the longest gap between commits that overlapped such a fault.

@@ -208,6 +208,7 @@ class _Run:
             schedule.outages,
             rest_counters,
             after_restores,
+            self._started_s,
         )
 
     def _shared_accounts(self) -> list[AccountId]:
