@@ -245,15 +245,18 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
   return [...marks.map(([trail]) => trail), ...marks.map(([, pill]) => pill)];
 }
 
-/** A pill rests between two lanes, near its sender. A copy shares the first one's; one without room is a dot. */
-function restOf({ way, label, tx, start, from }, taken, { lanes, left, right }) {
+/**
+ * A pill rests between two lanes: near its sender, or halfway to another cluster. A copy shares the first one's, and
+ * one without room is a dot.
+ */
+function restOf({ way, label, tx, start, from, look }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
   const heights = [...lanes.values()].map(({ y }) => y);
   const shares = heights
     .slice(1)
     .map((y, index) => ((y + heights[index]) / 2 - way[0].y) / (way[3].y - way[0].y))
     .filter((share) => share > 0 && share < 1)
-    .sort((a, b) => a - b);
+    .sort((a, b) => (look === "twopc" ? Math.abs(a - 0.5) - Math.abs(b - 0.5) : a - b));
   const areaAt = (share) => {
     const { x, y } = pointOn(way, share);
     return { x: Math.max(left - 28 + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
