@@ -50,7 +50,7 @@ class BenchmarkForm(forms.Form):
         required=False,
         label=BY_NAME["preset"].label,
     )
-    engine = forms.ChoiceField(required=False, label="On")
+    engine = forms.ChoiceField(required=False, label="System")
     bank = forms.ChoiceField(choices=[("private", "a private one"), ("shown", "the live bank")])
     replay = forms.FileField(
         required=False,
@@ -91,7 +91,7 @@ class BenchmarkForm(forms.Form):
                 ),
             ],
             required=False,
-            label="On",
+            label="System",
             help_text=" ".join(f"{hint}." for hint in install_hints.values()),
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 from django.contrib import messages
@@ -28,7 +28,7 @@ from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import explain_result, explain_unfinished_run, format_latency, number
 from consensus.benchmark.options import build_options
-from consensus.benchmark.parameters import LABELS, PRESETS, format_value, label
+from consensus.benchmark.parameters import LABELS, format_value, label
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
@@ -37,9 +37,9 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
 SAMPLES: Final = (
-    ("high-throughput", "as fast as it goes"),
+    ("high-throughput", "the most that the clusters can commit"),
     ("stress", "some of each kind, at a fixed rate"),
-    ("read-only", "no transfers at all"),
+    ("read-only", "balances, without a transfer"),
 )
 """The presets that the empty list offers."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
@@ -53,6 +53,7 @@ EPOCH_CHARTS: Final = (
     ("imbalance", "Busiest cluster above the mean, %", "Load imbalance"),
 )
 """Each chart has a name in ``benchmark.js``, a heading and a label."""
+PERCENTILES: Final = (("p50", "Median wait, p50"), ("p99", "Long wait, p99"))
 KINDS: Final = (
     ("all", "all"),
     ("intra", "within a cluster"),
@@ -142,11 +143,11 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
             | {name: row["result"].get(name) or [] for name in ("distribution", "sweep")}
             for row in compared
         ],
-        "samples": [(name, about, _shares_of(PRESETS[name])) for name, about in SAMPLES],
+        "samples": [(name, about, preview_run({"preset": name}).shares) for name, about in SAMPLES],
         "left_out": max(0, len(ids) - COMPARED_MAX),
         "differing": [
-            (name, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
-            for name in ("p50", "p99")
+            (words, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
+            for name, words in PERCENTILES
         ]
         + differing_parameters(compared),
         "finding": comparison_sentence(compared),
@@ -214,7 +215,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         "over": row["status"] in FINAL_STATUSES,
         "on_show": row["bank"] == SHOWN,
         "percent": None if fraction_done is None else round(100 * fraction_done),
-        "load": "" if parameters.get("replay") else preview_run(parameters).words,
+        "load": None if parameters.get("replay") else preview_run(parameters),
         "now": describe_progress(progress, measurements, parameters.get("engine", PAXOS)),
         "measurements": measurements[::stride],
         "epochs": report.table(epochs) if (epochs := (row["result"] or progress).get("epochs")) else None,
@@ -222,7 +223,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         "beside": await _counterpart_id(row),
         "sentences": await asyncio.to_thread(_explain_outcome, row),
         "kinds": _metrics_by_kind(row["result"]) if row["result"] else [],
-        "percentiles": [(name, format_latency(latencies_ms.get(name))) for name in ("p50", "p99")],
+        "percentiles": [(words, format_latency(latencies_ms.get(name))) for name, words in PERCENTILES],
         "snippets": {
             **post_snippets(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
             "shell": shell_command(parameters, row["bank"]),
@@ -319,10 +320,3 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
         ratio = highest_tps / lowest_tps
         comparison = f", {ratio:.1f} times as many as “{title(slowest)}” ({number(lowest_tps)})"
     return f"“{title(fastest)}” did most: {number(highest_tps)} operations a second{comparison}."
-
-
-def _shares_of(preset: Mapping[str, Any]) -> list[tuple[str, int]]:
-    """The percentage of each kind of operation."""
-    reads = round(preset.get("read_pct", 0))
-    across = round((100 - reads) * preset.get("cross_pct", 0) / 100)
-    return [("within a cluster", 100 - reads - across), ("across clusters", across), ("reads", reads)]

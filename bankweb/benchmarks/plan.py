@@ -15,12 +15,23 @@ from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 NO_PRESET: Final = "none: as below"
 
 
+class Share(NamedTuple):
+    """A kind of operation, in percent of the load. ``look`` is its name in the style sheet."""
+
+    look: str
+    words: str
+    begin: float
+    percent: float
+
+
 class Plan(NamedTuple):
     """The preview of a run."""
 
     words: str
     values: dict[str, str]
     """The placeholder of each form field, by name: the value that applies if the field stays empty."""
+    shares: tuple[Share, ...] = ()
+    """The mix of a load of transfers and reads. ``words`` then leaves it out."""
 
     @property
     def as_json(self) -> str:
@@ -33,14 +44,26 @@ def preview_run(given: Mapping[str, Any]) -> Plan:
     The other parameters get their values from the preset or the defaults, as in ``manage.py bench``.
     """
     load = build_options(given)
-    description = describe_load(load)
+    shares = _shares_of(load) if load.mix == TRANSFERS else ()
+    description = describe_load(load, with_mix=not shares)
     if given.get("sweep"):
         description += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
     value_source = "preset" if given.get("preset") else "usual"
     dropdown_placeholders = {
         name: f"{value_source}: {getattr(load, name)}" for name in ("mix", "distribution", "consistency")
     }
-    return Plan(description, {**_placeholders(load), **dropdown_placeholders})
+    return Plan(description, {**_placeholders(load), **dropdown_placeholders}, shares)
+
+
+def _shares_of(load: BenchOptions) -> tuple[Share, ...]:
+    transfers = 100 - load.read_pct
+    across = transfers * load.cross_pct / 100
+    shares = (
+        Share("within", "transfers within a cluster", 0, transfers - across),
+        Share("across", "transfers across clusters", transfers - across, across),
+        Share("reads", "reads", transfers, load.read_pct),
+    )
+    return tuple(share for share in shares if share.percent > 0)
 
 
 def _placeholders(load: BenchOptions) -> dict[str, str]:

@@ -18,6 +18,7 @@ from bankweb.identity import action_log, personal_tokens
 from bankweb.identity import sign_in as sessions
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.passwords import TooManyAttemptsError
+from bankweb.identity.roles import RIGHTS
 from bankweb.identity.tokens import from_header
 
 
@@ -87,6 +88,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         "form": form,
         "made": new_token,
         "rows": valid_tokens,
+        "rights": RIGHTS,
         "is_shared": is_bank_token_user,
         "example": f'curl -H "Authorization: Token $TOKEN" {request.build_absolute_uri("/api/nodes/")}',
     }

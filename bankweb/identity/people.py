@@ -20,7 +20,7 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
-from bankweb.identity.roles import Role, role_of
+from bankweb.identity.roles import RIGHTS, Role, role_of
 from bankweb.identity.sign_in import people
 
 ACTIONS_SHOWN: Final = 6
@@ -31,10 +31,6 @@ ROLE_LABELS: Final = {
     Role.NOBODY: "no access",
 }
 _ROLE_CHOICES: Final = [(role.name.lower(), label) for role, label in ROLE_LABELS.items()]
-_RIGHTS: Final = [
-    (right, [role.name.lower() for role in Role if role >= least])
-    for right, least in (("Watch", Role.VIEWER), ("Use the bank", Role.OPERATOR), ("Add people", Role.ADMIN))
-]
 
 
 class NewPersonForm(UserCreationForm):
@@ -69,7 +65,7 @@ async def people_page(request: HttpRequest) -> HttpResponse:
     context = {
         "form": form,
         "roles": _ROLE_CHOICES,
-        "rights": _RIGHTS,
+        "rights": RIGHTS,
         "bank_actor": settings.BANK_ACTOR,
         "people": await sync_to_async(_rows)(),
         "actions": [

@@ -112,3 +112,10 @@ def _mark_view(view: Any, needs: RequiredRoles) -> Any:
         raise ValueError(f"{view} already has another mark: {view.needs}")
     view.needs = needs
     return view
+
+
+RIGHTS: Final = [
+    (right, [role.name.lower() for role in Role if role >= least])
+    for right, least in (("Watch", Role.VIEWER), ("Use the bank", Role.OPERATOR), ("Add people", Role.ADMIN))
+]
+"""What the pages call each right, and the roles that have it."""

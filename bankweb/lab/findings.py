@@ -83,8 +83,12 @@ def _of_simulation(result: dict[str, Any]) -> list[Finding]:
 def fault_count(run: dict[str, Any]) -> int:
     if run["kind"] == VERIFY:
         if run["result"]:
-            return sum(run["result"]["faults_injected"].values())
-        return sum(fault["phase"] == "begin" for fault in run["progress"].get("faults", ()))
+            counts = run["result"]["faults_injected"]
+        else:
+            counts = Counter(
+                one["kind"] for one in run["progress"].get("faults", ()) if one["phase"] == "begin"
+            )
+        return sum(count for kind, count in counts.items() if kind not in timeline.NO_FAULTS)
     seeds = (run["result"] or {}).get("runs", ())
     return sum(sum(seed["coverage"]["faults"].values()) for seed in seeds)
 

@@ -97,7 +97,7 @@ async def _verify_page(
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
     if latest := next((row for row in context["rows"] if row["verdict"]), None):
-        context |= await _checked(api.detail(await records.find(latest["id"])))
+        context |= await _checked(api.detail(await records.find(latest["id"])), is_brief=True)
     else:
         no_faults = _render_timeline(timeline.layout_of_verify_run((), 0))
         context |= {"findings": findings.UNCHECKED, "lanes": no_faults}
@@ -156,20 +156,20 @@ def _percent_done(run_json: dict[str, Any]) -> int | None:
     return round(100 * int(progress["done"]) / int(progress["of"]))
 
 
-async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
-    """What was checked, and under which faults."""
+async def _checked(run_json: dict[str, Any], is_brief: bool = False) -> dict[str, Any]:
+    """What was checked, and under which faults. With ``is_brief``, each cluster has only one lane."""
     layout = findings.fault_layout(run_json)
     return {
         "row": run_json,
         "findings": findings.findings(run_json),
         "hits": findings.fault_count(run_json),
-        "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
+        "lanes": layout and await asyncio.to_thread(_render_timeline, layout, is_brief),
     }
 
 
-def _render_timeline(picture: dict[str, Any]) -> SafeString:
+def _render_timeline(picture: dict[str, Any], is_brief: bool = False) -> SafeString:
     """Render a timeline. Call this in a worker thread, since hundreds of faults are slow to render."""
-    return render_to_string("partials/fault_timeline.html", {"picture": picture})
+    return render_to_string("partials/fault_timeline.html", {"picture": picture, "is_brief": is_brief})
 
 
 def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:
@@ -326,6 +326,5 @@ async def _report_context(form: ReportForm) -> dict[str, Any]:
         "report_form": form,
         "row": row,
         "cases": reports.cases(row["progress"], row["result"]) if row else [],
-        "case_count": len(CASES),
         "seconds": duration_s,
     }

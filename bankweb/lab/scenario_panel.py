@@ -71,6 +71,7 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "round_count": len(rounds) + 1 + len(waiting_step.get("later", ())) if waiting_step else None,
         "of": row.progress.get("of"),
         "waits": waiting_step,
+        "cards": _cards_before(waiting_step, row),
         "now": _current_activity(row),
         "ok": row.result["ok"] if row.result else None,
         "score": (correct_count, len(guessed_answers)) if guessed_answers else None,
@@ -126,6 +127,12 @@ def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
         answers = [answer for step in own for answer in step["answers"]]
         rounds.append({"steps": own, "answers": answers, "plan": json.dumps(plan)})
     return rounds
+
+
+def _cards_before(waiting_step: dict[str, Any] | None, row: Verdict) -> str:
+    """The balances around a waiting step, in JSON. A question gets none: they could give its answer away."""
+    is_shown = waiting_step and not waiting_step["asked"]
+    return json.dumps(row.progress.get("looked", {}).get("balances", {}) if is_shown else {})
 
 
 def _source(row: Verdict) -> dict[str, Any]:

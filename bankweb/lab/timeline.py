@@ -14,14 +14,18 @@ VERIFIED_CLUSTERS: Final = ((1, 2, 3), (4, 5, 6), (7, 8, 9))
 """The nodes of the bank that ``verify`` starts."""
 BAR_WIDTH_MIN: Final = 0.5
 LETTER_WIDTH: Final = 0.8
+STALL_WIDTH_MIN: Final = 30
 TICKS_MAX: Final = 10
 NAMED_MAX: Final = 60
 """With more faults, a bar names only the node's state, and only where that fits inside it."""
 STATES: Final = {"down": "down", "link": "bad links"}
 NAMES: Final = {
     "kill": "killed", "pause": "paused", "fail": "offline", "partition": "bad links", "disk": "bad disk",
-    "clock": "bad clock", "site": "stopped",
+    "clock": "bad clock", "site": "website stopped", "database": "database fails",
 }  # fmt: skip
+
+NO_FAULTS: Final = ("backup", "restore")
+"""What ``verify`` does besides its faults."""
 
 Commits = tuple[Sequence[int], float]
 """The number of commits in each of equal spans, and the time at which the last span ends."""
@@ -38,7 +42,7 @@ class Family(NamedTuple):
 FAMILIES: Final = (
     Family("a node is down", "down", (PROCESS, NODE)),
     Family("messages are lost or late", "link", (LINK, NETWORK)),
-    Family("disks, clocks, the site and backups", "other", (DISK, CLOCK, SITE)),
+    Family("disk, clock or site", "other", (DISK, CLOCK, SITE)),
 )
 
 
@@ -79,25 +83,23 @@ def layout_of_verify_run(
     """``faults`` has an entry for each beginning and each end. One that has not ended lasts to ``now_s``."""
     begun: dict[tuple[str, str], float] = {}
     bars = []
+    besides: Counter[str] = Counter()
     for fault in faults:
+        if fault["kind"] in NO_FAULTS:
+            besides[fault["kind"]] += fault["phase"] == "begin"
+            continue
         key = fault["kind"], _lane_of(fault)
         if fault["phase"] == "begin":
             begun[key] = fault["at_s"]
         elif key in begun:
             bars.append(Bar(*key, begun.pop(key), fault["at_s"]))
     bars += [Bar(*key, begin_s, now_s) for key, begin_s in begun.items()]
-    return {
-        **_layout(bars, VERIFIED_CLUSTERS, commits),
-        "is_real": True,
-        "has_restores": any(bar.kind == "restore" for bar in bars),
-    }
+    return {**_layout(bars, VERIFIED_CLUSTERS, commits), "is_real": True, "besides": dict(besides)}
 
 
 def _lane_of(fault: dict[str, Any]) -> str:
     if BY_NAME[fault["kind"]].target_kind == NETWORK:
         return "net"
-    if fault["kind"] in ("backup", "restore"):
-        return "data"
     return f"n{fault['node']}" if fault["node"] else "site"
 
 
@@ -126,12 +128,13 @@ def _layout(
             for number, lanes in groups
         ],
         "bars": bars,
+        "clusters": [(number, _nodes_hit(bars, lanes, end_s)) for number, lanes in groups if number],
         "commits": [
             (round(index * span, 2), 100 - height, round(0.85 * span, 2), height, count)
             for index, count in enumerate(counts)
             if count and (height := math.ceil(100 * count / max(counts)))
         ],
-        "commits_end": round(span * len(counts), 2),
+        "stall": _middle_of_stall(counts, span),
         "faults_end": round(100 * max((bar.end for bar in bars), default=0.0) / end_s, 2),
         "ticks": [(round(100 * at_s / end_s, 2), f"{at_s:g}") for at_s in _tick_times_s(end_s) if bars],
         "is_crowded": is_crowded,
@@ -139,10 +142,37 @@ def _layout(
     }
 
 
+def _nodes_hit(bars: list[Bar], lanes: list[str], end_s: float) -> list[dict[str, Any]]:
+    """Steps whose height is the share of a cluster's nodes that are under a fault."""
+    own = [bar for bar in bars if bar.lane in lanes]
+    steps: list[tuple[float, float, int]] = []
+    for begin, end in pairwise(sorted({time for bar in own for time in (bar.begin, bar.end)})):
+        count = len({bar.lane for bar in own if bar.begin <= begin < bar.end})
+        steps.append((steps.pop()[0] if steps and steps[-1][2] == count else begin, end, count))
+    return [
+        {
+            "x": round(100 * begin / end_s, 2),
+            "width": round(100 * (end - begin) / end_s, 2),
+            "y": round(100 - 100 * count / len(lanes), 1),
+            "height": round(100 * count / len(lanes), 1),
+            "look": "majority" if 2 * count >= len(lanes) else "minority",
+        }
+        for begin, end, count in steps
+        if count
+    ]
+
+
+def _middle_of_stall(counts: Sequence[int], span: float) -> float | None:
+    """The middle of the longest time between two commits, if that is wide enough for a label."""
+    busy = [index for index, count in enumerate(counts) if count]
+    before, after = max(pairwise(busy), key=lambda pair: pair[1] - pair[0], default=(0, 0))
+    return (
+        round(span * (before + 1 + after) / 2, 2) if span * (after - before - 1) >= STALL_WIDTH_MIN else None
+    )
+
+
 def _look_of(bar: Bar) -> str:
-    target = (
-        SITE if bar.lane in ("site", "data") else BY_NAME[bar.kind].target_kind
-    )  # a backup takes no node down
+    target = SITE if bar.lane == "site" else BY_NAME[bar.kind].target_kind
     return next(family.look for family in FAMILIES if target in family.hits)
 
 

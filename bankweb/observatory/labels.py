@@ -22,6 +22,7 @@ _log = logging.getLogger(__name__)
 
 NAME_MAX: Final = 80
 SUFFIX: Final = ".label"
+FAULT_TIMES_MAX: Final = 30
 _write_lock: Final = threading.Lock()
 
 
@@ -33,6 +34,7 @@ class Label(msgspec.Struct, frozen=True):
         contents: the summary; None until it has been computed.
         stamp: the value of ``Recording.stamp()`` when ``contents`` was computed, to detect later changes.
         clusters, hit: the nodes of each cluster, and those that were stopped at some time, for its picture.
+        fault_times: at most :data:`FAULT_TIMES_MAX`, for the picture's time line; None until computed.
     """
 
     name: str = ""
@@ -40,6 +42,7 @@ class Label(msgspec.Struct, frozen=True):
     stamp: str = ""
     clusters: list[list[int]] = []
     hit: list[int] = []
+    fault_times: list[int] | None = None
 
 
 def file_of(path: Path) -> Path:
@@ -79,17 +82,25 @@ def contents(path: Path) -> Contents:
     recording = Recording(path)
     stamp = str(recording.stamp())
     label = read(path)
-    if label.contents is not None and label.stamp == stamp and label.clusters:
+    if label.contents is not None and label.stamp == stamp and label.fault_times is not None:
         return label.contents
     clusters = [cluster["nodes"] for cluster in recording.header["topology"]["clusters"]]
-    faults = islice(recording.between(0, END_OF_TIME_US, FAULT_KINDS), NOTABLE_EVENTS_MAX)
+    faults = list(islice(recording.between(0, END_OF_TIME_US, FAULT_KINDS), NOTABLE_EVENTS_MAX))
     hit = sorted({event["n"] for event in faults if event["k"].startswith("node.")})
+    times = _thinned([event["ts"] for event in faults])
     summary = contents_of(recording)
     try:
-        _update_label(path, contents=summary, stamp=stamp, clusters=clusters, hit=hit)
+        _update_label(path, contents=summary, stamp=stamp, clusters=clusters, hit=hit, fault_times=times)
     except OSError as error:
         _log.warning("the summary of %s is not stored and will be made again: %s", path.name, error)
     return summary
+
+
+def _thinned(times: list[int]) -> list[int]:
+    """One time from each of :data:`FAULT_TIMES_MAX` equal periods that has any."""
+    first = min(times, default=0)
+    period = (max(times, default=0) - first) // FAULT_TIMES_MAX + 1
+    return list({(time - first) // period: time for time in times}.values())
 
 
 def forget(path: Path) -> None:

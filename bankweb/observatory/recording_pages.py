@@ -62,6 +62,11 @@ def _list_rows() -> list[dict[str, Any]]:
                 "length": str(timedelta(seconds=length_s)).removeprefix("0:"),
                 "clusters": label.clusters,
                 "hit": label.hit,
+                "faults_at": [
+                    round(100 * (time - row["start"]) / max(1, row["end"] - row["start"]), 1)
+                    for time in label.fault_times or ()
+                    if row["start"] <= time <= row["end"]
+                ],
             }
         )
     return rows

@@ -73,8 +73,9 @@ class Button(NamedTuple):
 
 def _buttons(row: Redistribution | None) -> list[Button]:
     labels = BUTTON_LABELS | START_LABELS
+    del labels["plan"]  # it stands among the options
     if row is None:
-        shown: tuple[str, ...] = ("plan", "redistribute")
+        shown: tuple[str, ...] = ("redistribute",)
     elif row.ended is None:
         shown = COMMANDS_BY_STATUS.get(row.status, ())
     else:

@@ -130,7 +130,7 @@ async def _result_context(row: Partition) -> dict[str, Any]:
 def _example_picture() -> dict[str, Any]:
     from consensus.redistribution.partitioner.hgr import parse  # imported here: it imports NumPy
 
-    return picture(parse(EXAMPLE, "example.hgr"), [0, 1] * 4)
+    return picture(parse(EXAMPLE, "example.hgr"), [1, 0, 0, 0, 0, 1, 1, 1])
 
 
 def _load_picture(row: Partition) -> dict[str, Any] | None:

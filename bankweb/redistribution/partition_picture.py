@@ -18,6 +18,8 @@ LABEL_ROOM: Final = 40
 DOT_MAX: Final = 40
 NUMBERED_MAX: Final = 8
 """If there are at most four parts and none has more vertices, these stand on a ring with their numbers."""
+TWISTS: Final = tuple(step / 50 for step in range(3, 50))
+"""The turns of the rings that are tried, in the order of preference."""
 HUES: Final = 12
 """The number of colours; further parts repeat them."""
 GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))
@@ -54,7 +56,9 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
     is_numbered = len(part_numbers) <= 4 and max(Counter(parts).values()) <= NUMBERED_MAX
     if is_numbered:
         border = {pin for net, spans in zip(nets, is_cut, strict=True) if spans for pin in net}
-        positions = _on_rings(parts, dict(zip(part_numbers, centres, strict=True)), radius, border)
+        centre_of = dict(zip(part_numbers, centres, strict=True))
+        seatings = (_on_rings(parts, centre_of, radius, border, twist) for twist in TWISTS)
+        positions = max(seatings, key=lambda seating: min(DOT_MAX, _clearance(seating, nets)))
     lines: dict[bool, list[str]] = {False: [], True: []}
     shaded = []
     for net, spans in zip(nets, is_cut, strict=True):
@@ -84,20 +88,33 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
 
 
 def _on_rings(
-    parts: list[int], centres: dict[int, tuple[int, int]], radius: int, border: set[int]
+    parts: list[int], centres: dict[int, tuple[int, int]], radius: int, border: set[int], twist: float
 ) -> list[str]:
-    """Each ring is turned so that a vertex of its ``border`` faces the middle of the picture."""
+    """Each ring is turned so that a vertex of its ``border`` faces the middle, and on by ``twist`` turns."""
     positions = []
     for vertex, part in enumerate(parts):
         members = [other for other, its_part in enumerate(parts) if its_part == part]
         facing = next((index for index, other in enumerate(members) if other in border), 0)
         x, y = centres[part]
-        turn = (members.index(vertex) - facing) / len(members) + 0.06  # so that no lines coincide
+        turn = (members.index(vertex) - facing) / len(members) + twist
         angle = math.atan2(SIZE / 2 - y, SIZE / 2 - x) + math.tau * turn
         positions.append(
             f"{x + 0.68 * radius * math.cos(angle):.0f} {y + 0.68 * radius * math.sin(angle):.0f}"
         )
     return positions
+
+
+def _clearance(positions: list[str], nets: list[list[int]]) -> float:
+    """The least distance from a net of two vertices to any other vertex."""
+    points = [complex(*map(int, position.split())) for position in positions]
+    least = math.inf
+    for first, second in {(net[0], net[1]) for net in nets if len(net) == len(set(net)) == 2}:
+        start, way = points[first], points[second] - points[first]
+        for vertex, point in enumerate(points):
+            if vertex not in (first, second):
+                share = min(1.0, max(0.0, ((point - start) / way).real))
+                least = min(least, abs(start + share * way - point))
+    return least
 
 
 def _dots_path(positions: list[str], parts: list[int], number: int) -> str:

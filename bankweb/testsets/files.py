@@ -76,6 +76,8 @@ class ShippedFile(msgspec.Struct, frozen=True):
     sets: int
     commands: int
     sizes: Sizes
+    title: str = ""
+    about: str = ""
 
 
 # The built-in files that do not use the default sizes.
@@ -83,6 +85,12 @@ _SIZES_BY_FILE: Final = {
     "four-clusters-120-accounts.csv": Sizes(clusters=4, nodes=3, accounts=120),
     "five-clusters-of-five.csv": Sizes(clusters=5, nodes=5),
     "one-node.csv": Sizes(clusters=1, nodes=1),
+}
+_WORDS_BY_FILE: Final = {
+    COURSE_FILE: ("The course's sets", "Transfers and reads, while nodes fail and recover."),
+    "four-clusters-120-accounts.csv": ("Four small clusters", "A majority is lost, and a leader fails."),
+    "five-clusters-of-five.csv": ("Five clusters of five", "Two nodes of five may fail, but not three."),
+    "one-node.csv": ("A single node", "Without replicas, its failure stops the bank."),
 }
 
 
@@ -97,7 +105,8 @@ def shipped() -> list[ShippedFile]:
         sets = parse(path.read_bytes())
         command_count = sum(len(test_set.commands) for test_set in sets)
         sizes = _SIZES_BY_FILE.get(path.name, Sizes())
-        files.append(ShippedFile(path.name, len(sets), command_count, sizes))
+        title, about = _WORDS_BY_FILE.get(path.name, (path.name, ""))
+        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about))
     return files
 
 

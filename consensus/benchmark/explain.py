@@ -351,8 +351,10 @@ def _format_reasons(counts: Mapping[str, int]) -> str:
     )
 
 
-def describe_load(load: BenchOptions) -> str:
-    sentences = [f"{_describe_pace(load)}, {_describe_duration(load)}.", _describe_mix(load)]
+def describe_load(load: BenchOptions, with_mix: bool = True) -> str:
+    sentences = [f"{_describe_pace(load)}, {_describe_duration(load)}."]
+    if with_mix:
+        sentences.append(_describe_mix(load))
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
     if load.distribution in DISTRIBUTION_SENTENCES:

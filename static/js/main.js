@@ -129,6 +129,10 @@ function startActions() {
       present(false);
     },
     picture: takePicture,
+    rewind: () => {
+      playback.hold();
+      store.wake();
+    },
   };
   // Without a time bar there is no playback, so the play key pauses and resumes the view.
   if (!find("#timebar")) actions.play = () => (store.held ? playback.resume() : playback.hold());

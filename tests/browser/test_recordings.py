@@ -106,7 +106,7 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
 
 def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visit, tmp_path: Path) -> None:
     page = visit().open_live_page("/recordings/")
-    page.get_by_role("button", name="Save what was recorded so far").click()
+    page.locator("[data-row]").filter(has_text="recording now").get_by_role("button", name="Save").click()
     row = page.locator("[data-row]").filter(has_text="saved").first
     name = row.get_attribute("data-row")
     assert name is not None

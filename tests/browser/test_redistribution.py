@@ -210,6 +210,7 @@ def _watch_the_recording(visitor: Visitor, run: Any, sorted_owners: list[int], f
 
 def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe: str) -> None:
     page = visitor.open_live_page("/shards/")
+    click(page, "Options")
     click(page, "Plan only")
     expect_state(page, "plan")
     expect_dots(page, BY_NUMBER)

@@ -266,5 +266,5 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
     column = page.locator(f"[data-hue='1'] [data-slot='{number}']")
     expect(column.locator("[data-cell=accepted]").first).to_be_visible()
     expect(column.locator("[data-cell=chosen]")).to_have_count(0)
-    page.get_by_role("button", name="Play in slow motion").click()
+    page.get_by_role("button", name="Explain this step").click()
     step_to(page, "chosen")

@@ -104,7 +104,9 @@ async def test_the_page_shows_the_values_of_its_preset(site: Site) -> None:
     await site.sign_in()
     page = ParsedPage((await site.get("/benchmarks/", token=None)).text)
     assert page.fields["clients"]["placeholder"] == "10"
-    assert page.texts["plan"].startswith("10 clients begin 1,000 operations each second, until 10,000")
+    assert "10 clients begin 1,000 operations each second, until 10,000" in page.texts["plan"]
+    for share in ("72 % transfers within a cluster", "18 % transfers across clusters", "10 % reads"):
+        assert share in page.texts["plan"]
 
 
 async def test_htmx_preview_shows_the_plan_without_starting_a_run(site: Site) -> None:
@@ -112,7 +114,7 @@ async def test_htmx_preview_shows_the_plan_without_starting_a_run(site: Site) ->
     fields = {"preset": "stress", "bank": "private", "duration": "3", "clients": "x", "look": "1"}
     response = await site.form("/benchmarks/", {"hx-request": "true"}, **fields)
     page = ParsedPage(response.text)
-    assert page.texts["plan"].startswith("100 clients begin 5,000 operations each second, for 3 s.")
+    assert "100 clients begin 5,000 operations each second, for 3 s." in page.texts["plan"]
     assert '"transactions": "as many as come"' in response.text.replace("&quot;", '"')
     assert await list_runs(site) == []
 
@@ -330,7 +332,7 @@ async def test_uploaded_file_can_be_removed(site: Site) -> None:
     response = await post_form_with_file(site, None, preset="stress", forget="1", **hidden_fields)
     page = ParsedPage(response.text)
     assert response.status == 200 and "kept" not in page.fields
-    assert page.texts["plan"].startswith("100 clients begin 5,000")
+    assert "100 clients begin 5,000" in page.texts["plan"]
 
 
 async def test_a_visitor_cannot_run_a_command(site: Site) -> None:

@@ -94,3 +94,32 @@ async def test_each_way_to_fail_a_verification_turns_its_check_red(changes, viol
     }  # fmt: skip
     found = findings({"kind": "verify", "result": result | changes})
     assert [index for index, finding in enumerate(found) if not finding.holds] == violated
+
+
+def test_a_clusters_lane_shows_how_many_of_its_nodes_are_hit() -> None:
+    faults = ((0, 1, "crash"), (500_000, 1, "cut"), (1_000_000, 2, "crash"), (3_000_000, 4, "crash"))
+    schedule = [{"at_us": at_us, "kind": kind, "node": n, "for_us": 1_000_000} for at_us, n, kind in faults]
+    layout = layout_of_schedule(schedule, [(1, 2, 3), (4, 5, 6)], commits=([1, 0, 0, 2], 4.0))
+    steps = [[(s["x"], s["width"], s["height"], s["look"]) for s in lane] for _, lane in layout["clusters"]]
+    assert steps == [
+        [(0, 25, 33.3, "minority"), (25, 12.5, 66.7, "majority"), (37.5, 12.5, 33.3, "minority")],
+        [(75, 25, 33.3, "minority")],
+    ]
+    assert layout["stall"] == 50
+    assert layout_of_schedule(schedule, commits=([1, 0, 1, 2], 4.0))["stall"] is None
+
+
+@pytest.mark.usefixtures("site")
+async def test_backups_and_restores_are_neither_drawn_nor_counted_as_faults() -> None:
+    from bankweb.lab.findings import fault_count, fault_layout
+
+    faults = [
+        {"at_s": at_s + (phase == "end"), "kind": kind, "node": 1, "phase": phase}
+        for at_s, kind in ((0, "backup"), (1, "kill"), (2, "backup"), (9, "restore"))
+        for phase in ("begin", "end")
+    ]
+    run = {"kind": "verify", "result": None, "progress": {"faults": faults, "seconds": 10}}
+    layout = fault_layout(run)
+    assert (layout["bars"], layout["besides"]) == ([("kill", "n1", 1, 2)], {"backup": 2, "restore": 1})
+    assert fault_count(run) == 1
+    assert fault_count(run | {"result": {"faults_injected": {"kill": 1, "backup": 2, "restore": 1}}}) == 1

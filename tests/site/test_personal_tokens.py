@@ -84,7 +84,7 @@ async def test_creating_a_token_requires_a_password_session_and_valid_fields(sit
         answer = await site.request("POST", "/tokens/", b"name=x&days=1", form_headers, token=api_token)
         assert answer.status == 403
     await site.sign_in()  # with the bank's token, not with a password
-    assert "You signed in with the bank" in (await site.get("/tokens/", token=None)).text
+    assert "You signed in with it." in (await site.get("/tokens/", token=None)).text
     assert (await site.form("/tokens/", name="x", days=1)).status == 403
     assert await PersonalToken.objects.acount() == 1
     for invalid_fields in ({"days": 0}, {"days": 366}, {"name": ""}):

@@ -10,6 +10,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { MARK_WORDS, MARKED_KINDS, Marks, markOf } from "../../static/js/feed/landmarks.js";
+import { withStartsJoined } from "../../static/js/panels/eventlist.js";
+import { layOutMarks } from "../../static/js/shell/timemarks.js";
 import { speedOf } from "../../static/js/feed/stretch.js";
 import { NORMAL_POSITION } from "../../static/js/feed/playback.js";
 
@@ -98,4 +100,24 @@ test("the speed slider's normal position has the speed closest to 1", () => {
   const distanceFromNormal = (position) => Math.abs(Math.log(speedOf(position)));
   assert.ok(distanceFromNormal(NORMAL_POSITION) < distanceFromNormal(NORMAL_POSITION - 1)
     && distanceFromNormal(NORMAL_POSITION) < distanceFromNormal(NORMAL_POSITION + 1));
+});
+
+const placedAt = (x, kind, k) => ({ kind, x, eventCount: 1, event: { k, n: 1, ts: x } });
+
+test("marks that would cover each other stand side by side within the bar, and are named where there is room", () => {
+  const pile = [placedAt(498, "mend", "node.up"), placedAt(495, "fault", "node.down"), placedAt(496, "election", "paxos.leader")];
+  const { placed, labels } = layOutMarks(pile, 500);
+  assert.deepEqual(placed.map(({ kind, x }) => [kind, x]), [["fault", 480], ["election", 490], ["mend", 500]]);
+  assert.deepEqual(labels, [{ words: "n1 dies, election, n1 is up", x: 470, side: "before" }]);
+});
+
+test("a crowded bar moves no mark, and has no label that would cover one", () => {
+  const crowd = Array.from({ length: 100 }, (_, index) => placedAt(5 * index, "fault", "node.down"));
+  assert.deepEqual(layOutMarks(crowd, 500), { placed: crowd, labels: [] });
+});
+
+test("nodes that come up together share a row of the events, but not across another event or a pause", () => {
+  const up = (n, ts) => ({ k: "node.up", n, ts });
+  const rows = withStartsJoined([up(1, 9e6), up(3, 3.2e6), up(2, 3.1e6), { k: "node.down", n: 2, ts: 3e6 }, up(2, 2.9e6)]);
+  assert.deepEqual(rows.map(({ n, together }) => together ?? n), [1, [2, 3], 2, 2]);
 });

@@ -27,6 +27,7 @@ const GROW_MS = 800;
 /** Dots that have come to the layout "traffic" get proper seats once nothing has moved for this long. */
 const SETTLE_MS = 2_500;
 const TIES_MAX = 420;
+const WIDE_TIES_MAX = 45;
 const TRAILS_MAX = 160;
 /** A dot of this radius shows its number. */
 const NUMBERED_PX = 9;
@@ -345,7 +346,11 @@ export class MapPicture extends EventTarget {
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
     if (focus) for (const partner of focus.tied) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
     else if (visible > 0) {
-      for (const { ends, born } of ties) if (born <= now) this.#drawTie(ends, { ...style, end: easeCubicOut(clamp((now - born) / GROW_MS)) });
+      // Wide lines are slow to paint, so red ones are wide only while they are few.
+      const crosses = ({ ends: [payer, payee] }) => marks[payer].owner !== marks[payee].owner;
+      const isWide = this.scene.state === "traffic" && box.width >= 600 && ties.filter(crosses).length <= WIDE_TIES_MAX;
+      const red = isWide ? { alpha: Math.max(style.alpha, 0.5 * visible), width: Math.max(style.width, 1.5) } : style;
+      for (const tie of ties) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: easeCubicOut(clamp((now - tie.born) / GROW_MS)) });
     }
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {

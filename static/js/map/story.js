@@ -27,6 +27,8 @@ const SURE_POINTS = 8;
 const UNSEEN_TOLD_PCT = 10;
 /** So few transfers are no traffic to plan for. */
 const FEW_MAX = 100;
+/** Below this share, transfers across clusters are called few. */
+const RARE_PCT = 15;
 const REFUSALS = {
   too_little: "Nothing moves: there were too few transfers to learn from.",
   no_groups: "Nothing moves: where everybody pays everybody, no placement is better than another.",
@@ -75,8 +77,10 @@ function trafficCaption({ picture, run, now }) {
     return crossed ? "A red transfer crosses clusters, and needs two-phase commit." : "Each of these transfers stays inside one cluster.";
   }
   const share = run?.before?.cross_shard_pct ?? now?.cross_shard_pct ?? picture.cross_shard_pct;
-  if (share === null) return `${dots} Its colour is the cluster that owns it.`;
-  return `${dots} ${share < 15 ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
+  if (share === null) return `${dots} ${run || !now ? "Its colour is the cluster that owns it" : "Redistribute moves those who pay each other into one cluster"}.`;
+  if (!run && now && share >= RARE_PCT) return `${dots} Red transfers need two-phase commit. Redistribute tries to make them rare.`;
+  if (!run && now) return `${dots} Most who pay each other share a cluster: only the red transfers cross.`;
+  return `${dots} ${share < RARE_PCT ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
 }
 
 function groupsCaption({ picture }) {
@@ -172,7 +176,7 @@ function planFacts({ method, predicted: { unseen_pct: unseen, paid_after: paidAf
 function restingFacts({ picture, now }) {
   if (!["ambient", "none", "other"].includes(now?.source)) return "";
   return now.own_window || picture.transactions <= FEW_MAX
-    ? "Redistribute's own transfers change balances"
+    ? "Redistribute first sends trial transfers, which change balances"
     : `Redistribute plans for your ${count(picture.transactions)} transfers`;
 }
 
@@ -200,7 +204,7 @@ export function figuresOf(tale, state, owners, time) {
     const shares = counts.map((crossed) => (100 * crossed) / picture.ties.length);
     const verb = state === "plan" ? "would cross" : "cross";
     figures.share = picture.verdict === "few"
-      ? { values: counts.map(count), label: `of these ${count(picture.ties.length)} transfers ${verb} clusters`, isPredicted: state === "plan" }
+      ? { values: counts.map(count), label: picture.ties.length === 1 ? `of 1 transfer ${verb.replace(/^cross/, "crosses")} clusters` : `of these ${count(picture.ties.length)} transfers ${verb} clusters`, isPredicted: state === "plan" }
       : { values: shares.map(percent), label: "of the plan's transfers cross clusters" };
     return { ...figures, meters: [{ was: shares[0], value: shares.at(-1) }] };
   }
@@ -210,7 +214,7 @@ export function figuresOf(tale, state, owners, time) {
     const guess = run?.status === "refused" ? "would cross clusters with the best plan" : predictionLabel(after ?? {});
     figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
     figures.meters = [{ was: shares[0], value: shares.at(-1) }];
-  }
+  } else if (!run && now) figures.share = { values: [count(picture.accounts)], label: "accounts, and no recent transfer" };
   if (run?.ours && state === "plan") {
     // Two good partitions differ by less than a percentage point.
     const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);
@@ -242,7 +246,7 @@ export function factsOf({ picture, run, now }, state, moved) {
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started
-      && `${count(run.progress.moved)} moved${run.own_traffic ? ", under its own load, which changed balances" : ""}`,
+      && `${count(run.progress.moved)} moved${run.own_traffic ? "; trial transfers changed balances" : ""}`,
   };
   const isScaleSaid = state === "traffic" && !(run?.own_traffic && run.step === "observing");
   return [facts[state](), picture.dots.length < picture.accounts && !isScaleSaid && scaleOf(picture)].filter(Boolean).join(" · ");

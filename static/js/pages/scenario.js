@@ -26,7 +26,7 @@ const FAULT_BEATS = new Set(["fault", "return", "link.cut", "link.heal"]);
 /** The actions that send messages. */
 const SENDING = new Set(["transfer", "legs", "burst", "trade", "resolve", "read", "move", "reshard"]);
 const CAPTIONS = {
-  asks: "What do you expect? Answer, then watch.", waits: "Take the next step, and watch it here in slow motion.",
+  asks: "What do you expect? Answer, then watch.", waits: "The bank before this step. “See what happens” plays it slowly.",
   runs: "It runs at full speed first. Then you see it in slow motion.", over: "The scenario is over. A step's number plays it again.",
 };
 
@@ -154,17 +154,18 @@ class ScenarioPage {
     text(find("[data-announce]"), findAll(".story-caption, .story-asked, [data-verdict]", view).map(({ textContent }) => textContent).join(" "));
   }
 
-  /** Show the bank as the last round left it, without balances: they could give an answer away. */
+  /** Show the bank as the last round left it, with the accounts that the site names for the next one. */
   async #showBank(caption) {
     const { stage } = this;
     stage.rest(caption);
     const { turn } = stage;
     const plan = planOf(views()[this.roundCount - 1]);
-    const { now } = views()[this.index].dataset;
+    const { now, cards = "{}" } = views()[this.index].dataset;
     if (!panel().dataset.source || now === "runs" || (now === "over" && !plan)) return;
     const time = now === "over" ? plan.to + AFTERMATH_US : Number.MAX_SAFE_INTEGER;
     try {
-      const { scene } = stillBeat(await read(time, time), caption);
+      const trace = await read(time, time);
+      const { scene } = stillBeat(trace, caption, { accounts: cardsOf(parseJson(cards), trace.state) });
       if (turn === stage.turn) stage.rest(caption, scene);
     } catch (error) {
       if (turn === stage.turn) stage.player.say(caption, `Nothing is drawn: ${error.message}.`);

@@ -57,7 +57,7 @@ function start(form) {
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (requestNumber !== latestRequest) return;
       const plan = find("#plan", page);
-      text(find("#plan"), plan.textContent);
+      if (find("#plan").innerHTML !== plan.innerHTML) find("#plan").replaceChildren(...plan.childNodes);
       const filePart = find("#plan-file", page);
       // A file replaces the preset.
       if (filePart.dataset.kind) presetField.value = "";

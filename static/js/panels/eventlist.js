@@ -14,6 +14,7 @@ import { clusterOf } from "../feed/select.js";
 import { isAmbient } from "../feed/fold/tx.js";
 
 const ROWS_MAX = 60;
+const TOGETHER_US = 2_000_000;
 /** The minimum time between redraws. The longer one applies while events arrive too fast to read. */
 const REDRAW_MS = 300;
 const FLOOD_REDRAW_MS = 1_000;
@@ -50,6 +51,18 @@ export function feedRows(view, filter, limit = ROWS_MAX) {
   return rows.slice(0, limit);
 }
 
+/** Nodes that come up together, as at the bank's start, share the newest one's row. It lists them as `together`. */
+export function withStartsJoined(rows) {
+  const joined = [];
+  for (const row of rows) {
+    const last = joined.at(-1);
+    if (row.k === "node.up" && last?.k === "node.up" && last.ts - row.ts < TOGETHER_US) {
+      joined[joined.length - 1] = { ...last, together: [...new Set([...(last.together ?? [last.n]), row.n])].sort((a, b) => a - b) };
+    } else joined.push(row);
+  }
+  return joined;
+}
+
 /** Id prefix of transactions whose every step is recorded: KEPT_PREFIX of consensus/protocol/types.py, in hex. */
 const FULLY_TRACED_PREFIX = "6b656570";
 
@@ -79,6 +92,10 @@ function outcomeOf({ tx, outcome }, sentence) {
 /** The parts of a sentence. A transfer and its outcome are drawn as on its card, in the colours of its clusters. */
 function partsOf(event, sentence, view) {
   const { from, to, amt, outcome, tx } = event;
+  if (event.together?.length > 1) {
+    const circle = (node) => make("span", { class: "feed-node", "data-hue": view.nodes[node]?.cluster ?? "" }, `n${node}`);
+    return [...event.together.flatMap((node) => [circle(node), " "]), "are up"];
+  }
   const start = `${amt} from ${from} to ${to} ${outcome}`;
   if (!sentence.startsWith(start)) return hasPage(tx) && outcome ? [sentence, " ", outcomeOf(event, sentence)] : [sentence];
   const party = (account) => make("span", { "data-hue": clusterOf(view, account)?.id ?? "" }, String(account));
@@ -118,13 +135,13 @@ export class Feed {
   }
 
   #draw(view) {
-    const events = feedRows(view, this.filter);
+    const events = withStartsJoined(feedRows(view, this.filter));
     show(find("[data-feed-empty]"), events.length === 0);
     const nextRowByKey = new Map();
     let newRowCount = 0;
     for (const event of events) {
       // A transaction's fields are filled in over several events. Its row is reused until its sentence changes.
-      const sentence = this.narrate(event);
+      const sentence = event.together?.length > 1 ? `${event.together.map((node) => `n${node}`).join(", ")} are up` : this.narrate(event);
       if (sentence === null) continue;
       const key = `${event.tx ?? event.q}|${sentence}`;
       const existingRow = this.rowByKey.get(key);

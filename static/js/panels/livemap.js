@@ -163,6 +163,7 @@ export class LiveMap extends EventTarget {
   #onView() {
     const { map, store } = this;
     if (!store.view.run) return;
+    attribute(this.root, "data-held", store.held && !this.isPlanPage ? "" : null);
     // The dots need not wait for the site's answer.
     if (!this.tale.picture && (!this.tale.run || this.tale.run.step === "observing")) this.tale.picture = plainPicture(store.view);
     if (!this.tale.picture) return;

@@ -29,10 +29,6 @@ export function startStageActions({ store, actions, moves }, stage) {
     if (form) form.requestSubmit();
     else toast("The cluster has no leader at the moment.", "warn");
   };
-  actions.rewind = () => {
-    moves.hold();
-    store.wake();
-  };
 
   let awaited = null;
   document.addEventListener("htmx:beforeRequest", ({ target: form }) => {

@@ -4,6 +4,7 @@ import { attribute, find } from "../base/dom.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
+import { netKey } from "./netkey.js";
 import { isCut, nameOf, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
@@ -14,6 +15,13 @@ const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
 /** Two clusters that are six apart would look alike. */
 const hue = (scene, side) => (side === undefined ? null : side && hueOf(scene, 0) === hueOf(scene, 1) ? (hueOf(scene, 0) % 6) + 1 : hueOf(scene, side));
 const tone = (gain) => (gain > 0 ? "is-gain" : "");
+
+/** From a point to the line between `a` and `b`. */
+function distance({ x, y }, a, b) {
+  const [dx, dy] = [b.x - a.x, b.y - a.y];
+  const share = Math.max(0, Math.min(1, ((x - a.x) * dx + (y - a.y) * dy) / (dx * dx + dy * dy || 1)));
+  return Math.hypot(x - a.x - share * dx, y - a.y - share * dy);
+}
 
 function layOut({ names }, width, height) {
   const isNarrow = width < 1.15 * height;
@@ -52,8 +60,10 @@ export class HandPicture extends Picture {
       height,
       marks: [
         territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context),
-        scene.ladder && !scene.buckets ? ladder(context, upper) : buckets(context, upper),
-        scene.curve ? curve(context, lower) : records(context, lower),
+        ...(scene.hasKey ? [netKey(layout, width)] : [
+          scene.ladder && !scene.buckets ? ladder(context, upper) : buckets(context, upper),
+          scene.curve ? curve(context, lower) : records(context, lower),
+        ]),
       ].filter(Boolean),
     };
   }
@@ -116,9 +126,13 @@ function cutSign({ scene, layout: { board, isNarrow } }) {
 function nets({ scene, layout: { radius }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
-  /** The first of these places that is clear of accounts and other weights, or else the clearest. */
-  const claim = (places) => {
-    const room = ({ x, y }) => Math.min(16, ...taken.map((other) => Math.hypot(x - other.x, y - other.y) - other.radius));
+  const lines = scene.nets.filter(({ pins }) => pins.length === 2);
+  /** The first of these places that is clear of accounts, other weights and other nets' lines, or else the clearest. */
+  const claim = (net, places) => {
+    const room = (place) => Math.min(
+      16, ...taken.map((other) => Math.hypot(place.x - other.x, place.y - other.y) - other.radius),
+      ...lines.filter((other) => other !== net).map(({ pins }) => distance(place, seats[pins[0]], seats[pins[1]])),
+    );
     const place = places.reduce((best, other) => (room(other) > room(best) ? other : best));
     taken.push({ ...place, radius: 14 });
     return place;
@@ -138,7 +152,7 @@ function nets({ scene, layout: { radius }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (net.weight > 1 || isHull) && group(key, claim([centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]), { class: `weight ${state}` }, words("weight", 0, 5, `×${net.weight}`, "centred", 15)),
+      label: (net.weight > 1 || isHull) && group(key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]), { class: `weight ${state}` }, words("weight", 0, 5, `×${net.weight}`, "centred", 15)),
     };
   });
   return [

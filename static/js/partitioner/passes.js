@@ -67,7 +67,7 @@ function* beatsOfFm(lesson) {
   const { passes } = lesson.flat;
   const { sides, cut } = passes[0].positions[0];
   const phase = "Nets";
-  yield { phase, kind: "nets", caption: `A net joins the accounts of a transaction. The red ones cross clusters, and weigh ${cut}: the cut.`, scene: { ...base, sides, cut } };
+  yield { phase, kind: "nets", caption: `The goal: move accounts so that fewer transfers cross clusters. Now ${cut} do: that is the cut.`, scene: { ...base, sides, cut, hasKey: true } };
   yield { phase, kind: "gains", caption: "An account’s gain is how far the cut falls if it changes sides. Buckets sort the gains.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;

@@ -9,6 +9,7 @@ import { attribute, findAll, iconAddress, make, show, text } from "../base/dom.j
 import { count, moment, pace, timeOfDay } from "../base/format.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 import { speedOf } from "../feed/stretch.js";
+import { layOutMarks } from "./timemarks.js";
 
 /** How much of a live run the bar normally shows. */
 export const RANGE_US = 600_000_000;
@@ -16,6 +17,8 @@ export const RANGE_US = 600_000_000;
 const MARGIN_SHARE = 0.1;
 /** How many marks of one kind fit on the bar. */
 const MARK_POSITIONS = 120;
+/** The width in pixels of a bar that is hidden. */
+const WIDTH_GUESS = 500;
 /** How often the marks are redrawn while the bar's range advances. */
 const MARKS_EVERY_MS = 1_000;
 const NEW_MARKS_EVERY_MS = 400;
@@ -52,6 +55,7 @@ export class TimeBar {
       this.playback.setSpeed(Number(speed.value));
       this.showSpeed();
     });
+    new ResizeObserver(() => this.from !== undefined && this.#drawMarks()).observe(markStrip);
     markStrip.addEventListener("pointermove", () => {
       this.pointerMovedAt = performance.now();
     });
@@ -112,14 +116,20 @@ export class TimeBar {
 
   #drawMarks() {
     const { from, to, store } = this;
-    const duration = Math.max(1, to - from);
-    const markElements = this.marks.between(from, to, MARK_POSITIONS).map(([kind, event, eventCount]) => {
+    const width = this.parts.marks.clientWidth || WIDTH_GUESS;
+    const marks = this.marks.between(from, to, MARK_POSITIONS).map(([kind, event, eventCount]) => (
+      { kind, event, eventCount, x: (width * (event.ts - from)) / Math.max(1, to - from) }));
+    const { placed, labels } = layOutMarks(marks, width);
+    const at = (element, x) => {
+      element.style.left = `${((100 * x) / width).toFixed(2)}%`;
+      return element;
+    };
+    const markElements = placed.map(({ kind, event, eventCount, x }) => {
       const timeText = moment(event.ts, store.view.src, store.timeline?.start ?? 0);
       const title = `${timeText} ${this.narrate(event) ?? MARK_WORDS[kind]}${eventCount > 1 ? ` and ${count(eventCount - 1)} more` : ""}`;
-      const mark = make("i", { class: `time-mark mark-of-${kind}`, title, "data-t": event.ts, "data-q": event.q });
-      mark.style.left = `${((100 * (event.ts - from)) / duration).toFixed(2)}%`;
-      return mark;
+      return at(make("i", { class: `time-mark mark-of-${kind}`, title, "data-t": event.ts, "data-q": event.q }), x);
     });
-    this.parts.marks.replaceChildren(...markElements);
+    const labelElements = labels.map(({ words, x, side }) => at(make("span", { class: "time-label", "data-side": side }, words), x));
+    this.parts.marks.replaceChildren(...markElements, ...labelElements);
   }
 }
