@@ -315,8 +315,9 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
     lowest_tps, highest_tps = (float(row["result"]["throughput_tps"]) for row in (slowest, fastest))
     if highest_tps <= lowest_tps * NOISE_FACTOR:
         return f"All did about {number(highest_tps)} operations a second."
-    comparison = ""
-    if lowest_tps:
-        ratio = highest_tps / lowest_tps
-        comparison = f", {ratio:.1f} times as many as “{title(slowest)}” ({number(lowest_tps)})"
-    return f"“{title(fastest)}” did most: {number(highest_tps)} operations a second{comparison}."
+    if not lowest_tps:
+        return f"Run {fastest['id']} did most: {number(highest_tps)} operations a second."
+    return (
+        f"Run {fastest['id']} did {highest_tps / lowest_tps:.1f} times as much as run {slowest['id']}: "
+        f"{number(highest_tps)} operations a second against {number(lowest_tps)}."
+    )

@@ -143,22 +143,17 @@ def _layout(
 
 
 def _nodes_hit(bars: list[Bar], lanes: list[str], end_s: float) -> list[dict[str, Any]]:
-    """Steps whose height is the share of a cluster's nodes that are under a fault."""
+    """The periods in which faults hit a minority of a cluster's nodes, and those in which they hit more."""
     own = [bar for bar in bars if bar.lane in lanes]
-    steps: list[tuple[float, float, int]] = []
+    steps: list[tuple[float, float, str]] = []
     for begin, end in pairwise(sorted({time for bar in own for time in (bar.begin, bar.end)})):
         count = len({bar.lane for bar in own if bar.begin <= begin < bar.end})
-        steps.append((steps.pop()[0] if steps and steps[-1][2] == count else begin, end, count))
+        look = "majority" if 2 * count >= len(lanes) else "minority" if count else ""
+        steps.append((steps.pop()[0] if steps and steps[-1][2] == look else begin, end, look))
     return [
-        {
-            "x": round(100 * begin / end_s, 2),
-            "width": round(100 * (end - begin) / end_s, 2),
-            "y": round(100 - 100 * count / len(lanes), 1),
-            "height": round(100 * count / len(lanes), 1),
-            "look": "majority" if 2 * count >= len(lanes) else "minority",
-        }
-        for begin, end, count in steps
-        if count
+        {"x": round(100 * begin / end_s, 2), "width": round(100 * (end - begin) / end_s, 2), "look": look}
+        for begin, end, look in steps
+        if look
     ]
 
 

@@ -181,7 +181,7 @@ def test_benchmark_runs_on_another_database_and_on_the_live_bank(visit: Visit) -
     visitor = visit()
     page = visitor.open_live_page()
     fill_benchmark_form(page, **{"Seconds": 60, **SMALL_BANK_FIELDS})
-    page.get_by_label("On", exact=True).select_option(OTHER_ENGINES[0])
+    page.get_by_label("System", exact=True).select_option(OTHER_ENGINES[0])
     other_engine_run_url = submit_benchmark_form(page)
     assert fetch_run_parameters(visitor)["engine"] == OTHER_ENGINES[0]
     page.get_by_role("button", name="Cancel").click()

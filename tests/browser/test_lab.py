@@ -84,3 +84,14 @@ def test_real_bank_under_injected_faults_gets_the_verdict_ok(visit: Visit, axe: 
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=90_000)
     expect(verdict.locator(".lanes rect").first).to_be_visible()
     assert serious_violations(page, axe) == []
+
+
+def test_a_run_with_many_faults_shows_its_clusters_and_then_each_node(visit: Visit, axe: str) -> None:
+    page = visit().open_live_page("/lab/verify/")
+    page.get_by_role("button", name="Simulate", exact=True).click()
+    expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)
+    expect(page.locator(".by-cluster rect[data-look=majority]").first).to_be_attached()
+    expect(page.locator(".is-crowded")).to_be_hidden()
+    page.get_by_text("Each fault, node by node").click()
+    expect(page.locator(".is-crowded")).to_be_visible()
+    assert serious_violations(page, axe) == []

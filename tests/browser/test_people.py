@@ -20,7 +20,7 @@ PASSWORD = "abc-9-abc"
 
 def add_viewer(visitor: Visitor, name: str) -> None:
     page = visitor.open_live_page("/tokens/")
-    page.get_by_role("link", name="Add people").click()
+    page.get_by_role("link", name="Add a person").click()
     expect(page.get_by_role("heading", name="Add a person")).to_be_visible()
     if page.get_by_label(f"Role of {name}").count():
         return  # an earlier test on this bank created the user
@@ -72,6 +72,9 @@ def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, a
     assert problems_by_layout(page, axe) == {}
     for button in page.locator("[data-copy]").all():
         button.click()
+    page.get_by_role("link", name="REST API").click()
+    page.wait_for_url("**/api/docs/")
+    page.goto("/tokens/")
     token_headers = {"Authorization": f"Token {token}"}
     visitor.context.clear_cookies()
     assert visitor.context.request.get("/api/nodes/", headers=token_headers).ok

@@ -111,7 +111,8 @@ def check_paused_live_map(page: Page) -> None:
     page.locator("#live[data-link=live]").wait_for()
     expect(page.locator("#stage[data-resting]")).to_be_visible()
     page.keyboard.press("Space")
-    expect(page.locator("#held")).to_be_visible()
+    expect(page.get_by_role("button", name="Back to live")).to_be_visible()
+    expect(page.get_by_role("button", name="Redistribute")).to_be_hidden()
     expect(page.locator(".map-surface")).to_have_attribute("aria-label", re.compile("cluster 1 owns 3,000"))
     page.keyboard.press("l")  # back to live
-    expect(page.locator("#held")).to_be_hidden()
+    expect(page.get_by_role("region", name="Time", exact=True)).to_be_hidden()

@@ -150,7 +150,7 @@ def _ask_why(page: Page, account: int) -> None:
     why.get_by_label("Account").fill(str(account))
     why.get_by_role("button", name="Why?").click()
     why.get_by_role("link", name="the moment on the map").click()
-    expect(page.locator("#held")).to_be_visible()
+    expect(page.get_by_role("region", name="Time", exact=True)).to_be_visible()
     expect(card).to_contain_text(f"Account {account}")
     page.goto(f"/accounts/{account}/")
     page.get_by_role("link", name="Why it moved").click()

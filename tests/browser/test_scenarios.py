@@ -64,6 +64,7 @@ def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
 ) -> None:
     page = visit().open_live_page("/lab/")
     view = start(page, "Kill the leader", "a private")
+    expect(page.locator("[data-account='31']")).to_contain_text("10", timeout=RUN_MS)
     run_step(page)
     assert {"request", "propose", "chosen", "reply"} <= set(beats(page))
     view.get_by_role("button", name="Next step").click()

@@ -138,7 +138,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.get_by_role("button", name="Upload").click()
     expect(page.locator(".page-head")).to_contain_text("on the live bank")
     page.get_by_role("link", name="Course").click()
-    page.get_by_role("link", name=re.compile(r"^Run \d+")).first.click()
+    page.get_by_role("link", name=re.compile(r"^Continue run \d+")).first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("shown.csv")
 
     page.goto("/testsets/")

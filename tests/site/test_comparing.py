@@ -65,9 +65,9 @@ def test_differing_parameters_have_readable_labels_and_values() -> None:
         ([100.0, 103.0], "All did about 103 operations a second."),
         (
             [5_200.0, 2_600.0],
-            "“1: mine” did most: 5,200 operations a second, 2.0 times as many as “2: mine” (2,600).",
+            "Run 1 did 2.0 times as much as run 2: 5,200 operations a second against 2,600.",
         ),
-        ([0.0, 9.0], "“2: mine” did most: 9 operations a second."),
+        ([0.0, 9.0], "Run 2 did most: 9 operations a second."),
     ],
 )
 def test_comparison_sentence_summarizes_the_throughputs(throughputs: list[float], sentence: str) -> None:

@@ -96,14 +96,14 @@ async def test_each_way_to_fail_a_verification_turns_its_check_red(changes, viol
     assert [index for index, finding in enumerate(found) if not finding.holds] == violated
 
 
-def test_a_clusters_lane_shows_how_many_of_its_nodes_are_hit() -> None:
+def test_a_clusters_lane_shows_when_faults_leave_it_no_majority() -> None:
     faults = ((0, 1, "crash"), (500_000, 1, "cut"), (1_000_000, 2, "crash"), (3_000_000, 4, "crash"))
     schedule = [{"at_us": at_us, "kind": kind, "node": n, "for_us": 1_000_000} for at_us, n, kind in faults]
     layout = layout_of_schedule(schedule, [(1, 2, 3), (4, 5, 6)], commits=([1, 0, 0, 2], 4.0))
-    steps = [[(s["x"], s["width"], s["height"], s["look"]) for s in lane] for _, lane in layout["clusters"]]
+    steps = [[(s["x"], s["width"], s["look"]) for s in lane] for _, lane in layout["clusters"]]
     assert steps == [
-        [(0, 25, 33.3, "minority"), (25, 12.5, 66.7, "majority"), (37.5, 12.5, 33.3, "minority")],
-        [(75, 25, 33.3, "minority")],
+        [(0, 25, "minority"), (25, 12.5, "majority"), (37.5, 12.5, "minority")],
+        [(75, 25, "minority")],
     ]
     assert layout["stall"] == 50
     assert layout_of_schedule(schedule, commits=([1, 0, 1, 2], 4.0))["stall"] is None

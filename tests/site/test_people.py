@@ -280,7 +280,7 @@ async def test_menu_offers_people_and_tokens_only_where_there_are_people(site: S
     await site.sign_in()
     assert await offers(site) == [False, False]
     await create_user(site, "ann", "viewer")
-    assert await offers(site) == [True, False]
+    assert await offers(site) == [True, True]
     assert await offers((await sign_in_with_password(site, "ann"))[0]) == [False, True]
 
 

@@ -11,6 +11,7 @@ from consensus.course.judge.program import now_us
 from consensus.course.judge.protocol import Reply, ResetAnswer, TransferAnswer
 from consensus.course.judge.recording import SetRecording
 from consensus.protocol.topology_file import generate
+from consensus.trace.contents import Contents
 from tests.site.fakes import Site
 
 TRACE = (Path(__file__).parent.parent / "data" / "traces" / "failover.ndjson").read_bytes()
@@ -30,6 +31,7 @@ async def test_uploaded_recording_is_listed_and_replayed(site: Site, tmp_path: P
     list_page = await site.get("/recordings/")
     assert f'href="/recordings/{recording_info["id"]}/">1 fault, 1 election</a>' in list_page.text
     assert list_page.text.count('<g data-state="down"') == 1, "its picture shows the node that was killed"
+    assert list_page.text.count("<title>a fault</title>") == 1, "and its time line when"
     page = await site.get(f"/recordings/{recording_info['id']}/?t={recording_info['end']}")
     assert page.status == 200
     assert f'data-replay="/api/recordings/{recording_info["id"]}/"' in page.text
@@ -125,3 +127,10 @@ async def test_message_trace_of_another_program_is_imported(
     path = f"/api/recordings/{upload.json['id']}"
     for export_format in ("page", "chrome", "shiviz"):
         assert (await site.get(f"{path}/export?format={export_format}")).status == 200, export_format
+
+
+def test_a_name_has_no_id_and_no_count_that_a_simulation_would_get_wrong() -> None:
+    titles = ["Redistribution 775fdb51", "Redistribution 0123abcd"]
+    assert Contents(0, titles, faults=2).name == "Redistribution, 2 faults"
+    assert Contents(0, ["Benchmark 20261227"]).name == "Benchmark 20261227"
+    assert Contents(0, faults=50, elections=22, seed=1).name == "Simulated run, seed 1, 22 elections"

@@ -61,3 +61,12 @@ async def test_a_fault_that_is_not_confirmed_in_time_is_undone(
         assert admin.call.call_args.kwargs["skew_ms"] == 0.0
     else:
         bank.restart.assert_called_once_with(2)
+
+
+async def test_links_are_healed_until_their_node_confirms_it() -> None:
+    bank, admin, random = Mock(), Mock(call=AsyncMock()), Mock()
+    bank.topology.nodes, random.choice.return_value = (1, 2), "out"
+    injected = await nemesis.Injector(bank, admin, random).inject("partition", 1, 1.0)
+    admin.call = AsyncMock(side_effect=[TimeoutError, ConnectionError, {}])
+    await injected.undo()
+    assert [(call.args, call.kwargs["to"]) for call in admin.call.await_args_list] == [((1, "link"), 2)] * 3

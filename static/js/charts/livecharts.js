@@ -14,7 +14,7 @@ const ANNOTATED = ["epoch", "fault", "election"];
 
 const CHARTS = {
   throughput: {
-    isAnnotated: true, label: "Throughput", unit: "per second", format: rate,
+    label: "Throughput", unit: "per second", format: rate,
     lines: [
       { key: "committed", label: "committed", colour: "--good", isFilled: true },
       { key: "aborted", label: "aborted", colour: "--bad", dash: [5, 4] },
@@ -62,7 +62,7 @@ class Chart {
     text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key]));
     const peak = Math.max(0, ...this.series[key]);
     attribute(this.root, "data-idle", peak > 0 ? null : "");
-    if (this.spec.isAnnotated) text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
+    if (key === "committed") text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -103,7 +103,7 @@ class Chart {
     const font = 13 * devicePixelRatio;
     ctx.save();
     Object.assign(ctx, { font: `${font}px Inter Variable, sans-serif`, fillStyle: colour("--text"), textAlign: "center", textBaseline: "middle" });
-    const marks = this.spec.isAnnotated ? this.marks.between(time[0] * 1e6, time.at(-1) * 1e6, CHART_SECONDS) : [];
+    const marks = this.marks.between(time[0] * 1e6, time.at(-1) * 1e6, CHART_SECONDS);
     const labels = [];
     for (const [kind, { ts }] of marks.filter(([its]) => ANNOTATED.includes(its))) {
       const x = xOf(ts / 1e6);

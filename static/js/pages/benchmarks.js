@@ -25,7 +25,7 @@ function layout(text, xAxis, yAxis) {
   return {
     title: { text, font: { size }, x: 0.02 },
     showlegend: true,
-    legend: { orientation: "h", y: -0.15 },
+    legend: { orientation: "h", yref: "container", y: 0, yanchor: "bottom" },
     paper_bgcolor: colour("--surface"),
     plot_bgcolor: colour("--surface"),
     margin: { t: 2.2 * size, r: 2 * size, b: 2 * size, l: size },
@@ -83,5 +83,7 @@ async function draw() {
 export function start({ onTheme }) {
   document.addEventListener("htmx:afterSettle", ({ target }) => target.id === "runs" && draw());
   onTheme(draw);
+  // The type grows with the window.
+  addEventListener("resize", draw);
   return draw();
 }

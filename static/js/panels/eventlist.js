@@ -98,9 +98,10 @@ function partsOf(event, sentence, view) {
   }
   const start = `${amt} from ${from} to ${to} ${outcome}`;
   if (!sentence.startsWith(start)) return hasPage(tx) && outcome ? [sentence, " ", outcomeOf(event, sentence)] : [sentence];
+  const rest = sentence.slice(start.length).replace(/^[:.]/, "").replace(/^ in slot \d+$/, event.cl ? `$& of cluster ${event.cl}` : "$&");
   const party = (account) => make("span", { "data-hue": clusterOf(view, account)?.id ?? "" }, String(account));
   const payment = make("span", { class: "feed-payment" }, party(from), ` pays ${count(amt)} to `, party(to));
-  return [payment, " ", outcomeOf(event, sentence), " ", make("span", { class: "muted" }, sentence.slice(start.length).replace(/^[:.]/, ""))];
+  return [payment, " ", outcomeOf(event, sentence), " ", make("span", { class: "muted" }, rest)];
 }
 
 export class Feed {
