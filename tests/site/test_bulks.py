@@ -324,7 +324,7 @@ async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank
 async def test_a_preview_names_a_short_payer_and_guesses_no_balance(clerk: Clerk, bank: FakeBank):
     url = await clerk.preview("1,2,7\n1,3,7\n4,5,1\n")
     page = await clerk.read(url)
-    assert ("but it has only 10" in page, "of 10 held" in page) == (True, True)
+    assert ("but it has only 10" in page, "of its 10" in page) == (True, True)
     bank.read_refusal = "no_majority"
     assert (await clerk.read(url)).count("of an unknown balance") == 2
 

@@ -11,7 +11,7 @@ import { test } from "node:test";
 
 import { MARK_WORDS, MARKED_KINDS, Marks, markOf } from "../../static/js/feed/landmarks.js";
 import { withStartsJoined } from "../../static/js/panels/eventlist.js";
-import { layOutMarks } from "../../static/js/shell/timemarks.js";
+import { axisOf, layOutMarks } from "../../static/js/shell/timemarks.js";
 import { speedOf } from "../../static/js/feed/stretch.js";
 import { NORMAL_POSITION } from "../../static/js/feed/playback.js";
 
@@ -120,4 +120,13 @@ test("nodes that come up together share a row of the events, but not across anot
   const up = (n, ts) => ({ k: "node.up", n, ts });
   const rows = withStartsJoined([up(1, 9e6), up(3, 3.2e6), up(2, 3.1e6), { k: "node.down", n: 2, ts: 3e6 }, up(2, 2.9e6)]);
   assert.deepEqual(rows.map(({ n, together }) => together ?? n), [1, [2, 3], 2, 2]);
+});
+
+test("a recording's few marks get room between them, and a place on the bar leads back to its time", () => {
+  const axis = axisOf(0, 1_000, [991, 990, 990, 2_000]);
+  assert.deepEqual([0, 1_000].map(axis.shareOf), [0, 1]);
+  assert.ok(axis.shareOf(991) - axis.shareOf(990) > 0.25);
+  for (const time of [0, 400, 990, 990.5, 1_000]) assert.ok(Math.abs(axis.timeOf(axis.shareOf(time)) - time) < 1e-6);
+  assert.equal(axisOf(0, 1_000, [1, 2, 3, 4, 5, 6, 7]).shareOf(250), 0.25, "many marks leave it even");
+  assert.equal(axisOf(5, 5).shareOf(5), 0);
 });

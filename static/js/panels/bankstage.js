@@ -5,6 +5,7 @@
  * "heal:<cluster>", "move:<source>.<batch>" or "read:<id>", then "@" and any time at which the subject is under way.
  */
 
+import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, show } from "../base/dom.js";
 import { count } from "../base/format.js";
@@ -29,6 +30,9 @@ const REPORTS_MS = 450;
 const PATIENCE_MS = [2_000, 30_000];
 /** How many events before and after a paused view are searched for the messages that are on their way. */
 const INSTANT_EVENTS = 600;
+
+/** A recording opens a second before its first notable event. */
+const NEAR_US = 1_500_000;
 
 const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
 
@@ -111,10 +115,11 @@ export class BankStage {
     const { store, player } = this;
     const { view } = store;
     if (player.isOpen || !view.run || !this.paced) return;
-    const event = store.paused ? store.currentEvent : null;
+    const opening = this.#openingCaption();
+    const event = store.paused && !opening ? store.currentEvent : null;
     const around = event && view.src !== "judged" && store.timeline.player.around(INSTANT_EVENTS);
     const scene = around ? instantScene(around.state, around.events, event) : restScene(view);
-    const caption = this.#captionOf(event ?? (store.held && view.feed.at(-1)));
+    const caption = opening || this.#captionOf(event ?? (store.held && view.feed.at(-1)));
     this.stage.show({ ...scene, hasBand: Boolean(find("#transfer", this.root)) }, this.pending?.caption ?? caption);
     attribute(this.root, "data-still", store.paused ? "" : null);
     const button = find("[data-follow-current]", this.root);
@@ -123,12 +128,19 @@ export class BankStage {
   }
 
   /** A bank's recording first says what there is to see, unless its link names a moment. Others open at a finding. */
-  #captionOf(told) {
+  #openingCaption() {
     const { store } = this;
     if ("replayReady" in document.body.dataset) this.openedAt ??= store.timeline.clock;
     const isOfABank = !store.live && store.view.src === "live";
-    if (this.introduces && isOfABank && store.paused && store.timeline.clock === (this.openedAt ?? store.timeline.clock))
-      return `A recording: ${find("[data-replays]").textContent}. Press Play, or a mark on its time line.`;
+    if (!this.introduces || !isOfABank || !store.paused || store.timeline.clock !== (this.openedAt ?? store.timeline.clock)) return "";
+    const fault = this.shell.moves.marks.next(store.view.q, 1, "fault");
+    const isNear = fault?.k in VERBS && fault.ts - store.timeline.clock < NEAR_US;
+    const what = isNear ? `A recording, just before n${fault.n} ${VERBS[fault.k]}` : `A recording: ${find("[data-replays]").textContent}`;
+    return `${what}. Press Play, or a mark on its time line.`;
+  }
+
+  #captionOf(told) {
+    const { store } = this;
     return told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(store.view, this.calmCaption);
   }
 

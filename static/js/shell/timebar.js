@@ -9,7 +9,7 @@ import { attribute, findAll, iconAddress, make, show, text } from "../base/dom.j
 import { count, moment, pace, timeOfDay } from "../base/format.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 import { speedOf } from "../feed/stretch.js";
-import { layOutMarks } from "./timemarks.js";
+import { axisOf, layOutMarks } from "./timemarks.js";
 
 /** How much of a live run the bar normally shows. */
 export const RANGE_US = 600_000_000;
@@ -50,7 +50,7 @@ export class TimeBar {
       const name = event.target.closest("button[data-time]")?.dataset.time;
       if (name in this.playback.acts) this.playback.acts[name]();
     });
-    bar.addEventListener("input", () => this.playback.seek(this.from + Number(bar.value)));
+    bar.addEventListener("input", () => this.playback.seek(Math.round(this.axis.timeOf(Number(bar.value)))));
     speed.addEventListener("input", () => {
       this.playback.setSpeed(Number(speed.value));
       this.showSpeed();
@@ -94,8 +94,13 @@ export class TimeBar {
     const rangeChanged = from !== this.from || to !== this.to;
     this.from = from;
     this.to = to;
-    attribute(parts.bar, "max", Math.max(1, to - from));
-    parts.bar.value = String(clock - from);
+    if (rangeChanged || this.marks.version !== this.drawnVersion) {
+      // The nodes' start needs no room.
+      const marks = store.live ? [] : this.marks.between(from, to, MARK_POSITIONS);
+      const told = marks.filter((_, index) => marks.slice(0, index + 1).some(([kind]) => kind !== "mend"));
+      this.axis = axisOf(from, to, told.map(([, { ts }]) => ts));
+    }
+    parts.bar.value = String(this.axis.shareOf(clock));
     const timeText = moment(clock, store.view.src, timeline?.start ?? 0);
     attribute(parts.bar, "aria-valuetext", store.held ? timeText : `${timeText}, live`);
     text(parts.clock, store.held ? timeText : timeOfDay(to));
@@ -118,7 +123,7 @@ export class TimeBar {
     const { from, to, store } = this;
     const width = this.parts.marks.clientWidth || WIDTH_GUESS;
     const marks = this.marks.between(from, to, MARK_POSITIONS).map(([kind, event, eventCount]) => (
-      { kind, event, eventCount, x: (width * (event.ts - from)) / Math.max(1, to - from) }));
+      { kind, event, eventCount, x: width * this.axis.shareOf(event.ts) }));
     const { placed, labels } = layOutMarks(marks, width);
     const at = (element, x) => {
       element.style.left = `${((100 * x) / width).toFixed(2)}%`;

@@ -4,11 +4,32 @@ import { VERBS } from "../base/declared.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 
 const MARK_WIDTH = 10;
-const LETTER_WIDTH = 7;
+const LETTER_WIDTH = 6.5;
 /** Marks that are closer than this are one pile, and share a label. */
 const PILE_GAP = 3 * MARK_WIDTH;
 /** The marks of a larger pile stay where they are: side by side, they would be too far from their times. */
 const SPREAD_MAX = 5;
+
+/** With more marks, a recording's time runs evenly along the bar. */
+const STRETCHED_MAX = 6;
+/** This share of the bar is divided equally among the periods between marks, and the rest by their lengths. */
+const EQUAL_SHARE = 0.8;
+
+/**
+ * Between times from `from` to `to` and shares of the bar from 0 to 1. A few `times` of marks get room between them, so
+ * that a second's drama in an hour's recording can be seen and dragged through.
+ */
+export function axisOf(from, to, times = []) {
+  const inner = times.length <= STRETCHED_MAX ? times.filter((time) => time > from && time < to) : [];
+  const knots = [from, ...new Set(inner.sort((a, b) => a - b)), Math.max(to, from + 1)];
+  const length = knots.at(-1) - from;
+  const shares = knots.map((time, index) => (EQUAL_SHARE * index) / (knots.length - 1) + ((1 - EQUAL_SHARE) * (time - from)) / length);
+  const between = (given, wanted) => (value) => {
+    const index = Math.max(0, given.slice(0, -1).findLastIndex((knot) => knot <= value));
+    return wanted[index] + ((wanted[index + 1] - wanted[index]) * (value - given[index])) / (given[index + 1] - given[index]);
+  };
+  return { shareOf: between(knots, shares), timeOf: between(shares, knots) };
+}
 
 function wordsOf({ kind, event, eventCount }) {
   if (kind === "mend") return event.k === "link.heal" ? "healed" : eventCount === 1 ? `n${event.n} is up` : "nodes are up";
@@ -43,7 +64,7 @@ export function layOutMarks(marks, width) {
   let freeFrom = 0;
   for (const [index, pile] of piles.entries()) {
     const [first, last] = [pile[0].x - MARK_WIDTH, pile.at(-1).x + MARK_WIDTH];
-    const freeTo = index + 1 < piles.length ? piles[index + 1][0].x - 2 * MARK_WIDTH : width;
+    const freeTo = index + 1 < piles.length ? piles[index + 1][0].x - MARK_WIDTH : width;
     const all = [...new Set(pile.map(wordsOf).filter(Boolean))];
     const room = Math.max(first - freeFrom, freeTo - last) / LETTER_WIDTH;
     const words = [3, 2, 1].map((most) => all.slice(0, most).join(", ")).find(({ length }) => length <= room);
