@@ -63,19 +63,19 @@ def _of_simulation(result: dict[str, Any]) -> list[Finding]:
     return [
         Finding(
             "One value in each slot",
-            f"{total('seen', 'slots')} slots, {total('coverage', 'elections')} elections",
+            f"in all {total('seen', 'slots')} slots, through {total('coverage', 'elections')} elections",
         ),
         Finding(
             "One outcome for each transfer",
-            f"{total('coverage', 'committed')} committed, {total('seen', 'aborted')} aborted",
+            f"{total('coverage', 'committed')} committed, {total('seen', 'aborted')} aborted, none both",
         ),
         Finding(
             "Money is conserved",
-            f"{total('coverage', 'cross')} transfers across clusters, {total('coverage', 'migrated')} moves",
+            "the same total before and after",
         ),
         Finding(
             "Replicas end up identical",
-            f"{total('coverage', 'crashes')} crashes, {total('seen', 'messages_lost')} messages lost",
+            f"after {total('coverage', 'crashes')} crashes, {total('seen', 'messages_lost')} lost messages",
         ),
     ]
 

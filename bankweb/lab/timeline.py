@@ -21,7 +21,7 @@ NAMED_MAX: Final = 60
 STATES: Final = {"down": "down", "link": "bad links"}
 NAMES: Final = {
     "kill": "killed", "pause": "paused", "fail": "offline", "partition": "bad links", "disk": "bad disk",
-    "clock": "bad clock", "site": "website stopped", "database": "database fails",
+    "clock": "bad clock", "site": "website stopped", "database": "the website's database fails",
 }  # fmt: skip
 
 NO_FAULTS: Final = ("backup", "restore")

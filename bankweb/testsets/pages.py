@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from inspect import isawaitable
@@ -32,8 +31,8 @@ from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
+from bankweb.testsets.words import story, tally
 from consensus.course.report.reasons import Reasons, explain
-from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
 from consensus.trace.events import plain_topology
@@ -245,7 +244,8 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
         reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations
         if len(report.commands) <= EXPLAINED_MAX:
             reasons = explain(finished_set.test_set, report.commands, report.balances, topology)
-        rows = list(zip(report.commands, reasons.commands, finished_set.test_set.commands, strict=True))
+        absent, *deeds = story(finished_set.test_set.commands, report, topology)
+        rows = list(zip(report.commands, reasons.commands, deeds, strict=True))
         later_failures = (row for row in rows[ROWS_MAX:] if row[0].outcome not in ("committed", "ok"))
         listed_rows = [*rows[:ROWS_MAX], *islice(later_failures, UNCOMMITTED_ROWS_MAX)]
         balances = [
@@ -253,12 +253,9 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
             for account, balance_by_node in islice(report.balances.items(), BALANCES_MAX)
         ]
         context |= {
-            "rows": [
-                (result, _in_words(command), reason, _plan_of(result, report))
-                for result, reason, command in listed_rows
-            ],
-            "tally": _tally(report),
-            "absent": [f"n{node}" for node in topology.nodes if node not in report.live],
+            "rows": [(result, deed, why, _plan_of(result, report)) for result, why, deed in listed_rows],
+            "tally": tally(report),
+            "absent": absent,
             "plan": _plan_of_set(report),
             "left_out": len(rows) - len(listed_rows),
             "balances": balances,
@@ -266,25 +263,6 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
             "guess": finished_set.guess and grade_guess(finished_set.guess, report, topology, reasons),
         }
     return render_to_string("partials/testset_set.html", {"set": context})
-
-
-def _in_words(command: Command) -> str:
-    """A command with letters for accounts, or without a node, stays as the file has it."""
-    if command.implies_one_cluster:
-        return command.text
-    if command.is_fault:
-        return f"n{command.node} {command.kind}s"
-    if command.kind == "read":
-        return f"read {command.accounts[0]}"
-    return f"{command.accounts[0]} pays {command.amount} to {command.accounts[1]}"
-
-
-def _tally(report: SetReport) -> str:
-    """How the transfers ended, as in "2 committed, 1 got no answer"."""
-    counts = Counter(command.outcome for command in report.commands if command.kind == "transfer")
-    words = {"unknown": "got no answer"}
-    parts = (f"{count:,} {words.get(outcome, outcome)}" for outcome, count in counts.most_common())
-    return ", ".join(parts) or "no transfers"
 
 
 def _plan_of_set(report: SetReport) -> str:

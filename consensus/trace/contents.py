@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Mapping
 from itertools import islice
@@ -25,7 +24,6 @@ LEAD_IN_US: Final = 1_000_000
 """Playback starts this long before the first notable event, so that the viewer sees the earlier state."""
 TITLES_MAX: Final = 2
 END_OF_TIME_US: Final = 2**63 - 1
-_TRAILING_ID: Final = re.compile(r"(?<=^Redistribution) [0-9a-f]{8}$")
 
 
 class Contents(msgspec.Struct, frozen=True):
@@ -50,7 +48,7 @@ class Contents(msgspec.Struct, frozen=True):
     @property
     def name(self) -> str:
         """A descriptive name for the recording. Pages show it together with the recording's time."""
-        parts = list(dict.fromkeys(_TRAILING_ID.sub("", title) for title in self.titles))
+        parts = [*self.titles]
         if self.seed is not None:
             parts.append(f"Simulated run, seed {self.seed}")
         elif self.faults:  # most faults of a simulation leave no event, so their number would be too low

@@ -16,6 +16,7 @@ Visit = Callable[..., Visitor]
 def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str) -> None:
     visitor = visit()
     page = visitor.open_live_page("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
     form.get_by_label("What goes wrong").select_option("leader-crashes")
     form.get_by_text("Seeds and faults").click()
@@ -45,6 +46,7 @@ def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str
 def test_invalid_fault_schedule_shows_an_error_at_its_field(visit: Visit) -> None:
     visitor = visit()
     page = visitor.open_live_page("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     page.get_by_text("Seeds and faults").click()
     page.get_by_label("Faults, each with its time (JSON)").fill('[{"at_us": 5, "kind": "flood"}]')
     page.get_by_role("button", name="Simulate", exact=True).click()
@@ -57,9 +59,13 @@ def test_invalid_fault_schedule_shows_an_error_at_its_field(visit: Visit) -> Non
 @pytest.mark.controls
 def test_queued_run_links_to_the_one_before_it(visit: Visit) -> None:
     page = visit().open_live_page("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
+    expect(page.get_by_role("button", name="Start")).to_be_hidden()
+    page.get_by_role("radio", name="Real").check()
     page.get_by_role("button", name="Start").click()
     first_url = page.url
     page.goto("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     page.get_by_role("button", name="Simulate", exact=True).click()
     second_url = page.url
     page.locator(f"#verdict-state p a[href$='/{first_url.split('/')[-2]}/']").click()
@@ -88,6 +94,7 @@ def test_real_bank_under_injected_faults_gets_the_verdict_ok(visit: Visit, axe: 
 
 def test_a_run_with_many_faults_shows_its_clusters_and_then_each_node(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     page.get_by_role("button", name="Simulate", exact=True).click()
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)
     expect(page.locator(".by-cluster rect[data-look=majority]").first).to_be_attached()

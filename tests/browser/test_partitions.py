@@ -42,8 +42,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     chain_file.write_text("\n".join(["59 60", *(f"{vertex} {vertex + 1}" for vertex in range(1, 60))]))
     page.get_by_label("hMETIS file").set_input_files(chain_file)
     page.get_by_label("Parts", exact=True).fill("3")
-    page.get_by_text("Balance and seed").click()
-    page.get_by_label("Allowed weight above the mean").fill("0")
+    page.get_by_label("Allowed weight above the mean").fill("0")  # the error has unfolded it
     page.get_by_label("Seed").fill("4")
     page.get_by_role("button", name="Divide", exact=True).click()
     with page.expect_download(timeout=WAIT_MS) as download:

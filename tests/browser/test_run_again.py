@@ -36,6 +36,7 @@ def test_cancelled_benchmark_runs_again_with_the_same_parameters(visit: Visit) -
 
 def test_finished_simulation_runs_again(visit: Visit) -> None:
     page = visit().open_live_page("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     simulation_form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
     simulation_form.get_by_text("Seeds and faults").click()
     simulation_form.get_by_label("Seed", exact=True).fill("7")

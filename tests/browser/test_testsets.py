@@ -77,7 +77,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(page.locator("[data-picture]")).to_contain_text("linearizable read")
     assert list(beats(page)) == ["request", "reply"], "a cluster of one node has nobody to ask"
     expect(page.locator("[data-account='31']")).to_contain_text("13")
-    first_set.get_by_role("button", name="Replay").click()
+    first_set.get_by_role("button", name="Set 1", exact=True).click()
     expect(page.locator("[data-phase]")).to_have_text("Start")
     row = first_set.get_by_role("row", name="31 n2 : 13 ")
     row.get_by_text("Why?").click()

@@ -72,6 +72,7 @@ def copy_snippet(page: Page, caption: str) -> str:
 def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Visit) -> None:
     visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     page = visitor.open_live_page("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
     form.get_by_text("Seeds and faults").click()
     expect(form.locator(".words dd").first).to_be_visible()
@@ -90,6 +91,7 @@ def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Vi
     assert '"last": 4' in copy_snippet(page, "curl")
 
     page.get_by_role("navigation", name="Pages", exact=True).get_by_role("link", name="Verify").click()
+    page.get_by_role("radio", name="Simulated").check()
     page.get_by_text("Seeds and faults").click()
     form.get_by_label("Steps under faults").fill("300")
     form.get_by_role("button", name="Simulate these faults").click()
@@ -97,6 +99,7 @@ def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Vi
     example_schedule = fetch_displayed_verdict(visitor)["parameters"]["schedule"]
     assert [fault["kind"] for fault in example_schedule] == ["crash_leader", "isolate"]
     page.goto("/lab/verify/")
+    page.get_by_role("radio", name="Simulated").check()
     page.get_by_text("Seeds and faults").click()
     page.get_by_label("Faults, each with its time (JSON)").fill(json.dumps(SCHEDULE))
     form.get_by_label("Steps under faults").fill("300")

@@ -41,7 +41,7 @@ def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe
     expect(page.get_by_role("heading", level=1)).to_have_text("from the page")
     expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
-    expect(page.locator("#bench-state .load-mix")).to_contain_text("transfers across clusters")
+    expect(page.locator("#bench-state .load-mix")).to_contain_text("100 % transfers within a cluster")
     expect(page.locator("#bench-state")).to_contain_text(re.compile(r"p99 [\d.,]+ m?s"))
     assert serious_violations(page, axe) == []
     chart = page.get_by_role("img", name=re.compile("^Operations per second"))

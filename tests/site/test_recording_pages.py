@@ -129,8 +129,10 @@ async def test_message_trace_of_another_program_is_imported(
         assert (await site.get(f"{path}/export?format={export_format}")).status == 200, export_format
 
 
-def test_a_name_has_no_id_and_no_count_that_a_simulation_would_get_wrong() -> None:
+def test_a_shown_name_has_no_id_and_no_count_that_a_simulation_would_get_wrong() -> None:
+    from bankweb.observatory.templatetags.words import without_ids
+
     titles = ["Redistribution 775fdb51", "Redistribution 0123abcd"]
-    assert Contents(0, titles, faults=2).name == "Redistribution, 2 faults"
-    assert Contents(0, ["Benchmark 20261227"]).name == "Benchmark 20261227"
+    assert without_ids(Contents(0, titles, faults=2).name) == "Redistribution, 2 faults"
+    assert without_ids("Benchmark 20261227") == "Benchmark 20261227"
     assert Contents(0, faults=50, elections=22, seed=1).name == "Simulated run, seed 1, 22 elections"

@@ -1,10 +1,11 @@
-"""Template filters for reason codes, for rates and for the state of a cluster.
+"""Template filters for reason codes, rates, names of recordings and the state of a cluster.
 
 A reason code says why a transaction did not commit (see :mod:`consensus.trace.words`).
 """
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from django import template
@@ -30,6 +31,12 @@ def explained(code: Any) -> str:
 def rate(per_second: object) -> str:
     """A benchmark's rate, rounded as in its sentences and reports. A dry run has none."""
     return number(per_second) if isinstance(per_second, int | float) else "\N{EN DASH}"
+
+
+@register.filter
+def without_ids(name: str) -> str:
+    """A recording's name without the ids of its redistributions, which only programs need."""
+    return re.sub(r"Redistribution [0-9a-f]{8}(, Redistribution [0-9a-f]{8})?", "Redistribution", name)
 
 
 @register.filter

@@ -18,7 +18,7 @@ const CAPTIONS = {
 const FIRST_CAPTION = "Run all sets for a verdict, or the next one to watch it in slow motion.";
 const WHOLE_CAPTION = "The sets run at full speed, each on a fresh bank.";
 
-const nameOf = (section) => find("h2", section).textContent;
+const nameOf = (section) => find("h2", section).textContent.trim();
 
 function commandBeats(trace, set, command) {
   const { kind, from, to, tx, node, outcome, resolved } = command;

@@ -1,0 +1,59 @@
+"""A finished set in the words of its page."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from django.template.defaultfilters import pluralize
+
+from consensus.course.testset.commands import Command
+from consensus.course.testset.report import SetReport
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import majority
+
+
+def story(commands: Iterable[Command], report: SetReport, topology: Topology) -> Iterator[str]:
+    """The nodes absent at the start, then each command. Both say where a majority is lost or regained."""
+    up = set(report.live)
+
+    def stalled() -> list[int]:
+        return [
+            cluster.id
+            for cluster in topology.clusters
+            if len(up.intersection(cluster.members)) < majority(len(cluster.members))
+        ]
+
+    before = stalled()
+    absent = ", ".join(f"n{node}" for node in topology.nodes if node not in up)
+    yield absent + "".join(f"; cluster {cluster} has no majority" for cluster in before)
+    for command, result in zip(commands, report.commands, strict=True):
+        words = _in_words(command)
+        if command.is_fault and result.outcome == "ok":
+            (up.discard if command.kind == "fail" else up.add)(command.node or result.node)
+            now = stalled()
+            for cluster in set(before) ^ set(now):
+                words += f": cluster {cluster} has {'no majority' if cluster in now else 'a majority again'}"
+            before = now
+        yield words
+
+
+def _in_words(command: Command) -> str:
+    """A command with letters for accounts, or without a node, stays as the file has it."""
+    if command.implies_one_cluster:
+        return command.text
+    if command.is_fault:
+        return f"n{command.node} {command.kind}s"
+    if command.kind == "read":
+        return f"read {command.accounts[0]}"
+    return f"{command.accounts[0]} pays {command.amount} to {command.accounts[1]}"
+
+
+def tally(report: SetReport) -> str:
+    """How the transfers and the unanswered reads ended, as in "2 committed, 1 unknown, 1 read refused"."""
+    transfers = Counter(command.outcome for command in report.commands if command.kind == "transfer")
+    reads = Counter(command.outcome for command in report.commands if command.kind == "read")
+    del reads["ok"]
+    parts = [f"{count:,} {outcome}" for outcome, count in transfers.most_common()]
+    parts += [f"{count:,} read{pluralize(count)} {outcome}" for outcome, count in reads.most_common()]
+    return ", ".join(parts) or "no transfers"
