@@ -28,6 +28,8 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     page.get_by_role("button", name="Find better parts").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("example.hgr in 2 parts")
     page.get_by_role("link", name="Another file").click()
+    page.get_by_text("Balance and seed").click()
+    expect(page.get_by_label("Seed")).to_be_visible()
 
     invalid_file = tmp_path / "broken.hgr"
     invalid_file.write_text("2 3\n1 2\n1 7\n")

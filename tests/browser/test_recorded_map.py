@@ -5,7 +5,6 @@ This holds both for a recording and for a live page whose view is paused.
 
 from __future__ import annotations
 
-import gzip
 import json
 import re
 from collections.abc import Callable
@@ -14,7 +13,7 @@ from pathlib import Path
 from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
-from tests.browser.bank import ROOT
+from tests.browser.budget import SCRIPT_BYTES_MAX, script_bytes
 from tests.browser.conftest import Visitor
 from tests.browser.map import expect_dots
 from tests.browser.stage import open_view
@@ -33,16 +32,7 @@ EVENTS = (
     {"k": "mig.flip", **MIGRATION_BATCH, "epochs": [1, 1]},
     {"k": "map.epoch", "n": 4, "cl": 2, "inc": 1, "epoch": 1, "accounts": [7, 8], "epochs": [1, 1]},
 )
-SCRIPT_BYTES_MAX = 200_000
 """The budget of a page. A recording with its map has more script than any other."""
-
-
-def script_bytes(page: Page) -> int:
-    """The gzipped size of the scripts that the page has loaded."""
-    urls = page.evaluate("performance.getEntriesByType('resource').map(({ name }) => name)")
-    names = {name for url in urls for name in re.findall(r"/(static/.*\.js)$", url)}
-    assert "static/js/map/map.js" in names
-    return sum(len(gzip.compress((ROOT / name).read_bytes(), 6)) for name in names)
 
 
 def write_recording(file: Path) -> Path:
@@ -87,7 +77,7 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     # As when a transaction's steps are opened too.
     for name in ("steps", "recordedlist"):
         page.evaluate(f"import('bank/panels/{name}.js').then(() => {{}})")
-    assert script_bytes(page) <= SCRIPT_BYTES_MAX
+    assert script_bytes(page, "js/map/map.js") <= SCRIPT_BYTES_MAX
     step_forward.click()
     after_the_flip = [1] * 6 + [2, 2] + before_the_flip[8:]
     expect_dots(page, after_the_flip)

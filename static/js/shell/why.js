@@ -7,8 +7,8 @@ import { REPORTED_STATES } from "../base/declared.js";
 import { find, make } from "../base/dom.js";
 import { timeOfDay } from "../base/format.js";
 import { read } from "../base/rest.js";
-import { lockWords, whyNode, whySlot, whyTransaction } from "../feed/causes.js";
 import { markTerms } from "./terms.js";
+import { toast } from "./toasts.js";
 
 /** How many recent events are searched for the steps of a transaction. */
 const SEARCHED_EVENTS = 20_000;
@@ -29,12 +29,13 @@ export class Why {
       const button = event.target.closest?.("[data-why]");
       if (!button) return;
       event.preventDefault();
-      this.open(button.dataset.why);
+      this.open(button.dataset.why).catch((error) => toast(`No answer: ${error.message}`, "bad"));
     });
   }
 
   /** @param {string} question in the format of `data-why` */
-  open(question) {
+  async open(question) {
+    this.causes = await import("../feed/causes.js");
     const [kind, ...ids] = question.split(" ");
     this.chain = this.#computeChain(kind, ids);
     if (!this.chain) return;
@@ -67,6 +68,7 @@ export class Why {
 
   #computeChain(kind, ids) {
     const { view } = this.store;
+    const { whyNode, whySlot, whyTransaction } = this.causes;
     if (kind === "node") return whyNode(view, Number(ids[0]));
     if (kind === "slot") return whySlot(view, Number(ids[0]), Number(ids[1]));
     if (kind === "tx") return whyTransaction(view, ids[0], this.store.recent(SEARCHED_EVENTS));
@@ -89,7 +91,7 @@ export class Why {
 
   async #showLocks(node, root) {
     try {
-      const locks = lockWords(this.store.view, await read(`nodes/${node}/locks/`));
+      const locks = this.causes.lockWords(this.store.view, await read(`nodes/${node}/locks/`));
       if (!locks.length) return;
       const txButton = (tx) => make("button", { class: "button button-s", type: "button", "data-why": `tx ${tx}` }, "Why?");
       const items = locks.map(({ words, tx }) => make("li", {}, words, " ", ...(tx ? [txButton(tx)] : [])));

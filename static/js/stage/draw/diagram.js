@@ -12,6 +12,8 @@ import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 const STEP = { arrow: 104, label: 76, plain: 56 };
 /** Recorded messages have longer names than those of beats. */
 const RECORDED_STEP = 148;
+/** On a phone they get their short names, and the last round is squeezed, at most to this. */
+const SQUEEZED_STEP = 48;
 const PAUSE_WIDTH = 16;
 const STRETCH_MAX = 1.8;
 const HEAD = 44;
@@ -29,11 +31,13 @@ export function diagramOf(exchange, room, pick) {
   const left = room.width < 700 ? 84 : 150;
   const { bands, lanes } = layOutLanes(exchange, room);
   const right = room.width - 14;
-  const { first, x } = layOutColumns(exchange, left, right, room.opens && room.width >= 700);
+  const isSqueezed = room.opens && room.width < 700;
+  const arrowStep = isSqueezed ? squeezedStep(columns, right - left) : room.opens ? RECORDED_STEP : STEP.arrow;
+  const { first, x } = layOutColumns(exchange, left, right, arrowStep);
   const grid = { lanes, first, left, right, x, hasCells: !room.opens };
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
-    .map((arrow) => ({ ...arrow, way: wayOf(arrow, grid) }));
+    .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
   return [
     ...bands.map((band) => bandOf(band, room, pick)),
     mark(
@@ -60,10 +64,21 @@ export function diagramOf(exchange, room, pick) {
   ];
 }
 
+function squeezedStep(columns, width) {
+  const steps =
+    columns.length -
+    1 -
+    Math.max(
+      0,
+      columns.findLastIndex(({ pauseMs }) => pauseMs > 0),
+    );
+  return Math.max(SQUEEZED_STEP, Math.min(STEP.arrow, Math.floor((width - STEP.plain) / steps)));
+}
+
 /** As many of the last columns as fit, and room for the messages that are on their way. */
-function layOutColumns({ columns, arrows, total }, left, right, isRoomy) {
+function layOutColumns({ columns, arrows, total }, left, right, arrowStep) {
   const stepAfter = ({ label }, column) => {
-    if (arrows.some(({ start }) => start === column)) return isRoomy ? RECORDED_STEP : STEP.arrow;
+    if (arrows.some(({ start }) => start === column)) return arrowStep;
     return label || columns[column + 1]?.label || columns[column + 1]?.pauseMs ? STEP.label : STEP.plain;
   };
   const offsets = [0];
