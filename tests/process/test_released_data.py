@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import sqlite3
 import subprocess
 import sys
 import tarfile
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +39,14 @@ def find_losses(old: Any, new: Any, path: str = "") -> list[str]:
     return [] if old == new else [f"{path}: {old!r} is {new!r}"]
 
 
+def renew_keys(data_dir: Path, has_bulk: bool) -> None:
+    """Every release keeps an ``Idempotency-Key`` for 24 hours, and these were stored long ago."""
+    with closing(sqlite3.connect(data_dir / "site.sqlite3")) as database, database:
+        database.execute("UPDATE ledger_claim SET created = datetime('now')")
+        if has_bulk:
+            database.execute("UPDATE ledger_bulk SET updated = datetime('now')")
+
+
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("release", ["0.1", "0.2", "0.3"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
@@ -45,6 +55,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
     data_dir = tmp_path / "bank"
     # The REST responses that the release gave for this data.
     before = json.loads((data_dir / "answers.json").read_text(encoding="utf-8"))
+    renew_keys(data_dir, has_bulk="bulk" in before)
     with runbank(data_dir) as bank:
         until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "each cluster has a leader")
         transfer = {"sender": 1, "receiver": 2, "amount": 5}
