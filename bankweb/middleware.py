@@ -23,9 +23,11 @@ from django.contrib.sessions.middleware import SessionMiddleware
 from django.http import HttpRequest, HttpResponse
 from django.middleware.common import CommonMiddleware
 from django.middleware.csrf import CsrfViewMiddleware
+from django.middleware.gzip import re_accepts_gzip
 from django.utils.cache import patch_vary_headers
 from whitenoise.middleware import WhiteNoiseMiddleware
 
+from bankweb.packed_scripts import packed
 from bankweb.rest.body_limit import exceeded_limit, refusal
 
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
@@ -119,7 +121,7 @@ class Messages(Inline, MessageMiddleware):
 
 
 class StaticFiles(WhiteNoiseMiddleware):
-    """Serves static files through WhiteNoise, but reads each file in one piece.
+    """Serves static files through WhiteNoise, but reads each file in one piece, and packs scripts.
 
     WhiteNoise itself would return an iterator over the file, which Django would read in a thread.
     """
@@ -146,7 +148,19 @@ class StaticFiles(WhiteNoiseMiddleware):
         del response["Content-Type"]  # Django's default; WhiteNoise supplies all headers
         for name, value in file_response.headers:
             response[name] = value
+        if request.path_info.endswith(".js"):
+            _pack_script(request, response)
         return response
+
+
+def _pack_script(request: HttpRequest, response: HttpResponse) -> None:
+    patch_vary_headers(response, ("Accept-Encoding",))
+    is_whole = response.status_code == 200 and response.content and "Content-Encoding" not in response
+    if is_whole and re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", "")):
+        is_ours = request.path_info.startswith(f"{settings.STATIC_URL}js/")
+        response.content = packed(response.content, is_ours=is_ours)
+        response["Content-Encoding"] = "gzip"
+        response["Content-Length"] = len(response.content)
 
 
 class Nonce:

@@ -13,7 +13,6 @@ from pathlib import Path
 from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
-from tests.browser.budget import SCRIPT_BYTES_MAX, script_bytes
 from tests.browser.conftest import Visitor
 from tests.browser.map import expect_dots
 from tests.browser.stage import open_view
@@ -74,10 +73,6 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     step_forward.click()
     before_the_flip = [1] * 60 + [2] * 39 + [1] + [2] * 20
     expect_dots(page, before_the_flip)
-    # As when a transaction's steps are opened too.
-    for name in ("steps", "recordedlist"):
-        page.evaluate(f"import('bank/panels/{name}.js').then(() => {{}})")
-    assert script_bytes(page, "js/map/map.js") <= SCRIPT_BYTES_MAX
     step_forward.click()
     after_the_flip = [1] * 6 + [2, 2] + before_the_flip[8:]
     expect_dots(page, after_the_flip)

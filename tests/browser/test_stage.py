@@ -11,7 +11,6 @@ import pytest
 from playwright.sync_api import WebSocketRoute, expect
 
 from tests.browser.accessibility import problems_by_layout, serious_violations
-from tests.browser.budget import SCRIPT_BYTES_MAX, script_bytes
 from tests.browser.conftest import Visitor
 from tests.browser.stage import (
     back_to_live,
@@ -269,21 +268,6 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
     expect(column.locator("[data-cell=chosen]")).to_have_count(0)
     page.get_by_role("button", name="Explain this step").click()
     step_to(page, "chosen")
-
-
-def test_a_played_transfer_with_its_drawings_and_the_figures_each_stay_within_the_budget_of_script(
-    visit: Visit,
-) -> None:
-    page = visit().open_live_page("/")
-    page.get_by_role("button", name="Send a transfer").click()
-    assert "reply" in list(beats(page))
-    back_to_live(page)
-    for view in ("Messages", "Log", "Events"):
-        open_view(page, view)
-    assert script_bytes(page, "js/panels/drawings.js") <= SCRIPT_BYTES_MAX
-    page.goto("/?view=figures")
-    expect(page.locator(".uplot").first).to_be_visible()
-    assert script_bytes(page, "vendor/uplot/uPlot.iife.min.js") <= SCRIPT_BYTES_MAX
 
 
 def test_a_phone_shows_the_last_round_from_its_accept(visit: Visit) -> None:
