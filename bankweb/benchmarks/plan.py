@@ -44,7 +44,7 @@ def preview_run(given: Mapping[str, Any]) -> Plan:
     The other parameters get their values from the preset or the defaults, as in ``manage.py bench``.
     """
     load = build_options(given)
-    shares = _shares_of(load) if load.mix == TRANSFERS else ()
+    shares = shares_of(load) if load.mix == TRANSFERS else ()
     description = describe_load(load, with_mix=not shares)
     if given.get("sweep"):
         description += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
@@ -55,7 +55,7 @@ def preview_run(given: Mapping[str, Any]) -> Plan:
     return Plan(description, {**_placeholders(load), **dropdown_placeholders}, shares)
 
 
-def _shares_of(load: BenchOptions) -> tuple[Share, ...]:
+def shares_of(load: BenchOptions) -> tuple[Share, ...]:
     transfers = 100 - load.read_pct
     across = transfers * load.cross_pct / 100
     shares = (

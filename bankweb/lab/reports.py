@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from django.conf import settings
 
+from bankweb.benchmarks.plan import Share, shares_of
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
 from bankweb.testsets.files import read_sets
@@ -103,6 +104,8 @@ class CaseState(NamedTuple):
         state: ``ok``, ``not ok``, ``running``, or ``waits`` if the case has not started.
         seconds: how long the case took, or how long it has been running.
         wrong: descriptions of what failed.
+        shares: the mix of its load, if it is a benchmark.
+        bank: the bank of a test set that has run: its clusters, the nodes in each, and those that were down.
     """
 
     number: int
@@ -111,6 +114,8 @@ class CaseState(NamedTuple):
     state: str
     seconds: float | None
     wrong: list[str]
+    shares: tuple[Share, ...] = ()
+    bank: tuple[int, int, set[int]] | None = None
 
 
 def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseState]:
@@ -122,15 +127,32 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
     states = []
     for case in CASES:
         outcome = outcome_by_number.get(case.number)
-        title, requirement = case.title, case.parts_text
+        shares = shares_of(case.load) if case.load else ()
+        waiting = CaseState(case.number, case.title, case.parts_text, "waits", None, [], shares)
         if outcome is not None:
-            title = outcome.get("title", title)
-            state = "ok" if outcome["ok"] else "not ok"
-            failures = outcome.get("wrong", [])
-            states.append(CaseState(case.number, title, requirement, state, outcome["seconds"], failures))
+            states.append(
+                waiting._replace(
+                    title=outcome.get("title", case.title),
+                    state="ok" if outcome["ok"] else "not ok",
+                    seconds=outcome["seconds"],
+                    wrong=outcome.get("wrong", []),
+                    bank=_bank_of(outcome),
+                )
+            )
         elif case.number in running_by_number and result is None:
             elapsed_s = max(0.0, time.time() - running_by_number[case.number]["since"])
-            states.append(CaseState(case.number, title, requirement, "running", elapsed_s, []))
+            states.append(waiting._replace(state="running", seconds=elapsed_s))
         elif result is None:
-            states.append(CaseState(case.number, title, requirement, "waits", None, []))
+            states.append(waiting)
     return states
+
+
+def _bank_of(outcome: dict[str, Any]) -> tuple[int, int, set[int]] | None:
+    size = re.fullmatch(r"(\d+) clusters? of (\d+)", outcome.get("bank", ""))
+    if size is None or not outcome.get("sets"):
+        return None
+    clusters, nodes = map(int, size.groups())
+    report = outcome["sets"][0]
+    failures = " ".join(command["command"] for command in report["commands"] if command["kind"] == "fail")
+    failed = set(map(int, re.findall(r"\d+", failures)))
+    return clusters, nodes, set(range(1, clusters * nodes + 1)).difference(report["live"]) | failed

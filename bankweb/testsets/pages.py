@@ -31,7 +31,7 @@ from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
-from bankweb.testsets.words import story, tally
+from bankweb.testsets.words import in_words, story, tally
 from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
@@ -212,10 +212,13 @@ async def _context(run: Run) -> dict[str, Any]:
             lambda: [_render_set(run.finished_sets[index], run.on_show) for index in uncached_indexes]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
+    is_unstarted = not run.busy and not any(finished.report for finished in run.finished_sets)
+    previewed = upcoming_set.commands[:ROWS_MAX] if is_unstarted and upcoming_set else ()
     return {
         "run": run,
         "topology": plain_topology(run.topology.clusters),
         "upcoming": upcoming_set,
+        "preview": list(map(in_words, previewed)),
         "percent": 100 * run.commands_finished // command_count if command_count else 0,
         "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],
         "earlier": visible_indexes.start,

@@ -28,7 +28,7 @@ def story(commands: Iterable[Command], report: SetReport, topology: Topology) ->
     absent = ", ".join(f"n{node}" for node in topology.nodes if node not in up)
     yield absent + "".join(f"; cluster {cluster} has no majority" for cluster in before)
     for command, result in zip(commands, report.commands, strict=True):
-        words = _in_words(command)
+        words = in_words(command)
         if command.is_fault and result.outcome == "ok":
             (up.discard if command.kind == "fail" else up.add)(command.node or result.node)
             now = stalled()
@@ -38,7 +38,7 @@ def story(commands: Iterable[Command], report: SetReport, topology: Topology) ->
         yield words
 
 
-def _in_words(command: Command) -> str:
+def in_words(command: Command) -> str:
     """A command with letters for accounts, or without a node, stays as the file has it."""
     if command.implies_one_cluster:
         return command.text

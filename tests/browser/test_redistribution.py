@@ -367,18 +367,18 @@ def test_learn_and_move_plays_on_the_map(visitor: Visitor) -> None:
 
 def _turn_automatic_trigger_on_and_off(page: Page) -> None:
     page.goto("/redistributions/")
-    rearm_label = "After refusals, rest until it falls below, %"
+    rearm_label = "If plans do not pay"
     thresholds = {
-        "Start above, % across clusters": "97",
+        "Plan when over": "97",
         rearm_label: "96",
-        "Or start above, % uneven load": "500",
+        "or the load is over": "500",
     }
-    for label, value in {**thresholds, "A period, in seconds": "45"}.items():
+    for label, value in {**thresholds, "Look every": "45"}.items():
         page.get_by_label(label).fill(value)
     page.get_by_role("button", name="Turn on").click()
     page.get_by_label(rearm_label).fill("95")
     page.get_by_role("button", name="Save").click()
-    for label, value in {**thresholds, rearm_label: "95", "A period, in seconds": "45"}.items():
+    for label, value in {**thresholds, rearm_label: "95", "Look every": "45"}.items():
         expect(page.get_by_label(label)).to_have_value(re.compile(rf"{value}(\.0)?"))
     page.get_by_role("button", name="Turn off").click()
     expect(page.get_by_role("button", name="Turn on")).to_be_visible()

@@ -169,10 +169,13 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
 def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/testsets/")
     page.get_by_role("button", name="Open one-node.csv").click()
+    expect(page.get_by_role("region", name="Set 1 is next").get_by_role("listitem").first).to_be_visible()
+    expect(page.locator("[data-node][data-state=up]")).to_have_count(1)
     page.get_by_role("button", name="Run all").click()
     verdict = page.locator("[data-verdict=passed]")
     expect(verdict).to_be_visible(timeout=60_000)
-    expect(page.locator("[data-caption]")).to_contain_text(verdict.inner_text())
+    expect(page.locator("[data-caption]")).to_contain_text("went as expected")
+    expect(page.locator("[data-cell=chosen]").first).to_be_visible()
     page.get_by_role("link", name="Set 1: right").click()
     expect(page.locator("#set-1-title")).to_be_in_viewport()
     assert serious_violations(page, axe) == []

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from bankweb.lab import reports
+from consensus.course.testset.report import CommandResult
 from tests.site.fakes import Answer, Site, until
 
 # Prints a report with one case. The case echoes the arguments ("told") and the file's text ("content").
@@ -125,6 +126,18 @@ def test_cases_are_built_from_the_progress_until_there_is_a_result() -> None:
     assert cases[1].seconds == 3.5 and cases[2].seconds is None
     result = {"cases": [{"case": 4, "title": "Four", "ok": True, "wrong": [], "seconds": 1.0}]}
     assert [(case.number, case.title) for case in reports.cases(progress, result)] == [(4, "Four")]
+
+
+def test_a_case_is_drawn_with_its_bank_and_the_nodes_that_were_down_or_with_its_load() -> None:
+    commands = [
+        CommandResult(text, None, kind, "ok").to_json()
+        for text, kind in (("F(n2)", "fail"), ("R(n6)", "recover"))
+    ]
+    ran = {"ok": True, "seconds": 1.0, "bank": "2 clusters of 3"}
+    of_set = {**ran, "case": 1, "sets": [{"live": [1, 2, 3, 4, 6], "commands": commands}]}
+    first, second = reports.cases({}, {"cases": [of_set, {**ran, "case": 11, "sets": []}]})
+    assert (first.bank, first.shares) == ((2, 3, {2, 5}), ())
+    assert (second.bank, [share.percent for share in second.shares]) == (None, [64, 16, 20])
 
 
 async def test_only_the_newest_files_are_kept(

@@ -84,8 +84,8 @@ def _ring(members: Sequence[int], hit: Collection[int]) -> list[dict[str, Any]]:
     return [
         {
             "id": node,
-            "x": round(-radius * math.sin(2 * math.pi * index / len(members))),
-            "y": round(-radius * math.cos(2 * math.pi * index / len(members))) + 8 * (len(members) == 3),
+            "x": round(-radius * math.sin(2 * math.pi * index / len(members)), 1),
+            "y": round(-radius * math.cos(2 * math.pi * index / len(members)), 1) + 8 * (len(members) == 3),
             "r": min(16, 80 // len(members)),
             "state": "down" if node in hit else "leader" if index == 0 else "up",
         }

@@ -61,30 +61,35 @@ class TestSetPage {
     root.addEventListener("htmx:beforeSwap", () => (this.wasOnButtons = Boolean(find(".run-next .buttons:focus-within"))));
     root.addEventListener("htmx:afterSwap", ({ target }) => target === root && this.#onRun());
     this.newest = find("[data-set]")?.id;
-    this.stage.rest(FIRST_CAPTION);
-    if (this.newest && !find("[data-whole]")) this.#play(this.newest, findAll(`#${this.newest} [data-command]`).length, false);
-    this.#onRun();
+    this.#onRun(0);
   }
 
   #commands() {
     return this.shown.id ? findAll(`#${this.shown.id} [data-command]`) : [];
   }
 
-  #onRun() {
+  #onRun(waitMs = REPORTS_MS) {
     const { state, whole } = find("#run > [data-state]").dataset;
     const isWhole = whole !== undefined;
     const newest = find("[data-set]")?.id;
-    const verdict = find("#run [data-verdict]")?.textContent ?? "";
-    const idleCaption = newest ? `${verdict} A click on a command plays it.`.trim() : FIRST_CAPTION;
     if (state in CAPTIONS) {
       this.shown = { id: "", index: -1 };
       this.stage.rest(isWhole && state === "running" ? WHOLE_CAPTION : CAPTIONS[state], this.stage.nodesOnly());
-    } else if (newest !== this.newest && !isWhole) this.#play(newest, -1, true, REPORTS_MS);
-    else if (!this.shown.id) this.stage.rest(idleCaption);
+    } else if (newest !== this.newest && !isWhole) this.#play(newest, -1, true, waitMs);
+    else if (!newest) this.stage.rest(FIRST_CAPTION, this.#lineUp());
+    else if (!this.shown.id) this.#play(newest, findAll(`#${newest} [data-command]`).length, false, waitMs);
     this.newest = newest;
     // Skip and Stop take turns.
     if (this.wasOnButtons && !find(".run-next:focus-within")) find("#next-set")?.focus({ preventScroll: true });
     this.#markCommand();
+  }
+
+  /** The nodes as the next set will begin with them. */
+  #lineUp() {
+    const scene = this.stage.nodesOnly();
+    const live = find("[data-live-nodes]")?.dataset.liveNodes.split(" ").map(Number);
+    if (live) for (const node of scene.clusters.flatMap(({ nodes }) => nodes)) node.state = live.includes(node.id) ? "up" : "failed";
+    return scene;
   }
 
   #markCommand() {
@@ -109,7 +114,7 @@ class TestSetPage {
       }
       const { trace } = this.cached;
       if (index < 0) return [startBeat(trace, nameOf(section))];
-      if (!button) return [stillBeat(trace, `${nameOf(section)} ${find("[data-tally]", section).textContent}.`, { note: trace.isTruncated ? "Only the start of this long set is read." : "" })];
+      if (!button) return [stillBeat(trace, `${nameOf(section)} ${find("[data-tally]", section).textContent}. A click on a command plays it.`, { note: trace.isTruncated ? "Only the start of this long set is read." : "" })];
       const command = parseJson(button.dataset.command);
       const isBeside = (other) => other !== button && parseJson(other.dataset.command).from < command.to && parseJson(other.dataset.command).to > command.from;
       const note = findAll("[data-command]", section).some(isBeside) ? "Concurrent commands are not drawn." : "";
