@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { lastStretch } from "../../static/js/charts/livecharts.js";
+import { lastStretch, lonePoints } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -177,4 +177,8 @@ test("the live charts begin after the last long gap, and bridge short ones", () 
   const committed = time.map((second) => (second < 5 || second === 25 || second > 30 ? 7 : null));
   assert.deepEqual(lastStretch({ time, committed }).time, time.slice(25));
   assert.deepEqual(lastStretch({ time, committed: time.map(() => null) }).time, [39]);
+});
+
+test("a value without a neighbour gets a dot, as no line shows it", () => {
+  assert.deepEqual(lonePoints({ data: [[], [0, null, 2, 3, null, 5, null]] }, 1), [0, 5]);
 });

@@ -39,6 +39,12 @@ export function lastStretch(series) {
   return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
 }
 
+/** The values without a neighbour, through which no line is drawn. */
+export function lonePoints({ data }, line) {
+  const isMeasured = (index) => (data[line][index] ?? null) !== null;
+  return [...data[line].keys()].filter((index) => isMeasured(index) && !isMeasured(index - 1) && !isMeasured(index + 1));
+}
+
 class Chart {
   constructor(root, spec, marks) {
     this.root = root;
@@ -59,7 +65,7 @@ class Chart {
     else this.draw();
     this.#describe();
     const [{ key }] = this.spec.lines;
-    text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key]));
+    text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key] ?? this.series[key].findLast((value) => value !== null) ?? null));
     const peak = Math.max(0, ...this.series[key]);
     attribute(this.root, "data-idle", peak > 0 ? null : "");
     if (key === "committed") text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
@@ -89,7 +95,7 @@ class Chart {
         { label: "time", value: "{HH}:{mm}:{ss}" },
         ...this.spec.lines.map((line) => ({
           label: line.label, stroke: colour(line.colour), width: 2.2, fill: line.isFilled ? colour("--good-soft") : undefined, dash: line.dash, spanGaps: false,
-          points: { show: false }, value: (_, value) => (value === null ? "–" : format(value)),
+          points: { show: false, filter: lonePoints, size: 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
         })),
       ],
     }, this.data, this.root);

@@ -8,6 +8,7 @@
  *   arrived yet
  * @property {number} total how many columns there will be in the end
  * @property {object[]} clusters as they are now
+ * @property {object[]} [requests] the cards of the transactions
  * @property {number[]} open the clusters that get lanes
  */
 
@@ -49,8 +50,8 @@ export function exchangeOfBeats(beats, index) {
     title: caption,
   }));
   const open = new Set(beats.flatMap(({ scene }) => scene.open ?? scene.clusters.map(({ id }) => id)));
-  const { clusters } = beats[index].scene;
-  return { columns, total: beats.length, arrows: [...arrows.values()], clusters, open: [...open] };
+  const { clusters, requests } = beats[index].scene;
+  return { columns, total: beats.length, arrows: [...arrows.values()], clusters, requests, open: [...open] };
 }
 
 const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });

@@ -146,7 +146,7 @@ export function requestsOf({ scene, layout, pick }) {
   ];
 }
 
-function requestOf({ tx, text, state, outcome, tone }, place) {
+export function requestOf({ tx, text, state, outcome, tone }, place) {
   const { width, height } = place;
   const left = width < 170 ? 36 : 46;
   const room = width - left - 8;

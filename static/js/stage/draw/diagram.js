@@ -5,6 +5,7 @@ import { overlap } from "../layout.js";
 import { box, classes, flag, group, hueOf, mark, nameOf, round, tintOf, widthOf, words } from "../marks.js";
 import { MESSAGE_MEANINGS } from "../notation.js";
 import { pointOn } from "../ways.js";
+import { requestOf } from "./cards.js";
 import { pillOf, trailOf } from "./messages.js";
 import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 
@@ -22,23 +23,30 @@ const FOLDED = 30;
 const CLIENT = 30;
 const FONT = 14;
 const DOT = 13;
-/** An arrow stops this far from a lane's cell. */
-const RIM = 13;
+/** An arrow stops this far from the middle of a cell. */
+const RIM = 17;
+const CARD = { width: 230, height: 54 };
+/** Above the diagram, a replay's buttons take this much. */
+const BUTTONS_WIDTH = 400;
 
 /** @param {{top: number, width: number, height: number, hasClient: boolean, opens: boolean}} room */
 export function diagramOf(exchange, room, pick) {
-  const { columns, arrows } = exchange;
+  const { columns, arrows, requests = [] } = exchange;
   const left = room.width < 700 ? 84 : 150;
   const { bands, lanes } = layOutLanes(exchange, room);
   const right = room.width - 14;
   const isSqueezed = room.opens && room.width < 700;
   const arrowStep = isSqueezed ? squeezedStep(columns, right - left) : room.opens ? RECORDED_STEP : STEP.arrow;
   const { first, x } = layOutColumns(exchange, left, right, arrowStep);
-  const grid = { lanes, first, left, right, x, hasCells: !room.opens };
+  const grid = { lanes, first, left, right, x, columns };
+  const cards = room.top > 0 ? requests.slice(0, (room.width - BUTTONS_WIDTH) / (CARD.width + GAP)) : [];
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
+  const { trails, pills } = arrowsOf(shown, grid, pick);
   return [
+    ...cards.map((request, index) => requestOf(request, { ...CARD, x: index * (CARD.width + GAP), y: 1 })),
+    ...(room.opens || room.width < 700 ? [] : [words("scale", 0, room.top + 34, "not to scale", "note", 13)]),
     ...bands.map((band) => bandOf(band, room, pick)),
     mark(
       "g",
@@ -48,6 +56,7 @@ export function diagramOf(exchange, room, pick) {
         .slice(first)
         .map((column, index) => instantOf(column, first + index, grid, { ...room, pick, now: columns.length - 1 })),
     ),
+    mark("g", "trails", {}, trails),
     mark(
       "g",
       "lanes",
@@ -60,7 +69,7 @@ export function diagramOf(exchange, room, pick) {
       {},
       columns.map(({ pauseMs }, column) => column > first && pauseMs > 0 && pauseOf(pauseMs, column, grid, room)),
     ),
-    mark("g", "arrows", {}, arrowsOf(shown, grid, pick)),
+    mark("g", "pills", {}, pills),
   ];
 }
 
@@ -142,7 +151,9 @@ const pauseOf = (ms, column, { x }, { top, height }) =>
     words("length", 0, 15, `${(ms / 1_000).toFixed(1)} s later`, "centred strong", 16),
   );
 
-function instantOf({ label, ms, title }, column, { x }, { top, height, now, pick }) {
+function instantOf({ label, ms, title, pauseMs }, column, { x, first, columns }, { top, height, now, pick }) {
+  const isNewTime =
+    ms !== undefined && (column === first || pauseMs > 0 || msText(ms) !== msText(columns[column - 1].ms ?? -1));
   return group(
     column,
     { x: x(column), y: top },
@@ -150,7 +161,7 @@ function instantOf({ label, ms, title }, column, { x }, { top, height, now, pick
     box("hit", -STEP.plain / 2, 0, STEP.plain, height - top, 8, "hit"),
     mark("path", "line", { d: `M0 ${HEAD - 4}V${round(height - top)}` }),
     words("phase", 0, 15, label, "centred strong", 16),
-    ms !== undefined && words("ms", 0, 34, msText(ms), "centred note", 13),
+    isNewTime && words("ms", 0, 34, msText(ms), "centred note", 13),
   );
 }
 
@@ -227,13 +238,17 @@ function changeOf(id, columns, column, place) {
 }
 
 /** An arrow that left before the first column comes in from the edge. */
-function wayOf({ from, to, start, end }, { lanes, left, x, hasCells }) {
+function wayOf({ from, to, start, end }, { lanes, left, x, columns }) {
   const [a, b] = [
     { x: x(start), y: lanes.get(from).y },
     { x: x(end), y: lanes.get(to).y },
   ];
-  const rim = Math.min(0.2, (hasCells ? RIM : 3) / Math.abs(b.y - a.y));
-  const [head, tail] = [1 - rim, Math.min(0.9 - rim, Math.max(rim, (left - 16 - a.x) / (b.x - a.x)))];
+  const rimAt = (id, column) => {
+    const hasCell = lanes.get(id).node && column > 0 && column < columns.length && changeOf(id, columns, column, a);
+    return Math.min(0.3, (hasCell ? RIM : 2) / Math.hypot(b.x - a.x, b.y - a.y));
+  };
+  const head = 1 - rimAt(to, end);
+  const tail = Math.min(head - 0.1, Math.max(rimAt(from, start), (left - 16 - a.x) / (b.x - a.x)));
   return [0, 1, 2, 3]
     .map((third) => tail + ((head - tail) * third) / 3)
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
@@ -241,6 +256,7 @@ function wayOf({ from, to, start, end }, { lanes, left, x, hasCells }) {
 
 function arrowsOf(arrows, { lanes, left, right }, pick) {
   const taken = [];
+  const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
     const { id, from, to, tx, look, lost, isFlying, label, remark, type } = arrow;
     const attributes = {
@@ -254,31 +270,43 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
     const title = [`${label}, ${name(from)} to ${name(to)}`, remark ?? MESSAGE_MEANINGS[type]]
       .filter(Boolean)
       .join(": ");
-    const pill = { ...arrow, cargo: [], font: FONT, ...restOf(arrow, taken, { lanes, left, right }) };
+    const pill = {
+      ...arrow,
+      cargo: [],
+      font: FONT,
+      ...restOf({ ...arrow, tx: hasBadges && tx }, taken, { lanes, left, right }),
+    };
     return [trailOf(`trail ${id}`, arrow, attributes), pillOf(pill, attributes, () => pick("arrow", id, title))];
   });
-  return [...marks.map(([trail]) => trail), ...marks.map(([, pill]) => pill)];
+  return { trails: marks.map(([trail]) => trail), pills: marks.map(([, pill]) => pill) };
 }
 
 /**
- * A pill rests between two lanes: near its sender, or halfway to another cluster. A copy shares the first one's, and
+ * A pill rests between two lanes: near the node that asks, or between two clusters. A copy shares the first one's, and
  * one without room is a dot.
  */
-function restOf({ way, label, tx, start, from, look }, taken, { lanes, left, right }) {
+function restOf({ way, label, tx, start, end, from, to, look }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
-  const heights = [...lanes.values()].map(({ y }) => y);
-  const shares = heights
+  const all = [...lanes.values()];
+  const shares = all
     .slice(1)
-    .map((y, index) => ((y + heights[index]) / 2 - way[0].y) / (way[3].y - way[0].y))
-    .filter((share) => share > 0 && share < 1)
-    .sort((a, b) => (look === "twopc" ? Math.abs(a - 0.5) - Math.abs(b - 0.5) : a - b));
+    .map(({ y, hue }, index) => ({
+      share: ((y + all[index].y) / 2 - way[0].y) / (way[3].y - way[0].y),
+      isInside: hue === all[index].hue,
+    }))
+    .filter(({ share }) => share > 0 && share < 1)
+    .sort((a, b) => a.isInside - b.isInside || (a.share - b.share) * (look === "reply" ? -1 : 1))
+    .map(({ share }) => share);
   const areaAt = (share) => {
     const { x, y } = pointOn(way, share);
     return { x: Math.max(left - 28 + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
   };
-  const isCopy = taken.some((other) => other.label === label && other.start === start && other.from === from);
+  const isCopy = taken.some(
+    (other) =>
+      other.label === label && other.start === start && (other.from === from || (other.to === to && other.end === end)),
+  );
   const area = !isCopy && [...shares, 0.3, 0.7].map(areaAt).find((one) => overlap(one, taken) === 0);
   if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: pointOn(way, 0.78) };
-  taken.push({ ...area, label, start, from });
+  taken.push({ ...area, label, start, end, from, to });
   return { width, hasBadge: Boolean(tx), place: area };
 }
