@@ -98,7 +98,7 @@ def _buttons(row: Redistribution | None) -> list[Button]:
 async def shards(request: HttpRequest) -> HttpResponse:
     """``/shards/``: the map of the bank now. With ``HX-Request``, only the tables below it.
 
-    The page does not wait for slow nodes; ``is_new`` tells whether ``stats`` has their latest answers.
+    The page does not wait for slow nodes, so ``stats`` may lack their latest answers.
     """
     if request.headers.get("HX-Request"):
         return render(request, "partials/shard_tables.html", await _tables(timeout_s=None))
@@ -111,7 +111,6 @@ async def _tables(timeout_s: float | None) -> dict[str, Any]:
     await asyncio.wait((gather_task,), timeout=timeout_s)
     return {
         "stats": await traffic.stats(),
-        "is_new": gather_task.done(),
         "moved": len(traffic.placement.epochs),
     }
 

@@ -304,6 +304,7 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
 
 def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor, tmp_path: Path) -> None:
     page = visitor.open_live_page("/redistributions/")
+    page.get_by_text("Try your own partitioner").click()
     click(page, "Start a load")
     page.get_by_role("link", name="A load is running").click()
     page.goto("/redistributions/")
@@ -367,7 +368,8 @@ def test_learn_and_move_plays_on_the_map(visitor: Visitor) -> None:
 
 def _turn_automatic_trigger_on_and_off(page: Page) -> None:
     page.goto("/redistributions/")
-    rearm_label = "If plans do not pay"
+    page.locator("summary", has_text="Redistribute automatically").click()
+    rearm_label = "After plans that would not pay"
     thresholds = {
         "Plan when over": "97",
         rearm_label: "96",

@@ -40,6 +40,7 @@ def check_time_bar_controls(page: Page) -> None:
         expect(position_label).to_have_text(re.compile("^at event"))
         return position_label.inner_text()
 
+    expect(position_label).to_have_text(re.compile("^at event"))
     start_position = position_label.inner_text()
     click_and_read_position("One event back")
     assert click_and_read_position("One event forward") == start_position

@@ -69,7 +69,7 @@ export function layOut(scene, width, height, chosen = null) {
     panels: new Map(),
     nodes: new Map(),
   };
-  placePanels(layout, scene.clusters, open);
+  placePanels(layout, scene, open);
   placeRequests(layout, scene);
   layout.apex = isPair ? top + 0.2 * (height - top) : Math.max(20, top - 2);
   layout.obstacles = obstaclesOf(layout);
@@ -98,7 +98,8 @@ function openClusters({ clusters, open: preferred, active }, chosen, room) {
   return open;
 }
 
-function placePanels(layout, clusters, open) {
+function placePanels(layout, { clusters, open: followed, arcs = [] }, open) {
+  const isAtRest = !followed && arcs.length === 0;
   const { width, height, top, lane, isPhone } = layout;
   const folded = clusters.length - open.length;
   const length = isPhone ? height - top - lane : width;
@@ -106,8 +107,10 @@ function placePanels(layout, clusters, open) {
   const strip = isPhone ? Math.min(STRIP_ON_PHONE, (length * 0.3) / folded) : Math.min(STRIP, (length * 0.6) / folded);
   const share = (length - folded * strip - (clusters.length - 1) * gap) / open.length;
   let offset = 0;
-  // On a phone the strips come first, so that what passes between clusters does not cross the open one.
-  for (const cluster of clusters.toSorted((a, b) => Number(isPhone) * (open.includes(a.id) - open.includes(b.id)))) {
+  // In beats, a phone has the strips first, so that what passes between clusters does not cross the open one.
+  for (const cluster of clusters.toSorted(
+    (a, b) => Number(isPhone && !isAtRest) * (open.includes(a.id) - open.includes(b.id)),
+  )) {
     const isOpen = open.includes(cluster.id);
     const size = isOpen ? share : strip;
     const box = isPhone
@@ -221,7 +224,7 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
   const hasCornerCard = cardCount > 0 && !hasCardRow;
   const cards = hasCardRow
     ? rowOfCards(cardCount, { ...ring, y: ring.y + ring.height - 4 }, 1)
-    : cornerCards(box, isLeft, length).slice(0, cardCount);
+    : cornerCards(box, isLeft, length, cardCount);
   const rMax = hasCornerCard && box.width < 420 ? 29 : Infinity;
   const slack = Math.max(0, ring.height - 1.2 * ring.width);
   const places = ringOf(length, { ...ring, y: ring.y + slack / 2, height: ring.height - slack }).map((place) => ({
@@ -238,11 +241,12 @@ function needsCardRow({ hasCardRow, nodes }, { width }, cardCount) {
 }
 
 /** The outer corner first, because arcs leave towards the middle of the picture. The left one is below the name. */
-function cornerCards({ x, y, width }, isLeft, nodeCount) {
+function cornerCards({ x, y, width }, isLeft, nodeCount, cardCount) {
+  const beginsLeft = isLeft || (x === 0 && cardCount === 2);
   const [scale, margin] = width < 480 ? [0.86, 8] : [1, 16];
-  const right = { x: x + width - CARD.width * scale - margin, y: y + (isLeft ? 58 : 16), scale };
+  const right = { x: x + width - CARD.width * scale - margin, y: y + (beginsLeft ? 58 : 16), scale };
   const left = { x: x + margin, y: y + 58, scale };
-  return isLeft && nodeCount <= 3 ? [left, right] : [{ ...right, y: y + 16 }, left];
+  return (beginsLeft && nodeCount <= 3 ? [left, right] : [{ ...right, y: y + 16 }, left]).slice(0, cardCount);
 }
 
 /** The ring at the left, and the cards above the logs at the right. */
