@@ -40,7 +40,7 @@ def test_the_live_stage_and_its_recording(visit) -> None:
     open_shared_views(page)
     assert sent_bytes(page, "/beats.js", "/drawings.js", "/causes.js") <= SCRIPT_BYTES_MAX
 
-    page.goto(moment_url(page))
+    page.goto(re.sub(r"/\?recording=([^&]+)&", r"/recordings/\1/?", moment_url(page)))
     wait_for_replay(page)
     open_shared_views(page)
     open_view(page, "Map")
