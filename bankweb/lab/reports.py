@@ -11,6 +11,7 @@ import asyncio
 import hashlib
 import re
 import time
+from collections import Counter
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -106,6 +107,7 @@ class CaseState(NamedTuple):
         wrong: descriptions of what failed.
         shares: the mix of its load, if it is a benchmark.
         bank: the bank of a test set that has run: its clusters, the nodes in each, and those that were down.
+        found: what came of it, in a few words.
     """
 
     number: int
@@ -116,6 +118,7 @@ class CaseState(NamedTuple):
     wrong: list[str]
     shares: tuple[Share, ...] = ()
     bank: tuple[int, int, set[int]] | None = None
+    found: str = ""
 
 
 def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseState]:
@@ -132,11 +135,12 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
         if outcome is not None:
             states.append(
                 waiting._replace(
-                    title=outcome.get("title", case.title),
+                    title=outcome.get("title", case.title).removeprefix(f"Test set {case.number}: "),
                     state="ok" if outcome["ok"] else "not ok",
                     seconds=outcome["seconds"],
                     wrong=outcome.get("wrong", []),
                     bank=_bank_of(outcome),
+                    found=_found(outcome),
                 )
             )
         elif case.number in running_by_number and result is None:
@@ -156,3 +160,11 @@ def _bank_of(outcome: dict[str, Any]) -> tuple[int, int, set[int]] | None:
     failures = " ".join(command["command"] for command in report["commands"] if command["kind"] == "fail")
     failed = set(map(int, re.findall(r"\d+", failures)))
     return clusters, nodes, set(range(1, clusters * nodes + 1)).difference(report["live"]) | failed
+
+
+def _found(outcome: dict[str, Any]) -> str:
+    if benches := outcome.get("benches"):
+        return f"{benches[-1]['throughput_tps']:,.0f} a second" if outcome.get("levels") is None else ""
+    commands = (command for report in outcome.get("sets", ()) for command in report["commands"])
+    transfers = Counter(command["outcome"] for command in commands if command["kind"] == "transfer")
+    return ", ".join(f"{count:,} {name}" for name, count in transfers.most_common())

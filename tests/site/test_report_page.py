@@ -133,9 +133,13 @@ def test_a_case_is_drawn_with_its_bank_and_the_nodes_that_were_down_or_with_its_
         CommandResult(text, None, kind, "ok").to_json()
         for text, kind in (("F(n2)", "fail"), ("R(n6)", "recover"))
     ]
+    commands += [CommandResult("(1, 2, 3)", None, "transfer", "committed").to_json()] * 2
     ran = {"ok": True, "seconds": 1.0, "bank": "2 clusters of 3"}
     of_set = {**ran, "case": 1, "sets": [{"live": [1, 2, 3, 4, 6], "commands": commands}]}
-    first, second = reports.cases({}, {"cases": [of_set, {**ran, "case": 11, "sets": []}]})
+    first, second = reports.cases(
+        {}, {"cases": [of_set, {**ran, "case": 11, "benches": [{"throughput_tps": 1234.4}]}]}
+    )
+    assert (first.found, second.found) == ("2 committed", "1,234 a second")
     assert (first.bank, first.shares) == ((2, 3, {2, 5}), ())
     assert (second.bank, [share.percent for share in second.shares]) == (None, [64, 16, 20])
 

@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { lastStretch, lonePoints } from "../../static/js/charts/livecharts.js";
+import { lastStretch, lineEnds } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -179,6 +179,6 @@ test("the live charts begin after the last long gap, and bridge short ones", () 
   assert.deepEqual(lastStretch({ time, committed: time.map(() => null) }).time, [39]);
 });
 
-test("a value without a neighbour gets a dot, as no line shows it", () => {
-  assert.deepEqual(lonePoints({ data: [[], [0, null, 2, 3, null, 5, null]] }, 1), [0, 5]);
+test("a lone value and the ends of a line get a dot", () => {
+  assert.deepEqual(lineEnds({ data: [[], [0, null, 2, 3, 4, null]] }, 1), [0, 2, 4]);
 });

@@ -39,10 +39,10 @@ export function lastStretch(series) {
   return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
 }
 
-/** The values without a neighbour, through which no line is drawn. */
-export function lonePoints({ data }, line) {
+/** Where a line begins or ends. A lone value has no line, and would not show otherwise. */
+export function lineEnds({ data }, line) {
   const isMeasured = (index) => (data[line][index] ?? null) !== null;
-  return [...data[line].keys()].filter((index) => isMeasured(index) && !isMeasured(index - 1) && !isMeasured(index + 1));
+  return [...data[line].keys()].filter((index) => isMeasured(index) && !(isMeasured(index - 1) && isMeasured(index + 1)));
 }
 
 class Chart {
@@ -52,7 +52,7 @@ class Chart {
     this.spec = spec;
     this.shownSecond = 0;
     root.setAttribute("role", "img");
-    new ResizeObserver(() => this.#resize()).observe(root);
+    new ResizeObserver(() => this.draw()).observe(root);
   }
 
   update(view) {
@@ -75,8 +75,9 @@ class Chart {
   draw() {
     if (!this.data) return;
     this.plot?.destroy();
+    const em = parseFloat(getComputedStyle(this.root).fontSize);
     const axis = {
-      stroke: colour("--muted"), font: "13px Inter Variable, sans-serif",
+      stroke: colour("--muted"), font: `${0.9 * em}px Inter Variable, sans-serif`,
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
     };
     const { format } = this.spec;
@@ -84,18 +85,18 @@ class Chart {
       ...this.#size(),
       padding: [18, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      legend: { live: true },
+      legend: { live: true, markers: { dash: (_, index) => (this.spec.lines[index - 1]?.dash ? "dashed" : "solid") } },
       hooks: { draw: [(plot) => this.#annotate(plot)] },
       scales: { x: { range: (_, from, to) => [from, Math.max(to, from + CHART_SECONDS_MIN)] }, y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, space: 90, values: "{HH}:{mm}:{ss}", size: 30 },
-        { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
+        { ...axis, space: 6 * em, values: "{HH}:{mm}:{ss}", size: 2 * em },
+        { ...axis, size: 3.2 * em, space: 2.4 * em, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
       ],
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
         ...this.spec.lines.map((line) => ({
           label: line.label, stroke: colour(line.colour), width: 2.2, fill: line.isFilled ? colour("--good-soft") : undefined, dash: line.dash, spanGaps: false,
-          points: { show: false, filter: lonePoints, size: 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
+          points: { show: false, filter: lineEnds, size: line.dash ? 5 : 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
         })),
       ],
     }, this.data, this.root);
@@ -128,10 +129,6 @@ class Chart {
   #size() {
     const legendHeight = 26;
     return { width: Math.max(160, this.root.clientWidth), height: Math.max(90, this.root.clientHeight - legendHeight - 4) };
-  }
-
-  #resize() {
-    this.plot?.setSize(this.#size());
   }
 
   /** Describe the chart in words. */

@@ -204,6 +204,8 @@ function gains({ scene, layout: { radius }, seats }) {
 
 const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, content, "strong", isNarrow ? 15 : 19);
 
+const BUCKETS_KEY = ["Gain: how much a move lowers the red cut.", "Listed: on a red net, and not yet moved.", "Dashed: the other cluster is full.", "Padlock: has moved in this pass."];
+
 function buckets({ scene, layout: { isNarrow } }, panel) {
   const [top, pitch] = isNarrow ? [21, 25] : [32, 35];
   const rowCount = Math.floor((panel.height - top) / pitch);
@@ -230,11 +232,12 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
     heading("Gain buckets", isNarrow),
     !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
-    mark("g", "rows", {}, Array.from({ length: hidden > 0 || !scene.buckets ? shown.length : rowCount }, (_, row) => {
+    mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
         box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", isNarrow ? 14 : 16));
     })),
+    scene.buckets && !isNarrow && shown.length + 2 <= rowCount && BUCKETS_KEY.map((line, row) => words(`key ${row}`, 0, top + (rowCount - 2) * pitch + 16 + 19 * row, line, "note", 14)),
     hidden > 0 && words("more", left + 7, top + shown.length * pitch + 15, `and ${hidden} more`, "note", 14), mark("g", "chips", {}, chips));
 }
 
