@@ -106,7 +106,7 @@ class CaseState(NamedTuple):
         seconds: how long the case took, or how long it has been running.
         wrong: descriptions of what failed.
         shares: the mix of its load, if it is a benchmark.
-        bank: the bank of a test set that has run: its clusters, the nodes in each, and those that were down.
+        bank: the bank as a test set began: its clusters, the nodes in each, and those that were not live.
         found: what came of it, in a few words.
     """
 
@@ -156,10 +156,7 @@ def _bank_of(outcome: dict[str, Any]) -> tuple[int, int, set[int]] | None:
     if size is None or not outcome.get("sets"):
         return None
     clusters, nodes = map(int, size.groups())
-    report = outcome["sets"][0]
-    failures = " ".join(command["command"] for command in report["commands"] if command["kind"] == "fail")
-    failed = set(map(int, re.findall(r"\d+", failures)))
-    return clusters, nodes, set(range(1, clusters * nodes + 1)).difference(report["live"]) | failed
+    return clusters, nodes, set(range(1, clusters * nodes + 1)).difference(outcome["sets"][0]["live"])
 
 
 def _found(outcome: dict[str, Any]) -> str:

@@ -128,7 +128,7 @@ def test_cases_are_built_from_the_progress_until_there_is_a_result() -> None:
     assert [(case.number, case.title) for case in reports.cases(progress, result)] == [(4, "Four")]
 
 
-def test_a_case_is_drawn_with_its_bank_and_the_nodes_that_were_down_or_with_its_load() -> None:
+def test_a_case_is_drawn_with_its_bank_as_it_began_or_with_its_load() -> None:
     commands = [
         CommandResult(text, None, kind, "ok").to_json()
         for text, kind in (("F(n2)", "fail"), ("R(n6)", "recover"))
@@ -140,7 +140,7 @@ def test_a_case_is_drawn_with_its_bank_and_the_nodes_that_were_down_or_with_its_
         {}, {"cases": [of_set, {**ran, "case": 11, "benches": [{"throughput_tps": 1234.4}]}]}
     )
     assert (first.found, second.found) == ("2 committed", "1,234 a second")
-    assert (first.bank, first.shares) == ((2, 3, {2, 5}), ())
+    assert (first.bank, first.shares) == ((2, 3, {5}), ())
     assert (second.bank, [share.percent for share in second.shares]) == (None, [64, 16, 20])
 
 
