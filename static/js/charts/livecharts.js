@@ -65,7 +65,8 @@ class Chart {
     else this.draw();
     this.#describe();
     const [{ key }] = this.spec.lines;
-    text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key] ?? this.series[key].findLast((value) => value !== null) ?? null));
+    const latest = key === "p50" ? this.series.p50.findLast((value) => value !== null) : null;
+    text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key] ?? latest ?? null));
     const peak = Math.max(0, ...this.series[key]);
     attribute(this.root, "data-idle", peak > 0 ? null : "");
     if (key === "committed") text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
