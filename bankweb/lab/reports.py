@@ -11,7 +11,7 @@ import asyncio
 import hashlib
 import re
 import time
-from collections import Counter
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -22,7 +22,7 @@ from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
 from bankweb.testsets.files import read_sets
 from consensus import project
-from consensus.course.report.cases import CASES
+from consensus.course.report.cases import CASES, Part
 from consensus.text_files.workbooks import from_base64
 
 ACCOUNTS_DEFAULT: Final = 9_000
@@ -30,6 +30,17 @@ ACCOUNTS_MIN: Final = 25
 """The minimum number of accounts. The report's largest bank has five clusters, which all need accounts."""
 FILES_KEPT: Final = 50
 NAME_CHARS_MAX: Final = 100
+STEPS_MAX: Final = 9
+FAULT_VERBS: Final = {"fail": "fails", "recover": "is back"}
+FORM_PARTS: Final = {
+    Part.BALANCES: "balances",
+    Part.DATABASE: "the whole database",
+    Part.VIEWS: "changes of leader",
+    Part.REASONS: "reasons",
+    Part.RESHARD: "moved accounts",
+    Part.PERFORMANCE: "speed",
+    Part.LEVELS: "speed at both levels",
+}
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 
@@ -97,6 +108,13 @@ def shell_line(parameters: dict[str, Any]) -> str:
     return " ".join((*arguments, "--output report.html"))
 
 
+class Step(NamedTuple):
+    """A fault, or transfers in a row that ended alike. ``kind`` is their outcome, ``fail`` or ``recover``."""
+
+    kind: str
+    words: str
+
+
 class CaseState(NamedTuple):
     """One test case as the run's page lists it.
 
@@ -107,7 +125,8 @@ class CaseState(NamedTuple):
         wrong: descriptions of what failed.
         shares: the mix of its load, if it is a benchmark.
         bank: the bank as a test set began: its clusters, the nodes in each, and those that were not live.
-        found: what came of it, in a few words.
+        found: the transfers of a test set, or the rate of a benchmark.
+        steps: what happened in a test set, in order.
     """
 
     number: int
@@ -119,6 +138,7 @@ class CaseState(NamedTuple):
     shares: tuple[Share, ...] = ()
     bank: tuple[int, int, set[int]] | None = None
     found: str = ""
+    steps: tuple[Step, ...] = ()
 
 
 def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseState]:
@@ -131,7 +151,8 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
     for case in CASES:
         outcome = outcome_by_number.get(case.number)
         shares = shares_of(case.load) if case.load else ()
-        waiting = CaseState(case.number, case.title, case.parts_text, "waits", None, [], shares)
+        asks = ", ".join(FORM_PARTS[part] for part in case.parts)
+        waiting = CaseState(case.number, case.title, asks, "waits", None, [], shares)
         if outcome is not None:
             states.append(
                 waiting._replace(
@@ -141,6 +162,7 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
                     wrong=outcome.get("wrong", []),
                     bank=_bank_of(outcome),
                     found=_found(outcome),
+                    steps=_steps_of(outcome),
                 )
             )
         elif case.number in running_by_number and result is None:
@@ -160,8 +182,36 @@ def _bank_of(outcome: dict[str, Any]) -> tuple[int, int, set[int]] | None:
 
 
 def _found(outcome: dict[str, Any]) -> str:
-    if benches := outcome.get("benches"):
-        return f"{benches[-1]['throughput_tps']:,.0f} a second" if outcome.get("levels") is None else ""
-    commands = (command for report in outcome.get("sets", ()) for command in report["commands"])
-    transfers = Counter(command["outcome"] for command in commands if command["kind"] == "transfer")
-    return ", ".join(f"{count:,} {name}" for name, count in transfers.most_common())
+    if outcome.get("sets"):
+        return str(outcome.get("title", "")).partition(": ")[2].partition(";")[0]
+    benches = outcome.get("benches")
+    return f"{benches[-1]['throughput_tps']:,.0f} a second" if benches and not outcome.get("levels") else ""
+
+
+def _steps_of(outcome: dict[str, Any]) -> tuple[Step, ...]:
+    if not outcome.get("sets"):
+        return ()
+    commands = outcome["sets"][0]["commands"]
+    reasons = (outcome.get("reasons") or {}).get("commands") or [""] * len(commands)
+    singles = (_step_of(command, reason) for command, reason in zip(commands, reasons, strict=True))
+    steps = [
+        step if step.kind in FAULT_VERBS else step._replace(words=f"{len(list(alike)):,} {step.words}")
+        for step, alike in groupby(filter(None, singles))
+    ]
+    if len(steps) > STEPS_MAX:
+        steps[STEPS_MAX - 1 :] = [Step("more", f"and {len(steps) - STEPS_MAX + 1:,} more")]
+    return tuple(steps)
+
+
+def _step_of(command: dict[str, Any], reason: str) -> Step | None:
+    """None for a read, and for a fault that did not happen."""
+    kind, outcome = command["kind"], command["outcome"]
+    if kind in FAULT_VERBS and outcome == "ok":
+        nodes = re.findall(r"\d+", command["command"])  # it is spelled as in the file
+        if len(nodes) > 1:
+            return Step(kind, command["command"])
+        return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}")
+    if kind != "transfer":
+        return None
+    words = "unanswered" if outcome == "unknown" else outcome
+    return Step(outcome, f"{words}: {reason.partition(':')[0]}" if reason else words)

@@ -139,9 +139,32 @@ def test_a_case_is_drawn_with_its_bank_as_it_began_or_with_its_load() -> None:
     first, second = reports.cases(
         {}, {"cases": [of_set, {**ran, "case": 11, "benches": [{"throughput_tps": 1234.4}]}]}
     )
-    assert (first.found, second.found) == ("2 committed", "1,234 a second")
+    assert [step.words for step in first.steps] == ["n2 fails", "n6 is back", "2 committed"]
+    assert (second.found, second.steps) == ("1,234 a second", ())
     assert (first.bank, first.shares) == ((2, 3, {5}), ())
     assert (second.bank, [share.percent for share in second.shares]) == (None, [64, 16, 20])
+
+
+def steps_of(*commands: tuple[str, str, str, str]) -> list[str]:
+    rows = [CommandResult(text, None, kind, outcome).to_json() for text, kind, outcome, _ in commands]
+    case = {"case": 1, "ok": True, "seconds": 1.0, "sets": [{"commands": rows}]}
+    case["reasons"] = {"commands": [reason for *_, reason in commands]}
+    return [step.words for step in reports.cases({}, {"cases": [case]})[0].steps]
+
+
+def test_a_case_tells_in_order_when_nodes_failed_and_why_transfers_did_not_commit() -> None:
+    paid = ("(1, 2, 3)", "transfer", "committed", "")
+    stuck = ("(1, 2, 3)", "transfer", "unknown", "cluster 1 had no majority: only n1 of n1, n2 took part")
+    read, fault = ("(1)", "read", "ok", ""), ("F(n2)", "fail", "ok", "")
+    refused_fault = ("F(n99)", "fail", "refused", "the bank has no such node")
+    assert steps_of(paid, read, refused_fault, paid, fault, stuck, stuck) == [
+        "2 committed",
+        "n2 fails",
+        "2 unanswered: cluster 1 had no majority",
+    ]
+    spelled = [(text, "fail", "ok", "") for text in ("LF", "fail node 12", "F(n1-n2)", "F(n1-n2)")]
+    assert steps_of(*spelled) == ["the leader fails", "n12 fails", "F(n1-n2)"]
+    assert steps_of(*[paid, fault] * 10)[-2:] == ["n2 fails", "and 12 more"]
 
 
 async def test_only_the_newest_files_are_kept(
