@@ -61,11 +61,11 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
 
 def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Visit, axe: str) -> None:
     page = visit().open_live_page(PATH)
-    for name in ("Next step", "One beat forward", "One beat back", "Play the beats"):
+    for name in ("One beat forward", "One beat back", "Play the beats"):
         page.get_by_role("button", name=name).click()
     page.locator("[data-phase]").last.click()
     page.locator("[data-phase=past]").first.click()
-    page.get_by_role("button", name="Next step").click()
+    page.get_by_role("button", name="One beat forward").click()
     assert serious_violations(page, axe) == []
     page.get_by_role("button", name="Try it yourself").click()
     page.locator("[data-account=J]").click()

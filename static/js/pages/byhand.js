@@ -18,14 +18,6 @@ class ByHand {
     this.picture.svg.addEventListener("pointerdown", (event) => this.#drag(event));
     addEventListener("popstate", () => location.search !== this.search && location.reload());
     this.search = location.search;
-    this.player.addEventListener("beat", () => this.#markMainButton());
-  }
-
-  #markMainButton() {
-    const isAtEnd = this.player.index === this.player.beats.length - 1;
-    find("[data-do=turn]").classList.toggle("button-main", isAtEnd);
-    find("[data-do=next]").classList.toggle("button-main", !isAtEnd);
-    attribute(find("[data-do=next]"), "aria-disabled", isAtEnd && "true");
   }
 
   /** The side of each account in the picture, or at the start while the picture has no sides. */
@@ -117,6 +109,6 @@ class ByHand {
 
 export function start({ actions }) {
   const page = new ByHand(find("#stage"));
-  Object.assign(actions, { turn: () => page.turn(), save: () => page.save(), next: () => page.player.step(1) });
+  Object.assign(actions, { turn: () => page.turn(), save: () => page.save() });
   return page;
 }

@@ -4,7 +4,7 @@ import { attribute, find } from "../base/dom.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
-import { netKey } from "./netkey.js";
+import { SHORT_KEY_HEIGHT, netKey, padlock, shortKey } from "./netkey.js";
 import { isCut, nameOf, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
@@ -25,11 +25,12 @@ function distance({ x, y }, a, b) {
 
 function layOut({ names }, width, height) {
   const isNarrow = width < 1.15 * height;
-  const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.69 : height };
+  const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.62 : height };
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
-  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x })) : [{ ...rest, y: 0, height: height * 0.53 }, { ...rest, y: height * 0.56, height: height * 0.44 }];
+  const inner = (isNarrow ? rest.height : height) - SHORT_KEY_HEIGHT - GAP / 2;
+  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * 0.55 }, { ...rest, y: inner * 0.57, height: inner * 0.42 }];
   const spacing = Math.sqrt(board.width * board.height / names.length);
   return { board, territories, panels, spacing, isNarrow, radius: Math.max(12, Math.min(24, spacing * 0.145)) };
 }
@@ -60,9 +61,10 @@ export class HandPicture extends Picture {
       height,
       marks: [
         territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context),
-        ...(scene.hasKey ? [netKey(layout, width)] : [
+        ...(scene.hasKey ? [netKey(layout, width, height)] : [
           scene.ladder && !scene.buckets ? ladder(context, upper) : buckets(context, upper),
           scene.curve ? curve(context, lower) : records(context, lower),
+          shortKey(layout, width, height),
         ]),
       ].filter(Boolean),
     };
@@ -194,7 +196,7 @@ function gains({ scene, layout: { radius }, seats }) {
     const place = { x: seats[vertex].x + outer * 0.75 + 7, y: seats[vertex].y - outer * 0.75 - 5 };
     const key = scene.members[vertex][0];
     if (scene.locked.includes(vertex)) {
-      return group(key, place, { class: "gain is-locked" }, mark("circle", "disc", { r: 12 }), box("case", -5.5, -2, 11, 8.5, 2), mark("path", "bow", { d: "M-3.2-2v-2a3.2 3.2 0 0 1 6.4 0v2" }));
+      return group(key, place, { class: "gain is-locked" }, padlock());
     }
     const width = 14 + 9.5 * signed(gain).length;
     const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
@@ -204,10 +206,8 @@ function gains({ scene, layout: { radius }, seats }) {
 
 const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, content, "strong", isNarrow ? 15 : 19);
 
-const BUCKETS_KEY = ["Gain: how much a move lowers the red cut.", "Listed: on a red net, and not yet moved.", "Dashed: the other cluster is full.", "Padlock: has moved in this pass."];
-
 function buckets({ scene, layout: { isNarrow } }, panel) {
-  const [top, pitch] = isNarrow ? [21, 25] : [32, 35];
+  const [top, pitch] = isNarrow ? [21, 25] : [32, 32];
   const rowCount = Math.floor((panel.height - top) / pitch);
   const all = scene.buckets ?? [];
   // The bucket of the next move stays in sight.
@@ -237,7 +237,6 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
         box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", isNarrow ? 14 : 16));
     })),
-    scene.buckets && !isNarrow && shown.length + 2 <= rowCount && BUCKETS_KEY.map((line, row) => words(`key ${row}`, 0, top + (rowCount - 2) * pitch + 16 + 19 * row, line, "note", 14)),
     hidden > 0 && words("more", left + 7, top + shown.length * pitch + 15, `and ${hidden} more`, "note", 14), mark("g", "chips", {}, chips));
 }
 
@@ -273,7 +272,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
   const isUndone = kept < names.length;
   const marked = Map.groupBy(scene.records ?? [], ({ cut }) => cut);
   return group("curve", panel, { class: "curve", role: "img", title: `The cut after each move: ${cuts.join(", ")}.` },
-    heading("Cut after each move", isNarrow),
+    heading(isNarrow ? "Goal: a low cut" : "The goal: a low cut, move by move", isNarrow),
     isUndone && box("undone", points[kept].x, top - 8, panel.width - points[kept].x, bottom - top + 8, 0, "undone"),
     isUndone && panel.width - points[kept].x > 70 && words("word", panel.width - 6, bottom - 7, "undone", "ended note", 14),
     mark("path", "axis", { class: "axis", d: `M${left} ${bottom}H${panel.width}` }),

@@ -1,6 +1,6 @@
-/** How to read the nets of the partitioner by hand. It stands in the place of the buckets until there are any. */
+/** How to read the partitioner by hand: a long key in the place of the buckets until there are any, then a short one. */
 
-import { group, mark, words } from "../stage/marks.js";
+import { box, group, mark, words } from "../stage/marks.js";
 
 const ENTRIES = [
   { name: "A net", about: "one account paid the other", width: 2.5 },
@@ -9,10 +9,10 @@ const ENTRIES = [
   { name: "A cut net", about: "needs two-phase commit", look: "is-cut", width: 3, hues: [1, 2] },
 ];
 
-export function netKey({ panels: [upper, lower], isNarrow }, width) {
-  const pitch = Math.min(96, (lower.y + lower.height - upper.y) / ENTRIES.length);
+export function netKey({ panels: [upper], isNarrow }, width, height) {
+  const pitch = Math.min(96, (height - upper.y) / ENTRIES.length);
   const size = Math.min(isNarrow ? 15 : 20, (width - upper.x - 112) / 13.5);
-  const top = (upper.y + lower.y + lower.height - pitch * (ENTRIES.length - 1)) / 2;
+  const top = (upper.y + height - pitch * (ENTRIES.length - 1)) / 2;
   return group("key", { x: upper.x + 18, y: top }, { class: "net-key" },
     ENTRIES.map(({ name, about, look = "", width: stroke, weight, pins = [0, 70], hues = [1, 1, 1] }, row) =>
       group(row, { x: 0, y: row * pitch }, {},
@@ -20,4 +20,27 @@ export function netKey({ panels: [upper, lower], isNarrow }, width) {
         pins.map((x, pin) => mark("g", pin, { class: "key-account", "data-hue": hues[pin] }, mark("circle", "body", { cx: x, r: 11 }))),
         weight && group("weight", { x: 35, y: 0 }, { class: "weight" }, words("weight", 0, 5, weight, "centred", 15)),
         words("name", 98, -3, name, "strong", size), words("about", 98, 0.8 * size, about, "note", Math.max(13, 0.8 * size)))));
+}
+
+export const padlock = () => [mark("circle", "disc", { r: 12 }), box("case", -5.5, -2, 11, 8.5, 2), mark("path", "bow", { d: "M-3.2-2v-2a3.2 3.2 0 0 1 6.4 0v2" })];
+
+const line = (look, stroke) => mark("path", "net", { class: `net ${look}`, d: look === "is-hull" ? "M-10 0H10" : "M-17 0H17", "stroke-width": stroke });
+const sign = (look, content, ...shapes) => mark("g", "sign", { class: look, "data-hue": 1 }, shapes, words("sign", 0, 4.6, content, "centred", 13));
+const disc = () => box("disc", -10, -10, 20, 20, 10);
+
+const SIGNS = [
+  ["an account", () => sign("chip-of-bucket", "A", disc())],
+  ["its gain, if it moves", () => sign("gain is-gain", "+2", box("badge", -15, -10, 30, 20, 10))],
+  ["a net: two transfers", () => [line("", 4), sign("weight", "×2")]],
+  ["moved in this pass", () => mark("g", "sign", { class: "gain is-locked", transform: "scale(0.85)" }, padlock())],
+  ["a net of three", () => line("is-hull", 17)],
+  ["no room over there", () => sign("chip-of-bucket is-blocked", "A", disc())],
+  ["cut: it crosses clusters", () => line("is-cut", 3)],
+];
+const ROW = 23;
+export const SHORT_KEY_HEIGHT = ROW * Math.ceil(SIGNS.length / 2);
+
+export function shortKey({ panels: [{ x }] }, width, height) {
+  return group("signs", { x: x + 18, y: height - SHORT_KEY_HEIGHT + ROW / 2 }, { "aria-hidden": "true" }, SIGNS.map(([about, draw], index) =>
+    group(index, { x: (index % 2) * (width - x) / 2, y: Math.floor(index / 2) * ROW }, {}, draw(), words("about", 25, 4.6, about, "note", 14))));
 }

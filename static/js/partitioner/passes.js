@@ -41,7 +41,7 @@ function whyChosen(scene) {
   if (gains[best] > gain && blocked.includes(best)) {
     return `Cluster ${clusters[1 - sides[best]]} has no room for ${nameOf(scene, best)}. The best move that fits is ${name}: it ${effect}.`;
   }
-  if (gain > 0) return `${name} is in the top bucket: moving it ${effect}.`;
+  if (gain > 0) return `FM takes the highest gain: moving ${scene.members[chosen].length > 1 ? "group" : "account"} ${name} ${effect}.`;
   return `No move gains. FM goes on all the same: moving ${name} ${effect}.`;
 }
 
@@ -53,7 +53,7 @@ function* beatsOfPass(base, pass, explains) {
       const caption = `${nameOf(base, scene.locked[0])} has moved, and is locked for this pass. Only its neighbours’ gains change.`;
       yield { kind: "moved", caption, scene: { ...scene, chosen: null } };
     }
-    yield { kind: "choose", caption: whyChosen(scene), scene };
+    yield { kind: "choose", caption: whyChosen(scene), scene: { ...scene, gainsBefore: null } };
   }
   const end = sceneAfter(base, pass, last);
   const best = pass.positions[pass.kept].cut;
@@ -68,7 +68,7 @@ function* beatsOfFm(lesson) {
   const { sides, cut } = passes[0].positions[0];
   const phase = "Nets";
   yield { phase, kind: "nets", caption: `The goal: move accounts so that fewer transfers cross clusters. Now ${cut} do: that is the cut.`, scene: { ...base, sides, cut, hasKey: true } };
-  yield { phase, kind: "gains", caption: "An account’s gain is how far the cut falls if it changes sides. Buckets sort the gains.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
+  yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
     if (pass.kept > 0) for (const beat of beatsOfPass(base, pass, index === 0)) yield { ...beat, phase: name };
