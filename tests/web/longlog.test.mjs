@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
-import { folded } from "../../static/js/stage/draw/longlog.js";
+import { folded, withTransfers } from "../../static/js/stage/draw/longlog.js";
 
 /** A node whose slots from 1 on hold these values, of which the first `chosen` are chosen. */
 const nodeOf = (values, chosen) => ({
@@ -21,5 +21,19 @@ test("the long log folds only runs of audits that all nodes know to be chosen", 
   assert.deepEqual(
     [4, 6].map((slot) => nodes[1].cells[slot].label),
     ["3 audits", "audit"],
+  );
+});
+
+test("an entry of two-phase commit names its transfer only if the slot has just that one, and it is known", () => {
+  const values = ["prepare", "commit", "prepare +1", "abort", "finish"];
+  const slots = [["a"], ["a", "b"], ["a"], ["b"], ["a"]].map((tx, index) => ({ s: index + 1, tx }));
+  const tx = [
+    { id: "a", from: 7, to: 4000 },
+    { id: "b", from: 0, to: 0 },
+  ];
+  const { nodes } = withTransfers({ id: 1, nodes: [nodeOf(values, 5), { cells: {} }] }, { paxos: { 1: { slots } }, tx });
+  assert.deepEqual(
+    Object.values(nodes[0].cells).map(({ label }) => label),
+    ["prepare 7→4000", ...values.slice(1)],
   );
 });

@@ -3,17 +3,18 @@
 import { box, group, hueOf, mark, words } from "../marks.js";
 import { logOf } from "./logs.js";
 
-const COLUMN = 100;
+const COLUMN = { narrow: 100, wide: 152 };
 const ROW = { least: 22, most: 100 };
 const GAP = 8;
 /** The room above a line, for the numbers of its slots, and below it. */
 const HEAD = 30;
 const FOOT = 8;
+const TWO_PHASE_VALUES = new Set(["prepare", "commit", "abort"]);
 
 export function longLogOf(scene, { top, width, height, opened }, pick) {
   const isNarrow = width < 700;
   const left = isNarrow ? 44 : 140;
-  const perLine = Math.max(1, Math.floor((width - left - 12) / COLUMN));
+  const perLine = Math.max(1, Math.floor((width - left - 12) / (isNarrow ? COLUMN.narrow : COLUMN.wide)));
   const clusters = shownClusters(scene, opened, height - top);
   const share = (height - top + GAP) / clusters.length - GAP;
   const title = isNarrow ? 22 : 0;
@@ -65,6 +66,17 @@ export function folded(cluster) {
     for (const { cells } of cluster.nodes) cells[slot].label = `${slot - firstOf[slot] + 1} audits`;
   }
   return { ...cluster, slots, firstOf, isAtEnd: true };
+}
+
+/** Write on the entries of two-phase commit whose transfer they are, where a `state` of reducer.js knows that. */
+export function withTransfers(cluster, state) {
+  for (const { s, tx } of state.paxos[cluster.id].slots) {
+    const transfer = tx.length === 1 && state.tx.find(({ id, from }) => id === tx[0] && from);
+    const cells = transfer ? cluster.nodes.map((node) => node.cells[s]) : [];
+    for (const cell of cells.filter((one) => TWO_PHASE_VALUES.has(one?.value)))
+      cell.label += ` ${transfer.from}→${transfer.to}`;
+  }
+  return cluster;
 }
 
 /** The opened cluster, or those that take part, as far as their rows have room. */
