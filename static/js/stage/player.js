@@ -119,7 +119,11 @@ export class BeatPlayer extends EventTarget {
     this.listedPhases = key;
     this.parts.phases.replaceChildren(
       ...this.phaseStarts.map((index) => {
-        const button = make("button", { type: "button", "data-phase": "" }, this.beats[index].phase);
+        const button = make(
+          "button",
+          { type: "button", "data-phase": "", title: this.beats[index].phase },
+          this.beats[index].phase,
+        );
         button.addEventListener("click", () => this.step(index - this.index));
         return button;
       }),
@@ -150,9 +154,12 @@ export class BeatPlayer extends EventTarget {
     for (const [position, button] of [...parts.phases.children].entries()) {
       attribute(button, "aria-current", position === current ? "step" : null);
       attribute(button, "data-phase", position < current ? "past" : "");
-      if (position === current)
-        parts.phases.scrollLeft = button.offsetLeft - (parts.phases.clientWidth - button.offsetWidth) / 2;
     }
+    const { phases } = parts;
+    attribute(phases, "data-crowded", null);
+    attribute(phases, "data-crowded", phases.scrollWidth > phases.clientWidth + 1 && "");
+    const button = phases.children[current];
+    if (button) phases.scrollLeft = button.offsetLeft - (phases.clientWidth - button.offsetWidth) / 2;
   }
 
   #onKey(event) {
