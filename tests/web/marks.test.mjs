@@ -111,6 +111,11 @@ test("marks that would cover each other stand side by side within the bar, and a
   assert.deepEqual(labels, [{ words: "n1 dies, election, n1 is up", x: 470, side: "before" }]);
 });
 
+test("a pile is named briefly if the next one has no other room for its name", () => {
+  const marks = [placedAt(20, "fault", "node.down"), placedAt(21, "election", "paxos.leader"), placedAt(22, "mend", "node.up"), placedAt(270, "epoch", "map.epoch")];
+  assert.deepEqual(layOutMarks(marks, 300).labels.map(({ words }) => words), ["n1 dies", MARK_WORDS.epoch]);
+});
+
 test("a crowded bar moves no mark, and has no label that would cover one", () => {
   const crowd = Array.from({ length: 100 }, (_, index) => placedAt(5 * index, "fault", "node.down"));
   assert.deepEqual(layOutMarks(crowd, 500), { placed: crowd, labels: [] });

@@ -21,7 +21,6 @@ const MARK_POSITIONS = 120;
 const WIDTH_GUESS = 500;
 /** How often the marks are redrawn while the bar's range advances. */
 const MARKS_EVERY_MS = 1_000;
-const NEW_MARKS_EVERY_MS = 400;
 /** Marks are not redrawn for this long after the pointer has moved over them, so that they can be clicked. */
 const FREEZE_MARKS_MS = 2_000;
 
@@ -109,10 +108,10 @@ export class TimeBar {
     attribute(parts["play-icon"], "href", iconAddress(store.paused ? "play" : "paused"));
     attribute(parts.link, "href", this.playback.link());
     const now = performance.now();
-    if (now - this.pointerMovedAt < FREEZE_MARKS_MS) return;
+    // The bar is shown only while the view is held.
+    if (!store.held || now - this.pointerMovedAt < FREEZE_MARKS_MS) return;
     const isRedrawDue = rangeChanged && now - this.marksDrawnAt >= MARKS_EVERY_MS;
-    const mayAddMarks = store.held || now - this.marksDrawnAt >= NEW_MARKS_EVERY_MS;
-    if ((this.marks.version !== this.drawnVersion && mayAddMarks) || isRedrawDue) {
+    if (this.marks.version !== this.drawnVersion || isRedrawDue) {
       this.marksDrawnAt = now;
       this.drawnVersion = this.marks.version;
       this.#drawMarks();

@@ -37,6 +37,8 @@ function wordsOf({ kind, event, eventCount }) {
   return event.k in VERBS && eventCount === 1 ? `n${event.n} ${VERBS[event.k]}` : MARK_WORDS[kind];
 }
 
+const namesOf = (pile) => [...new Set(pile.map(wordsOf).filter(Boolean))];
+
 function pilesOf(marks) {
   const piles = [];
   for (const mark of marks.toSorted((a, b) => a.event.ts - b.event.ts)) {
@@ -54,20 +56,26 @@ function spread(pile, width) {
 }
 
 /**
- * Marks that would cover each other stand side by side. A pile is named on whichever side has room for it.
+ * Marks that would cover each other stand side by side. A pile is named on whichever side has room for it, and
+ * more briefly if the next pile needs that room too.
  * @param {{kind: string, event: object, eventCount: number, x: number}[]} marks
  */
 export function layOutMarks(marks, width) {
   const piles = pilesOf(marks);
   for (const pile of piles) spread(pile, width);
   const labels = [];
+  const endOfRoom = (index) => (index + 1 < piles.length ? piles[index + 1][0].x - MARK_WIDTH : width);
+  const neededBefore = (index) => {
+    const length = (namesOf(piles[index] ?? [])[0]?.length ?? 0) * LETTER_WIDTH;
+    return length > 0 && length > endOfRoom(index) - piles[index].at(-1).x - MARK_WIDTH ? length + MARK_WIDTH : 0;
+  };
   let freeFrom = 0;
   for (const [index, pile] of piles.entries()) {
     const [first, last] = [pile[0].x - MARK_WIDTH, pile.at(-1).x + MARK_WIDTH];
-    const freeTo = index + 1 < piles.length ? piles[index + 1][0].x - MARK_WIDTH : width;
-    const all = [...new Set(pile.map(wordsOf).filter(Boolean))];
-    const room = Math.max(first - freeFrom, freeTo - last) / LETTER_WIDTH;
-    const words = [3, 2, 1].map((most) => all.slice(0, most).join(", ")).find(({ length }) => length <= room);
+    const freeTo = endOfRoom(index);
+    const choices = [3, 2, 1].map((most) => namesOf(pile).slice(0, most).join(", "));
+    const fitsUpTo = (end) => choices.find(({ length }) => length * LETTER_WIDTH <= Math.max(first - freeFrom, end - last));
+    const words = fitsUpTo(freeTo - neededBefore(index + 1)) ?? fitsUpTo(freeTo);
     const isAfter = words && words.length * LETTER_WIDTH <= freeTo - last;
     if (words) labels.push({ words, x: isAfter ? last : first, side: isAfter ? "after" : "before" });
     freeFrom = last + MARK_WIDTH + (isAfter ? words.length * LETTER_WIDTH : 0);
