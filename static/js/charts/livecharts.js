@@ -3,7 +3,7 @@
 import { attribute, colour, find, findAll, make, text } from "../base/dom.js";
 import { millis, rate } from "../base/format.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
-import { chartSeries, figures } from "../feed/select.js";
+import { chartSeries } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
 const CHART_SECONDS_MIN = 20;
@@ -65,9 +65,10 @@ class Chart {
     else this.draw();
     this.#describe();
     const [{ key }] = this.spec.lines;
-    const latest = key === "p50" ? this.series.p50.findLast((value) => value !== null) : null;
-    text(find(`[data-kpi=${key}]`), this.spec.format(figures(view)[key] ?? latest ?? null));
-    const peak = Math.max(0, ...this.series[key]);
+    const values = this.series[key];
+    // The figure is where the line ends. A second without transfers has a rate, but no latency.
+    text(find(`[data-kpi=${key}]`), this.spec.format((key === "p50" ? values.findLast((value) => value !== null) : values.at(-1)) ?? null));
+    const peak = Math.max(0, ...values);
     attribute(this.root, "data-idle", peak > 0 ? null : "");
     if (key === "committed") text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
   }
@@ -77,6 +78,7 @@ class Chart {
     if (!this.data) return;
     this.plot?.destroy();
     const em = parseFloat(getComputedStyle(this.root).fontSize);
+    this.em = em;
     const axis = {
       stroke: colour("--muted"), font: `${0.9 * em}px Inter Variable, sans-serif`,
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
@@ -84,7 +86,7 @@ class Chart {
     const { format } = this.spec;
     this.plot = new globalThis.uPlot({
       ...this.#size(),
-      padding: [18, 22, 0, 0],
+      padding: [1.3 * em, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { live: true, markers: { dash: (_, index) => (this.spec.lines[index - 1]?.dash ? "dashed" : "solid") } },
       hooks: { draw: [(plot) => this.#annotate(plot)] },
@@ -108,7 +110,7 @@ class Chart {
     const { ctx, bbox } = plot;
     const { time } = this.series;
     const xOf = (second) => plot.valToPos(second, "x", true);
-    const font = 13 * devicePixelRatio;
+    const font = 0.9 * this.em * devicePixelRatio;
     ctx.save();
     Object.assign(ctx, { font: `${font}px Inter Variable, sans-serif`, fillStyle: colour("--text"), textAlign: "center", textBaseline: "middle" });
     const marks = this.marks.between(time[0] * 1e6, time.at(-1) * 1e6, CHART_SECONDS);
