@@ -31,6 +31,8 @@ FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20
 PREVIEW_ROWS: Final = 5
 CELLS_MAX: Final = 120
+CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
+"""From the worst kind of status to the best."""
 
 _confirming: set[str] = set()
 """The hashes of the drafts being confirmed. Two of one file must not both find no earlier request."""
@@ -214,10 +216,11 @@ def _cells(statuses: list[str], is_running: bool, transfers: bulks.Transfers | N
     for start in range(0, len(statuses), size):
         stretch = Counter(statuses[start : start + size])
         kinds = {_kind_of(status, is_running) for status in stretch}
-        kind = next(kind for kind in ("bad", "warn", "open", "good") if kind in kinds)
+        kind = next(kind for kind in CELL_WORDS if kind in kinds)
         if transfers is not None:
             text = f"{transfers.senders[start]}→{transfers.receivers[start]}"
         else:
-            text = f"{stretch[COMMITTED]:,}" + f" of {stretch.total():,}" * (kind != "good")
+            count = sum(n for status, n in stretch.items() if _kind_of(status, is_running) == kind)
+            text = f"{count:,} {CELL_WORDS[kind]}"
         cells.append((kind, text))
     return cells
