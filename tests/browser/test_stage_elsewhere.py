@@ -87,6 +87,12 @@ def test_a_recordings_page(visit: Visit) -> None:
     events.locator("li", has_text=re.compile("963.*committed")).get_by_role(
         "button", name="Play"
     ).first.click()
+    open_view(page, "Messages")
+    step_to(page, "chosen")
+    page.locator("[data-pick=arrow]").first.press("Enter")
+    expect(page.locator(".stage-tip")).to_contain_text(" to n")
+    go_to_the_diagrams_first_beat(page)
+    open_view(page, "Nodes")
     re_enact(page, "963 pays 1 to 964")
 
 
