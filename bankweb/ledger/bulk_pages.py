@@ -122,7 +122,7 @@ async def _preview(row: Bulk) -> dict[str, Any]:
     rows[-1]["skipped"] = row.size - len(rows)
     return {
         **totals,
-        "payers": await bulk_previews.payer_rows(totals["payers"]),
+        **await bulk_previews.check_payers(totals["payers"]),
         "bulk": row,
         "remarks": sheet.remarks,
         "stray_line": sheet.lines[totals["strays"][0]] if totals["strays"] else None,

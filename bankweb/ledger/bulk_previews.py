@@ -19,6 +19,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from consensus.protocol.messages.client import Level
 
+PAYERS_CHECKED: Final = 50
 PAYERS_SHOWN: Final = 5
 BALANCE_WAIT_S: Final = 0.5
 SAME_MAX: Final = 3
@@ -42,8 +43,9 @@ class Payer(NamedTuple):
 
     @property
     def percent(self) -> int:
-        """How much of its balance it would pay."""
-        return max(1, min(100, round(100 * self.amount / (self.balance or 1))))
+        """How much of its balance it would pay or, if it is short, how much of the amount it has."""
+        part, whole = sorted((self.amount, self.balance or 0))
+        return max(1, round(100 * part / max(1, whole))) if part else 0
 
 
 class Repeat(NamedTuple):
@@ -64,7 +66,7 @@ def totals(transfers: Transfers) -> dict[str, Any]:
         "sum": total,
         "payer_count": len(sum_by_payer),
         "receiver_count": len(set(transfers.receivers)),
-        "payers": sum_by_payer.most_common(PAYERS_SHOWN),
+        "payers": sum_by_payer.most_common(PAYERS_CHECKED),
         "strays": [
             index
             for index, pair in enumerate(zip(transfers.senders, transfers.receivers, strict=True))
@@ -73,11 +75,17 @@ def totals(transfers: Transfers) -> dict[str, Any]:
     }
 
 
-async def payer_rows(payers: list[tuple[int, int]]) -> list[Payer]:
-    balances = await asyncio.gather(*(_balance_of(account) for account, _ in payers))
-    return [
-        Payer(account, amount, balance) for (account, amount), balance in zip(payers, balances, strict=True)
-    ]
+async def check_payers(largest: list[tuple[int, int]]) -> dict[str, Any]:
+    """Those that lack the money are shown first."""
+    balances = await asyncio.gather(*(_balance_of(account) for account, _ in largest))
+    payers = [Payer(*payer, balance) for payer, balance in zip(largest, balances, strict=True)]
+    short_count = sum(payer.is_short for payer in payers)
+    return {
+        "payers": sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN],
+        "checked_count": len(payers),
+        "short_count": short_count,
+        "more_short": short_count - PAYERS_SHOWN,
+    }
 
 
 async def _balance_of(account: int) -> int | None:

@@ -321,6 +321,14 @@ async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank
     assert url in await clerk.read("/transactions/") and len(bank.submitted) == 2
 
 
+async def test_a_preview_counts_the_short_payers_beyond_those_that_it_shows(clerk: Clerk, bank: FakeBank):
+    page = await clerk.read(
+        await clerk.preview("".join(f"{payer},40,{5 + payer}\n" for payer in range(1, 13)))
+    )
+    assert "7 of the payers lack the money" in page and "and 2 more" in page
+    assert page.count("but it has only 10") == 5
+
+
 async def test_a_preview_names_a_short_payer_and_guesses_no_balance(clerk: Clerk, bank: FakeBank):
     url = await clerk.preview("1,2,7\n1,3,7\n4,5,1\n")
     page = await clerk.read(url)
