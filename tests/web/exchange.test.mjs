@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { diagramOf } from "../../static/js/stage/draw/diagram.js";
 import { exchangeOfBeats, exchangeOfState } from "../../static/js/stage/exchange.js";
+import { pointOn } from "../../static/js/stage/ways.js";
 
 const clustersWith = (states) => [{ id: 1, nodes: states.map((state, index) => ({ id: index + 1, state })) }];
 const beat = (messages, states = ["up", "up", "up"]) => ({ scene: { clusters: clustersWith(states), messages } });
@@ -36,4 +38,19 @@ test("recorded messages keep their order, and none arrives before it leaves, wha
   const exchange = exchangeOfState(state, beat([]).scene, 1);
   assert.deepEqual(trips(exchange), [[0, 1, "arrived"], [0, 2, "arrived"], [1, 2, "arrived"]]);
   assert.deepEqual(exchange.arrows.map(({ label }) => label), ["Accept slot 4", "Accept slot 4", "Accepted slot 4"]);
+});
+
+test("a slow message to another cluster has passed the sender's followers before the next column", () => {
+  const clusters = [1, 2].map((id) => ({ id, nodes: [1, 2, 3].map((place) => ({ id: 3 * id - 3 + place, state: "up" })) }));
+  const asks = { id: "m1", from: 1, to: 4, type: "tx.prepare", label: "can commit?", look: "twopc" };
+  const beats = [[asks], [asks], [asks], [asks], []].map((messages) => ({ scene: { clusters, messages } }));
+  const marks = diagramOf(exchangeOfBeats(beats, 4), { top: 0, width: 1200, height: 500 }, () => ({}));
+  const childrenOf = (name) => marks.find(({ key }) => key === name).children;
+  const numbersIn = (text) => text.match(/-?[\d.]+/g).map(Number);
+  const [nextColumn] = numbersIn(childrenOf("instants")[1].attributes.place);
+  const [, lastFollower] = numbersIn(childrenOf("lanes")[2].children[1].attributes.place);
+  const path = numbersIn(childrenOf("trails")[0].children[0].attributes.d);
+  const way = [0, 2, 4, 6].map((index) => ({ x: path[index], y: path[index + 1] }));
+  const points = Array.from({ length: 50 }, (_, index) => pointOn(way, index / 50));
+  assert.ok(points.find(({ x }) => x > nextColumn - 17).y > lastFollower + 11);
 });

@@ -105,7 +105,7 @@ function describeCluster(cluster, past, moment) {
       describeCell(node.cells[slot], Number(slot), world.nodes[node.id], story, showsBallot);
   }
   if (isActive && kind === "chosen")
-    cluster.nodes.find(({ id }) => id === head.n).note = story.clusters.length > 1 ? "chosen" : "majority: chosen";
+    cluster.nodes.find(({ id }) => id === head.n).note = story.clusters.length > 1 ? "slot chosen" : "majority: chosen";
   const vote = past.findLast((event) => event.k === "tx.vote" && isHere(event));
   cluster.note = vote ? `voted ${vote.yes ? "yes" : "no"}` : story.roles[cluster.id];
   cluster.accounts = accountsOf(cluster, past.filter(isHere), moment);

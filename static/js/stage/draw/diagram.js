@@ -25,6 +25,10 @@ const FONT = 14;
 const DOT = 13;
 /** An arrow stops this far from the middle of a cell. */
 const RIM = 17;
+const CELL_HEIGHT = 22;
+/** How far from its receiver's lane a bent arrow runs. */
+const BEND = 34;
+const SHARES = Array.from({ length: 41 }, (_, index) => index / 40);
 const CARD = { width: 230, height: 54 };
 /** Above the diagram, a replay's buttons take this much. */
 const BUTTONS_WIDTH = 400;
@@ -232,13 +236,13 @@ function changeOf(id, columns, column, place) {
     column,
     place,
     { class: "cell", "data-cell": state, title: `n${id}, slot ${slot} ${state}: ${label}` },
-    box("box", -width / 2, -11, width, 22, 5),
+    box("box", -width / 2, -CELL_HEIGHT / 2, width, CELL_HEIGHT, 5),
     words("slot", 0, 4.6, slot, "centred", 13),
   );
 }
 
 /** An arrow that left before the first column comes in from the edge. */
-function wayOf({ from, to, start, end }, { lanes, left, x, columns }) {
+function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
   const [a, b] = [
     { x: x(start), y: lanes.get(from).y },
     { x: x(end), y: lanes.get(to).y },
@@ -249,6 +253,16 @@ function wayOf({ from, to, start, end }, { lanes, left, x, columns }) {
   };
   const head = 1 - rimAt(to, end);
   const tail = Math.min(head - 0.1, Math.max(rimAt(from, start), (left - 16 - a.x) / (b.x - a.x)));
+  // A straight line to another cluster would run through the cells of the sender's followers.
+  if (look === "twopc" && end > start + 1 && a.x >= left) {
+    const [way, y] = [Math.sign(b.y - a.y), b.y - Math.sign(b.y - a.y) * BEND];
+    return [
+      { x: a.x, y: a.y + (way * CELL_HEIGHT) / 2 },
+      { x: a.x, y },
+      { x: a.x + (b.x - a.x) / 4, y },
+      { x: b.x - RIM, y: b.y - way * 5 },
+    ];
+  }
   return [0, 1, 2, 3]
     .map((third) => tail + ((head - tail) * third) / 3)
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
@@ -288,12 +302,13 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
 function restOf({ way, label, tx, start, end, from, to, look }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
   const all = [...lanes.values()];
+  const shareAt = (y) =>
+    SHARES.reduce((best, share) =>
+      Math.abs(pointOn(way, share).y - y) < Math.abs(pointOn(way, best).y - y) ? share : best,
+    );
   const shares = all
     .slice(1)
-    .map(({ y, hue }, index) => ({
-      share: ((y + all[index].y) / 2 - way[0].y) / (way[3].y - way[0].y),
-      isInside: hue === all[index].hue,
-    }))
+    .map(({ y, hue }, index) => ({ share: shareAt((y + all[index].y) / 2), isInside: hue === all[index].hue }))
     .filter(({ share }) => share > 0 && share < 1)
     .sort((a, b) => a.isInside - b.isInside || (a.share - b.share) * (look === "reply" ? -1 : 1))
     .map(({ share }) => share);
