@@ -5,6 +5,9 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
+const RANGE = "what each plan expected";
+/** The height of a line of text, in em. */
+const LINE = 1.15;
 
 /** Move `labels` apart, as little as possible, until they are `gap` apart and between `top` and `bottom`. */
 function spread(labels, gap, top, bottom) {
@@ -13,16 +16,16 @@ function spread(labels, gap, top, bottom) {
   labels.reduceRight((most, label) => (label.y = Math.min(label.y, most)) - gap, bottom);
 }
 
-/** Where it is narrow, the names of the lines stand on them, and not to their right. */
+/** Where it is narrow, the names of the lines stand in a legend above them, and not to their right. */
 function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const { clientWidth: width, clientHeight: height } = drawing;
   const unit = parseFloat(getComputedStyle(drawing).fontSize);
   const isNarrow = width < 45 * unit;
   const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
-  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
+  const letters = Math.max(RANGE.length + 6, ...baselines.map(({ name }) => name.length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
-  const [top, bottom] = [(isNarrow ? 1.2 : 0.5) * unit, height - 1.5 * unit];
+  const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 1) : 0.5) * unit, height - 1.5 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
   const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
   const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
@@ -52,6 +55,8 @@ const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: 
   svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
 );
 
+const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
+
 function lineOf({ x, y, unit, path }, shares, grows) {
   const settled = grows && shares.length > 1 ? shares.slice(0, -1) : shares;
   const newest = path(shares.slice(settled.length - 1), settled.length);
@@ -64,16 +69,27 @@ function lineOf({ x, y, unit, path }, shares, grows) {
 }
 
 /** @param {{name: string, epoch: number, share: number}} head the newest thing on the bank's line */
-function namesOf({ x, y, unit, right, bottom, isNarrow }, baselines, head, grows) {
-  const lifted = isNarrow ? unit : 0;
-  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) - lifted }));
+function namesOf({ x, y, unit, right, bottom }, baselines, head, grows, hasRanges) {
+  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
   const hasRoom = x(head.epoch) + 6 * unit < right;
-  if (!hasRoom && !isNarrow) labels.push(own);
-  spread(labels, 1.15 * unit, 0.4 * unit, bottom);
-  const column = isNarrow ? { x: right, "text-anchor": "end" } : { x: right + unit };
-  if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit, "text-anchor": "start" });
-  return labels.map(({ name, ...label }) => svg("text", { ...column, ...label }, name));
+  if (!hasRoom) labels.push(own);
+  if (hasRanges) labels.push({ name: `pale: ${RANGE}`, y: bottom, class: "curve-key" });
+  spread(labels, LINE * unit, 0.4 * unit, bottom);
+  if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });
+  return labels.map(({ name, ...label }) => svg("text", { x: right + unit, ...label }, name));
+}
+
+function legendOf({ unit, left }, baselines, hasRanges) {
+  const entry = (row, x, name, look) => [
+    svg("path", { ...look, d: `M${x} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
+    svg("text", { x: x + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
+  ];
+  return [
+    ...baselines.flatMap(({ name }, index) => entry(index, left, name, baselineLook(index))),
+    ...entry(baselines.length, left, OURS, { class: "curve-line" }),
+    ...(hasRanges ? entry(baselines.length, left + 8 * unit, RANGE, { class: "curve-range" }) : []),
+  ];
 }
 
 /** @param {{kind: string, epoch: number}} beat during its moves, an epoch has only its prediction */
@@ -88,11 +104,11 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
   drawing.replaceChildren(
     ...axes(scales, current),
     ...ranges.map((one) => rangeOf(scales, one, current)),
-    ...replay.baselines.map((line, index) => svg("path", {
-      class: "curve-baseline", d: scales.path(line.cross_shard_pct), "stroke-dasharray": DASHES[index % DASHES.length],
-    })),
+    ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
     ...lineOf(scales, shares, grows),
-    ...namesOf(scales, replay.baselines, head, grows),
+    ...(scales.isNarrow
+      ? legendOf(scales, replay.baselines, ranges.length > 0)
+      : namesOf(scales, replay.baselines, head, grows, ranges.length > 0)),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");
   attribute(drawing, "aria-label", `Transfers across clusters in ${told}`);

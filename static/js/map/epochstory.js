@@ -72,7 +72,7 @@ export function factsOf({ epochs, cast }, { kind, epoch }) {
   const facts = {
     run: [rate && `${count(rate)} transfers a second`, `busiest cluster +${percent(uneven)}`],
     move: [moves && rate && `moved in ${seconds.toFixed(1)} s`],
-    result: [!rate && "counted, not run"],
+    result: [!rate && "counted, not run", "plans even out the load, not the number of accounts"],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
   return [...facts, sampled].filter(Boolean).join(" · ");
