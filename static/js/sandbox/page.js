@@ -104,7 +104,7 @@ export class SandboxPage {
     const { link, story, puzzle, telling, shelf } = this;
     if (shelf.board?.title) return [shelf.board.title, ""];
     if (puzzle && (link.kept || shelf.board?.kept)) return [`Rule on: ${puzzle.title}`, puzzle.source];
-    if (puzzle) return [`Rule off: ${puzzle.title}`, puzzle.without];
+    if (puzzle) return [puzzle.title, `Instead, ${puzzle.without.replace(/^./, (first) => first.toLowerCase())}`, true];
     if (telling.title)
       return [link.story ? `${shelf.stories.indexOf(story) + 1}  ${telling.title}` : telling.title, telling.about];
     if (link.reenacts)
@@ -119,7 +119,8 @@ export class SandboxPage {
 
   #showHeading() {
     const { parts, sandbox, shelf, story } = this;
-    const [title, about] = this.#heading();
+    const [title, about, isRuleOff = false] = this.#heading();
+    parts.title.toggleAttribute("data-rule-off", isRuleOff);
     text(parts.title, title || "Sandbox");
     text(parts.about, about);
     document.title = `${title || "Sandbox"} · Paxos Bank`;

@@ -97,7 +97,7 @@ export class TimeLine {
     const scale = parseFloat(getComputedStyle(this.root).fontSize) / 15;
     const { rows, width } = layOut(branches.all, Math.floor(this.root.clientWidth / scale));
     this.rows = rows;
-    const height = rows.length * ROW + 4;
+    const height = rows.length * ROW + 6;
     for (const [name, value] of Object.entries({
       viewBox: `0 0 ${round(width)} ${height}`,
       width: Math.floor(width * scale),
@@ -157,7 +157,7 @@ function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
         index + 1,
         labels[index + 1],
         { "is-harmful": HARMFUL.test(move) },
-        words("label", 0, 19, labels[index + 1], "centred", FONT),
+        words("label", 0, 22, labels[index + 1], "centred", FONT),
       ),
   );
   const ending =
