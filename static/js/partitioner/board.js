@@ -230,7 +230,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   }).sort((a, b) => a.key - b.key);
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
-    heading("Gain buckets", isNarrow),
+    heading(isNarrow ? "Gains on red nets" : "Gain buckets: accounts on red nets", isNarrow),
     !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
     mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
