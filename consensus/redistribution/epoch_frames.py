@@ -67,10 +67,12 @@ class EpochFrames:
     def frame(self, epoch: int, owners: Ints, clusters: int) -> dict[str, Any]:
         """``epoch`` counts from 1, and ``owners`` has the cluster of each name during it, or 0."""
         so_far = self._rows[: self._starts[epoch]]
+        accesses = so_far[self._starts[epoch - 1] :].ravel()
         return {
             "epoch": epoch,
             "owners": owners[self._dots].tolist(),
             "sizes": np.bincount(owners, minlength=clusters + 1)[1:].tolist(),
+            "loads": np.bincount(owners[accesses], minlength=clusters + 1)[1:].tolist(),
             "hub_loads": np.bincount(so_far.ravel(), minlength=len(owners))[self._hubs].tolist(),
             "ties": self._dot_of[self._rows[self._ties[epoch - 1]]].tolist(),
         }

@@ -5,7 +5,9 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const RANGE = "what each plan expected";
+/** The curve says what a baseline does more plainly than its name in the results. */
+const PLAIN = { "newcomers beside partners, no moves": "placed once, beside a partner" };
+const plain = (name) => PLAIN[name] ?? name;
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -23,7 +25,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const isNarrow = width < 45 * unit;
   const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
-  const letters = Math.max(RANGE.length + 6, ...baselines.map(({ name }) => name.length));
+  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => plain(name).length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
   const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 1) : 0.5) * unit, height - 1.5 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
@@ -69,26 +71,24 @@ function lineOf({ x, y, unit, path }, shares, grows) {
 }
 
 /** @param {{name: string, epoch: number, share: number}} head the newest thing on the bank's line */
-function namesOf({ x, y, unit, right, bottom }, baselines, head, grows, hasRanges) {
-  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
+function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
+  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name: plain(name), y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
   const hasRoom = x(head.epoch) + 6 * unit < right;
   if (!hasRoom) labels.push(own);
-  if (hasRanges) labels.push({ name: `pale: ${RANGE}`, y: bottom, class: "curve-key" });
   spread(labels, LINE * unit, 0.4 * unit, bottom);
   if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });
   return labels.map(({ name, ...label }) => svg("text", { x: right + unit, ...label }, name));
 }
 
-function legendOf({ unit, left }, baselines, hasRanges) {
-  const entry = (row, x, name, look) => [
-    svg("path", { ...look, d: `M${x} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
-    svg("text", { x: x + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
+function legendOf({ unit, left }, baselines) {
+  const entry = (row, name, look) => [
+    svg("path", { ...look, d: `M${left} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
+    svg("text", { x: left + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
   ];
   return [
-    ...baselines.flatMap(({ name }, index) => entry(index, left, name, baselineLook(index))),
-    ...entry(baselines.length, left, OURS, { class: "curve-line" }),
-    ...(hasRanges ? entry(baselines.length, left + 8 * unit, RANGE, { class: "curve-range" }) : []),
+    ...baselines.flatMap(({ name }, index) => entry(index, plain(name), baselineLook(index))),
+    ...entry(baselines.length, OURS, { class: "curve-line" }),
   ];
 }
 
@@ -97,7 +97,7 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
   const scales = scalesOf(drawing, replay);
   const current = kind === "result" ? 0 : epoch;
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
-  const ranges = replay.epochs.slice(0, epoch).filter((one) => Number.isFinite(one.predicted_low_pct));
+  const ranges = replay.epochs.slice(0, current).filter((one) => Number.isFinite(one.predicted_low_pct));
   const head = kind === "move" && ranges.length
     ? { name: "predicted", epoch, share: ranges.at(-1).predicted_pct }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
@@ -107,8 +107,8 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
     ...lineOf(scales, shares, grows),
     ...(scales.isNarrow
-      ? legendOf(scales, replay.baselines, ranges.length > 0)
-      : namesOf(scales, replay.baselines, head, grows, ranges.length > 0)),
+      ? legendOf(scales, replay.baselines)
+      : namesOf(scales, replay.baselines, head, grows)),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");
   attribute(drawing, "aria-label", `Transfers across clusters in ${told}`);

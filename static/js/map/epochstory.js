@@ -35,7 +35,7 @@ function resultBeat({ epochs, baselines, status, error }) {
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
     kind: "result", phase: "Result", epoch: epochs.length, figure: share,
-    label: epochs.length > 1 ? `crossed in epochs 2 to ${epochs.length}, with ${moves}.` : "of the transfers crossed.",
+    label: epochs.length > 1 ? `crossed clusters (red lines) in epochs 2 to ${epochs.length}.` : "of the transfers crossed.",
     caption: status === "done" ? `With ${moves}, ${share} of the transfers crossed clusters${against}.` : stopped,
   };
 }
@@ -72,7 +72,7 @@ export function factsOf({ epochs, cast }, { kind, epoch }) {
   const facts = {
     run: [rate && `${count(rate)} transfers a second`, `busiest cluster +${percent(uneven)}`],
     move: [moves && rate && `moved in ${seconds.toFixed(1)} s`],
-    result: [!rate && "counted, not run", "plans even out the load, not the number of accounts"],
+    result: [!rate && "counted, not run", "each dot is an account; busy ones are large, among their partners"],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
   return [...facts, sampled].filter(Boolean).join(" · ");

@@ -31,7 +31,7 @@ export class MapView {
     root.map = this.picture;
   }
 
-  /** @param {import("./motion.js").Scene & {state: string, sizes: number[]}} scene `sizes` count if dots are a sample */
+  /** @param {import("./motion.js").Scene & {state: string, sizes: number[], labels?: string[]}} scene `sizes` count if dots are a sample */
   show(scene, { share = null, rate = null, meters = [] } = {}) {
     const { picture, owners, ties = picture.ties } = scene;
     attribute(this.root, "data-state", scene.state);
@@ -41,7 +41,7 @@ export class MapView {
     if (this.names.children.length !== sizes.length) {
       this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-hue": hueOf(cluster) }, make("strong", {}, `Cluster ${cluster}`), " ", make("span"))));
     }
-    sizes.forEach((size, index) => text(this.names.children[index].lastChild, count(size)));
+    sizes.forEach((size, index) => text(this.names.children[index].lastChild, scene.labels?.[index] ?? count(size)));
     [share, rate].forEach((figure, index) => this.#showFigure(this.figures[index], figure, meters[index]));
     this.picture.show(scene);
     this.card.update();

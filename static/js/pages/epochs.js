@@ -50,7 +50,7 @@ class EpochsMap {
   #open(epoch) {
     const { replay } = this;
     const { transfers, accounts } = replay.cast;
-    text(find("[data-size]", this.root), `${count(transfers)} transfers in ${replay.epoch_count} parts, or epochs · ${count(accounts)} accounts, the busiest large and named`);
+    text(find("[data-size]", this.root), `${count(transfers)} transfers in ${replay.epoch_count} epochs · ${count(accounts)} accounts`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -75,7 +75,10 @@ class EpochsMap {
       hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, spanMs);
-    return { picture, owners, arrange, state: kind, layout: "epoch", sizes: last.sizes };
+    // Plans even out the load, not the number of accounts.
+    const total = last.loads.reduce((sum, load) => sum + load, 0) || 1;
+    const labels = last.loads.map((load) => `has ${Math.round((100 * load) / total)} % of the load`);
+    return { picture, owners, arrange, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
   #draw(beat, isNext) {
