@@ -23,7 +23,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
 ) -> None:
     visitor = visit()
     page = visitor.open_live_page("/redistributions/")
-    page.get_by_role("link", name="divide a graph of your own").click()
+    page.get_by_role("link", name="My graph").click()
     page.get_by_text("What is in this file?").click()
     page.get_by_role("button", name="Find better parts").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("example.hgr in 2 parts")
