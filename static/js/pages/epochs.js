@@ -77,7 +77,7 @@ class EpochsMap {
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, spanMs);
     // Plans even out the load, not the number of accounts.
     const total = last.loads.reduce((sum, load) => sum + load, 0) || 1;
-    const labels = last.loads.map((load) => `has ${Math.round((100 * load) / total)} % of the load`);
+    const labels = last.loads.map((load) => `load: ${Math.round((100 * load) / total)} %`);
     return { picture, owners, arrange, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
