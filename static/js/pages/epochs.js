@@ -50,7 +50,7 @@ class EpochsMap {
   #open(epoch) {
     const { replay } = this;
     const { transfers, accounts } = replay.cast;
-    text(find("[data-size]", this.root), `${count(transfers)} transfers in ${replay.epoch_count} epochs · ${count(accounts)} accounts`);
+    text(find("[data-size]", this.root), `${count(transfers)} transfers in ${replay.epoch_count} parts (epochs) · ${count(accounts)} accounts`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
