@@ -200,7 +200,11 @@ export class SandboxPage {
     sandbox.show(branches.current, kept);
     if (kept < path.length) text(player.parts.note, "The hint goes back to here");
     sandbox.point(move);
-    this.#offerLead("Make that move", () => sandbox.make(move).then(() => this.#hint()));
+    this.#offerLead("Make that move", () => {
+      // A quick second click must not make the same move again.
+      this.#offerLead();
+      return sandbox.make(move).then(() => this.#hint());
+    });
   }
 
   #writeLink() {
