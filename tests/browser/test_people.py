@@ -12,6 +12,7 @@ from playwright.sync_api import expect
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
+from tests.browser.test_consensus import api_post
 
 Visit = Callable[..., Visitor]
 pytestmark = pytest.mark.controls
@@ -51,8 +52,10 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
 def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, axe: str) -> None:
     visitor = visit()
     add_viewer(visitor, "ann")
-    visitor.context.clear_cookies()
+    api_post(visitor, "/api/transactions/", sender=971, receiver=972, amount=1)  # an empty list has no filter
     page = visitor.page
+    page.goto("about:blank")  # an open page would go on asking, and be refused
+    visitor.context.clear_cookies()
     page.goto("/transactions/")
     page.get_by_label("Name").fill("ann")
     page.get_by_label("Password").fill(PASSWORD)
@@ -86,8 +89,9 @@ def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, a
 def test_token_can_be_revoked(visit: Visit) -> None:
     visitor = visit(width=390)
     add_viewer(visitor, "ben")
-    visitor.context.clear_cookies()
     page = visitor.page
+    page.goto("about:blank")  # an open page would go on asking, and be refused
+    visitor.context.clear_cookies()
     page.goto("/tokens/")
     page.get_by_label("Name").fill("ben")
     page.get_by_label("Password").fill(PASSWORD)
