@@ -33,17 +33,21 @@ def re_enact(page: Page, transfer: str) -> None:
     expect(page.locator("[data-request=A]")).to_contain_text(transfer)
 
 
-def test_a_transfers_page(visit: Visit) -> None:
-    visitor = visit()
-    transfer = api_post(visitor, "/api/transactions/", sender=961, receiver=962, amount=1)
-    path = f"/transactions/{transfer['id']}/"
-    page = visitor.open_live_page(path)
+def use_the_diagram(page: Page) -> None:
     open_view(page, "Messages")
     step_to(page, "chosen")
     page.locator("[data-pick=arrow]").first.press("Enter")
     expect(page.locator(".stage-tip")).to_contain_text(" to n")
     go_to_the_diagrams_first_beat(page)
     open_view(page, "Nodes")
+
+
+def test_a_transfers_page(visit: Visit) -> None:
+    visitor = visit()
+    transfer = api_post(visitor, "/api/transactions/", sender=961, receiver=962, amount=1)
+    path = f"/transactions/{transfer['id']}/"
+    page = visitor.open_live_page(path)
+    use_the_diagram(page)
     re_enact(page, "961 pays 1 to 962")
     page.goto(path)
     step_to(page, "chosen")
@@ -87,12 +91,7 @@ def test_a_recordings_page(visit: Visit) -> None:
     events.locator("li", has_text=re.compile("963.*committed")).get_by_role(
         "button", name="Play"
     ).first.click()
-    open_view(page, "Messages")
-    step_to(page, "chosen")
-    page.locator("[data-pick=arrow]").first.press("Enter")
-    expect(page.locator(".stage-tip")).to_contain_text(" to n")
-    go_to_the_diagrams_first_beat(page)
-    open_view(page, "Nodes")
+    use_the_diagram(page)
     re_enact(page, "963 pays 1 to 964")
 
 
