@@ -5,9 +5,6 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-/** The curve says what a baseline does more plainly than its name in the results. */
-const PLAIN = { "newcomers beside partners, no moves": "placed once, beside a partner" };
-const plain = (name) => PLAIN[name] ?? name;
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -25,7 +22,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const isNarrow = width < 45 * unit;
   const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
-  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => plain(name).length));
+  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
   const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 1) : 0.5) * unit, height - 1.5 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
@@ -72,7 +69,7 @@ function lineOf({ x, y, unit, path }, shares, grows) {
 
 /** @param {{name: string, epoch: number, share: number}} head the newest thing on the bank's line */
 function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
-  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name: plain(name), y: y(line.at(-1)) }));
+  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
   const hasRoom = x(head.epoch) + 6 * unit < right;
   if (!hasRoom) labels.push(own);
@@ -87,7 +84,7 @@ function legendOf({ unit, left }, baselines) {
     svg("text", { x: left + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
   ];
   return [
-    ...baselines.flatMap(({ name }, index) => entry(index, plain(name), baselineLook(index))),
+    ...baselines.flatMap(({ name }, index) => entry(index, name, baselineLook(index))),
     ...entry(baselines.length, OURS, { class: "curve-line" }),
   ];
 }
