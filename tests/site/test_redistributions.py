@@ -216,6 +216,29 @@ async def test_page_of_a_plan_without_gain_suggests_the_next_step(
     assert "28.9 % would" in fragment.text and "<html" not in fragment.text
 
 
+@pytest.mark.parametrize(
+    ("cause", "sentence"),
+    [
+        ("no_groups", "The transfers until then showed no groups"),
+        ("hubs", "A few hubs traded with everyone"),
+        ("together", "Those who paid each other shared a cluster already"),
+        ("", "No structure: the best plan gains little."),
+    ],
+)
+async def test_list_of_plans_says_why_nothing_moved(
+    site: Site, leader: FakeLeader, cause: str, sentence: str
+) -> None:
+    from bankweb.redistribution import records
+    from bankweb.redistribution.models import Redistribution
+
+    reason = "no structure: the best plan gains little"
+    await records.add(
+        Redistribution(key=PLAN_KEY, status="refused", created=records.now(), reason=reason, cause=cause)
+    )
+    page = " ".join((await site.get("/shards/")).text.split())
+    assert f"Nothing was moved.</strong> {sentence}" in page
+
+
 async def test_abort_stops_the_search_for_a_placement(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
