@@ -147,7 +147,7 @@ async def describe_placement(account: AccountId) -> str:
             f"{row['transactions']:,} with cluster {row['cluster']}" for row in traffic["clusters"]
         )
         sentences += [
-            f"{location}. Its recent transfers, as far as the leaders remember them: {counts_text}.",
+            f"{location}. The next plan would count these of its transfers: {counts_text}.",
             savings,
         ]
     else:
