@@ -54,3 +54,18 @@ test("a slow message to another cluster has passed the sender's followers before
   const points = Array.from({ length: 50 }, (_, index) => pointOn(way, index / 50));
   assert.ok(points.find(({ x }) => x > nextColumn - 17).y > lastFollower + 11);
 });
+
+test("on a phone, the transfer keeps its card, and an arrow from before the first column begins on its sender's lane", () => {
+  const slow = { id: "a", from: 3, to: 1, label: "Accepted", look: "reply" };
+  const requests = [{ tx: "A", text: "1 pays 2 to 3" }];
+  const beats = [...Array(9).fill([slow]), []].map((messages) => ({ scene: { ...beat(messages).scene, requests } }));
+  const marks = diagramOf(exchangeOfBeats(beats, 9), { top: 66, width: 370, height: 500 }, () => ({}));
+  const childrenOf = (name) => marks.find(({ key }) => key === name).children;
+  const heightIn = (text) => Number(text.match(/-?[\d.]+/g)[1]);
+  assert.ok(childrenOf("instants").length < 9, "the first columns do not fit");
+  assert.match(JSON.stringify(marks), /1 pays 2 to 3/);
+  assert.equal(
+    heightIn(childrenOf("trails")[0].children[0].attributes.d),
+    heightIn(childrenOf("lanes")[2].children[1].attributes.place),
+  );
+});

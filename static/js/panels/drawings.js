@@ -27,13 +27,9 @@ export function drawingsOf({ store, player }) {
     const exchange = player.isOpen
       ? exchangeOfBeats(player.beats, player.index)
       : exchangeOfState(store.view, scene, opened ?? scene.active ?? scene.clusters[0].id);
-    const room = {
-      width,
-      height,
-      top: topOf(scene, width),
-      hasClient: player.beats.some((beat) => beat.scene.requests?.length > 0),
-      opens: !player.isOpen,
-    };
+    const hasClient = player.beats.some((beat) => beat.scene.requests?.length > 0);
+    const top = player.isOpen && hasClient ? BAND : topOf(scene, width);
+    const room = { width, height, top, hasClient, opens: !player.isOpen };
     const marks = diagramOf(exchange, room, pickerOf(picks));
     return player.isOpen ? marks : [mark("g", "recent", { class: "recent-messages" }, marks)];
   };

@@ -43,7 +43,8 @@ export function diagramOf(exchange, room, pick) {
   const arrowStep = isSqueezed ? squeezedStep(columns, right - left) : room.opens ? RECORDED_STEP : STEP.arrow;
   const { first, x } = layOutColumns(exchange, left, right, arrowStep);
   const grid = { lanes, first, left, right, x, columns };
-  const cards = room.top > 0 ? requests.slice(0, (room.width - BUTTONS_WIDTH) / (CARD.width + GAP)) : [];
+  const cardCount = Math.max(1, (room.width - BUTTONS_WIDTH) / (CARD.width + GAP));
+  const cards = room.top > 0 ? requests.slice(0, cardCount) : [];
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
@@ -241,10 +242,10 @@ function changeOf(id, columns, column, place) {
   );
 }
 
-/** An arrow that left before the first column comes in from the edge. */
+/** An arrow that left before the first column begins where its sender's lane does. */
 function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
   const [a, b] = [
-    { x: x(start), y: lanes.get(from).y },
+    { x: Math.max(left - 24, x(start)), y: lanes.get(from).y },
     { x: x(end), y: lanes.get(to).y },
   ];
   const rimAt = (id, column) => {
@@ -252,7 +253,7 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     return Math.min(0.3, (hasCell ? RIM : 2) / Math.hypot(b.x - a.x, b.y - a.y));
   };
   const head = 1 - rimAt(to, end);
-  const tail = Math.min(head - 0.1, Math.max(rimAt(from, start), (left - 16 - a.x) / (b.x - a.x)));
+  const tail = Math.min(head - 0.1, a.x < left ? 0 : rimAt(from, start));
   // A straight line to another cluster would run through the cells of the sender's followers.
   if (look === "twopc" && end > start + 1 && a.x >= left) {
     const [way, y] = [Math.sign(b.y - a.y), b.y - Math.sign(b.y - a.y) * BEND];
