@@ -86,7 +86,7 @@ function nodeOf(node, size, { isOpen }, { layout, pick }) {
     mark("circle", "body", { class: "body", r: round(r) }),
     r >= ROOMY && gauge.length > 0
       ? threeLinesOf(nameOf(node), gauge, r)
-      : lettersOf(nameOf(node), hasVotes ? gauge[0] : "", r),
+      : lettersOf(fittingName(node, r, layout), hasVotes ? gauge[0] : "", r),
     note &&
       words(
         "note",
@@ -136,21 +136,17 @@ const threeLinesOf = (name, [figure, word], r) => [
   words("counts", 0, r * 0.5, word, "centred tally is-word", round(Math.max(11.5, r * 0.29))),
 ];
 
+/** A small node has no room for "n10". Then all small ones show only their numbers. */
+const fittingName = (node, r, { nodes }) =>
+  r < 15 && nodes.size > 9 ? nameOf(node).replace(/^n(?=\d)/, "") : nameOf(node);
+
 /** The name, and below it the tally. A small node has its tally beside it. */
 function lettersOf(name, tally, r) {
   const holdsTally = r > 19;
   const font = Math.max(13, r * 0.56);
   const [x, y] = holdsTally ? [0, Math.max(13, r * 0.46)] : [r * 1.2 + 18, 5];
   return [
-    r >= 11 &&
-      words(
-        "name",
-        0,
-        tally && holdsTally ? -r * 0.04 : font * 0.36,
-        r < 15 ? name.replace(/^n(?=\d\d)/, "") : name,
-        "centred node-name",
-        round(font),
-      ),
+    r >= 11 && words("name", 0, tally && holdsTally ? -r * 0.04 : font * 0.36, name, "centred node-name", round(font)),
     words(
       "tally",
       x,
