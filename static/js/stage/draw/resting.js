@@ -43,7 +43,7 @@ export function restingMessages(scene, layout) {
     if (message.place || message.isDot) continue;
     const stack = messages.filter((other) => linkOf(other) === linkOf(message) && !other.isDot);
     for (const surplus of stack.splice(0, stack.length - STACK_MAX)) surplus.isDot = true;
-    placeStack(stack, { taken, written, layout });
+    placeStack(stack, { taken, written, layout, isByHand: scene.isByHand });
   }
   for (const message of messages.filter(({ isDot }) => isDot)) placeDot(message, taken);
   return messages;
@@ -138,7 +138,7 @@ function isSpare({ look, isCrowded }, isCopy, isInTheWay, { isPhone }) {
   return isCopy && (look === "twopc" || (isCrowded && isInTheWay));
 }
 
-function placeStack(stack, { taken, written, layout }) {
+function placeStack(stack, { taken, written, layout, isByHand }) {
   const [first] = stack;
   const widths = stack.flatMap(({ width, cargo, font }) => [width, ...cargo.map((value) => cargoWidth(value, font))]);
   const size = { width: Math.max(...widths) + 6, height: total(stack) };
@@ -149,7 +149,9 @@ function placeStack(stack, { taken, written, layout }) {
   const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
     JSON.stringify([home.cluster.id, label, cargo, tx, isLocal && lost]);
   const isCopy = stack.every((message) => written.has(wordsOf(message)) && !message.isHeld);
-  if (isSpare(first, isCopy, covered > COVERED_MAX, layout)) {
+  const isInTheWay = covered > COVERED_MAX;
+  const hasLeftEarlier = !isByHand && stack.every(({ isOld, isLocal }) => isOld && isLocal);
+  if (isSpare(first, isCopy, isInTheWay, layout) || (hasLeftEarlier && isInTheWay)) {
     for (const message of stack) message.isDot = true;
     return;
   }
