@@ -83,10 +83,11 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     from bankweb.runs.records import DONE, now
 
     run_ids = []
-    for engine in ("paxos", "postgres"):
+    long_name = "custom, duration 5, cross shard 50"
+    for engine, name in (("paxos", long_name), ("postgres", "mine")):
         cross_pct = float(len(engine))  # any value that differs between the runs
         run = make_run(1, 5.0, engine, cross_pct=cross_pct)
-        common_fields = {"created": now(), "actor": "a", "name": "mine", "bank": "private", "status": DONE}
+        common_fields = {"created": now(), "actor": "a", "name": name, "bank": "private", "status": DONE}
         row = Benchmark(**common_fields, parameters=run["parameters"], result=run["result"])
         await records.add(row)
         run_ids.append(row.pk)
@@ -100,4 +101,5 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     assert "Side by side" not in (await site.get("/benchmarks/?run=", token=None)).text, "nothing is ticked"
     page = (await site.get(f"/benchmarks/{query}", token=None)).text
     assert f"{run_ids[1]}: mine on PostgreSQL</th>" in page
+    assert f">Run {run_ids[0]}</th>" in page and f"{run_ids[0]}: {long_name}</a>" in page
     assert "Across clusters, %" in page and "cross_pct" not in page
