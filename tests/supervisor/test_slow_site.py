@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -57,15 +59,20 @@ async def test_site_that_computes_forever_aborts_the_start(
         await Supervisor(make_bank(), site).start()
 
 
-async def test_growing_log_counts_as_progress(tmp_path: Path) -> None:
+async def test_growing_log_counts_as_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = "import sys; print('one', flush=True); sys.stdin.read(1)"
     child = Child("site", [sys.executable, "-c", program], env={}, cwd=tmp_path, log_path=tmp_path / "log")
     child.spawn()
-    progress = StartupProgress(child)
-    await until(lambda: child.logged_bytes() > 0, "the child has logged a line")
-    progress.idle_s()  # this call notices the first line, which counts as progress
-    idle_before_s = progress.idle_s()
-    with child.log_path.open("a") as log:
-        log.write("two\n")
-    assert progress.idle_s() < idle_before_s
+    await until(lambda: child.log_path.read_text().endswith("one\n"), "the child has logged a line")
+    now_s = 0.0
+    with monkeypatch.context() as patch:
+        patch.setattr("consensus.supervisor.process.time", SimpleNamespace(monotonic=lambda: now_s))
+        patch.setattr("consensus.supervisor.process.PROGRESS_CPU_MIN_S", math.inf)
+        progress = StartupProgress(child)
+        progress.idle_s()  # this call notices the first line, which counts as progress
+        now_s = 5.0
+        assert progress.idle_s() == 5.0
+        with child.log_path.open("a") as log:
+            log.write("two\n")
+        assert progress.idle_s() == 0.0
     await child.wait()
