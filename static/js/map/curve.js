@@ -5,6 +5,7 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
+const EXPECTED = "expected to cross";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -71,21 +72,22 @@ function lineOf({ x, y, unit, path }, shares, grows) {
 function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
   const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
-  const hasRoom = x(head.epoch) + 6 * unit < right;
+  const hasRoom = x(head.epoch) + 10 * unit < right;
   if (!hasRoom) labels.push(own);
   spread(labels, LINE * unit, 0.4 * unit, bottom);
   if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });
   return labels.map(({ name, ...label }) => svg("text", { x: right + unit, ...label }, name));
 }
 
-function legendOf({ unit, left }, baselines) {
-  const entry = (row, name, look) => [
-    svg("path", { ...look, d: `M${left} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
-    svg("text", { x: left + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
+function legendOf({ unit, left }, baselines, hasRanges) {
+  const entry = (row, name, look, x = left) => [
+    svg("path", { ...look, d: `M${x} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
+    svg("text", { x: x + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
   ];
   return [
     ...baselines.flatMap(({ name }, index) => entry(index, name, baselineLook(index))),
     ...entry(baselines.length, OURS, { class: "curve-line" }),
+    ...(hasRanges ? entry(baselines.length, EXPECTED, { class: "curve-range is-now" }, left + 8.5 * unit) : []),
   ];
 }
 
@@ -96,7 +98,7 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
   const ranges = replay.epochs.slice(0, current).filter((one) => Number.isFinite(one.predicted_low_pct));
   const head = kind === "move" && ranges.length
-    ? { name: "predicted", epoch, share: ranges.at(-1).predicted_pct }
+    ? { name: EXPECTED, epoch, share: ranges.at(-1).predicted_pct }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
     ...axes(scales, current),
@@ -104,7 +106,7 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
     ...lineOf(scales, shares, grows),
     ...(scales.isNarrow
-      ? legendOf(scales, replay.baselines)
+      ? legendOf(scales, replay.baselines, ranges.length > 0)
       : namesOf(scales, replay.baselines, head, grows)),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");

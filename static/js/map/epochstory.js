@@ -13,7 +13,7 @@ const LASTS_MS = { run: RUN_MS + 1_100, move: DEPARTURES_MS + 1_800, result: 3_0
 const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
 /** The first epoch had no plan before it, so it counts only if it is alone. */
-const planned = (values) => (values.length > 1 ? values.slice(1) : values);
+export const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
 function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
   const opening = `${plural(newcomers, "new account")} open${newcomers === 1 ? "s" : ""}`;
@@ -24,7 +24,7 @@ function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
 
 function moveCaption({ epoch, moves, predicted_low_pct: low, predicted_high_pct: high }) {
   const what = `${moves ? plural(moves, "account") : "Nothing"} move${moves > 1 ? "" : "s"} before epoch ${epoch}.`;
-  return Number.isFinite(low) ? `${what} The plan expects ${Math.round(low)} to ${percent(high)} to cross.` : what;
+  return Number.isFinite(low) ? `${what} The plan expects ${Math.round(low)} to ${percent(high)} of its transfers to cross.` : what;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -54,13 +54,17 @@ function opensBeside({ cast, frames: [{ owners }] }) {
 export function beatsOf(replay) {
   const { epochs, frames } = replay;
   const hasOpenedBeside = opensBeside(replay);
-  const shareOf = (index) => ({
-    figure: percent(epochs[index].cross_shard_pct), label: `cross in epoch ${index + 1}, which no plan had seen.`,
-  });
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
-    const run = { ...common, ...shareOf(index), kind: "run", caption: runCaption(figures, hasOpenedBeside) };
-    return index ? [{ ...common, ...shareOf(index - 1), kind: "move", caption: moveCaption(figures) }, run] : [run];
+    const move = {
+      ...common, kind: "move", caption: moveCaption(figures),
+      figure: count(figures.moves), label: `${figures.moves === 1 ? "account moves" : "accounts move"} to another cluster.`,
+    };
+    const run = {
+      ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside),
+      figure: percent(figures.cross_shard_pct), label: `cross in epoch ${index + 1}, which no plan had seen.`,
+    };
+    return index ? [move, run] : [run];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));

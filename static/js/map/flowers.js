@@ -15,6 +15,8 @@ const LOOSE = 1.35;
 /** Where they are small, they are also pale, so that the flowers stand out. */
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
+/** So pale are the accounts that stay while others move. */
+const STAYING = 0.3;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;
@@ -74,7 +76,7 @@ function nearestOf(places, point) {
 export class Seating {
   /** @param {Seating} [before] that of the epoch before */
   constructor(cast, frame, before) {
-    Object.assign(this, { cast, owners: frame.owners, spots: [], reach: 1 });
+    Object.assign(this, { cast, before, owners: frame.owners, spots: [], reach: 1 });
     const followers = new Map(cast.hubs.map((hub) => [hub, []]));
     const loose = frame.sizes.map(() => []);
     frame.owners.forEach((owner, dot) => {
@@ -122,10 +124,13 @@ export class Seating {
 
   /**
    * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
-   * @param {number} spanMs within this time all newcomers open, and all moves begin
+   * Within `spanMs` all newcomers open, and all moves begin. With `showsMoves`, the dots that have come from another
+   * cluster leave `tracks`, and the others are pale.
    */
-  layout(picture, box, owners, spanMs) {
-    const { cast, spots } = this;
+  layout(picture, box, owners, { spanMs, showsMoves }) {
+    const { cast, spots, before } = this;
+    const hasMoved = (dot) => Boolean(showsMoves && before.owners[dot] && before.owners[dot] !== owners[dot]);
+    const movers = [...owners.keys()].filter(hasMoved);
     const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
     const pitch = Math.min(pitchMaxOf(box), (0.98 * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
@@ -134,7 +139,8 @@ export class Seating {
       if (!owner) return { x: 0, y: 0, r: 0 };
       const { core, place } = spots[dot];
       const r = core ? pitch * (core - 0.7) : radiusAt(pitch);
-      return { ...inLand(spots[dot], owner), r, alpha: place === undefined || r > PALE_MAX_PX ? 1 : PALE };
+      const usual = place === undefined || r > PALE_MAX_PX ? 1 : PALE;
+      return { ...inLand(spots[dot], owner), r, alpha: movers.length === 0 ? usual : hasMoved(dot) ? 1 : STAYING };
     };
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;
@@ -153,6 +159,10 @@ export class Seating {
       const start = owners[partner] === owners[dot] && !spots[dot].core ? seat(partner, owners[dot]) : to;
       return { from: { ...start, r: 0 }, delay: spanMs * cast.opened[dot], ms: OPENING_MS };
     };
-    return { lands, bend, discs, seat, tripOf };
+    const tracks = movers.map((dot) => {
+      const from = inLand(before.spots[dot], before.owners[dot]);
+      return { dot, from, via: bend(before.owners[dot], owners[dot], from, seat(dot, owners[dot])) };
+    });
+    return { lands, bend, discs, seat, tripOf, tracks };
   }
 }

@@ -5,7 +5,7 @@ import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { drawCurve } from "../map/curve.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { read, repeat } from "../base/rest.js";
@@ -74,10 +74,12 @@ class EpochsMap {
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
       hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
-    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, spanMs);
+    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, showsMoves: kind === "move" });
     // Plans even out the load, not the number of accounts.
-    const total = last.loads.reduce((sum, load) => sum + load, 0) || 1;
-    const labels = last.loads.map((load) => `load: ${Math.round((100 * load) / total)} %`);
+    const counted = kind === "result" ? planned(frames) : [last];
+    const loads = last.loads.map((_, index) => counted.reduce((sum, one) => sum + one.loads[index], 0));
+    const total = loads.reduce((sum, load) => sum + load, 0) || 1;
+    const labels = loads.map((load) => `does ${Math.round((100 * load) / total)} % of the work`);
     return { picture, owners, arrange, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
@@ -92,7 +94,7 @@ class EpochsMap {
     drawCurve(this.curve, replay, beat, isNext && kind === "run");
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
-    attribute(find(".epochs-figure", this.root), "data-past", kind === "move" ? "" : null);
+    attribute(find(".epochs-figure", this.root), "data-kind", kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
