@@ -5,7 +5,7 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
 import { SHORT_KEY_HEIGHT, netKey, padlock, shortKey } from "./netkey.js";
-import { isCut, nameOf, signed } from "./passes.js";
+import { isCut, nameOf, partOfGain, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
 const GAP = 14;
@@ -146,6 +146,7 @@ function nets({ scene, layout: { radius }, seats }) {
     const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
+    const part = partOfGain(net, scene);
     return {
       isHull,
       shape: mark("path", key, {
@@ -154,13 +155,18 @@ function nets({ scene, layout: { radius }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (net.weight > 1 || isHull) && group(key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]), { class: `weight ${state}` }, words("weight", 0, 5, `×${net.weight}`, "centred", 15)),
+      label: (net.weight > 1 || isHull || part !== 0) && group(
+        key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
+        { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
+        words("weight", 0, part ? 7 : 5, part ? signed(part) : `×${net.weight}`, "centred", part ? 21 : 15),
+      ),
     };
   });
+  const look = { class: Number.isInteger(scene.chosen) ? "is-choosing" : null };
   return [
-    mark("g", "hulls", {}, drawn.filter(({ isHull }) => isHull).map(({ shape }) => shape)),
-    mark("g", "lines", {}, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),
-    mark("g", "weights", {}, drawn.map(({ label }) => label)),
+    mark("g", "hulls", look, drawn.filter(({ isHull }) => isHull).map(({ shape }) => shape)),
+    mark("g", "lines", look, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),
+    mark("g", "weights", look, drawn.map(({ label }) => label)),
   ];
 }
 

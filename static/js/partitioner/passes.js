@@ -11,6 +11,10 @@ export const isCut = ({ pins }, sides) => pins.some((pin) => sides[pin] !== side
 export const nameOf = ({ members, names }, vertex) => members[vertex].map((account) => names[account]).join("");
 const endOf = ({ passes }) => passes.at(-1).positions[passes.at(-1).kept];
 const flipped = (sides, vertex) => sides.with(vertex, 1 - sides[vertex]);
+/** How far the cut falls through this net, if the chosen vertex moves. */
+export const partOfGain = (net, { sides, chosen }) => (
+  net.pins.includes(chosen) ? net.weight * (isCut(net, sides) - isCut(net, flipped(sides, chosen))) : 0
+);
 const moves = (count) => (count === 1 ? "1 move" : `${count} moves`);
 
 function baseOf({ names, accounts, clusters, limit, flat }, { members, nets }) {
@@ -41,7 +45,12 @@ function whyChosen(scene) {
   if (gains[best] > gain && blocked.includes(best)) {
     return `Cluster ${clusters[1 - sides[best]]} has no room for ${nameOf(scene, best)}. The best move that fits is ${name}: it ${effect}.`;
   }
-  if (gain > 0) return `FM takes the highest gain: moving ${scene.members[chosen].length > 1 ? "group" : "account"} ${name} ${effect}.`;
+  if (gain > 0) {
+    const parts = scene.nets.map((net) => partOfGain(net, scene));
+    const broken = -parts.filter((part) => part < 0).reduce((sum, part) => sum + part, 0);
+    const why = broken ? `${gain + broken} transfers stop crossing, and ${broken} start${broken === 1 ? "s" : ""}` : `it ${effect}`;
+    return `Moving ${scene.members[chosen].length > 1 ? "group" : "account"} ${name} gains most: ${why}.`;
+  }
   return `No move gains. FM goes on all the same: moving ${name} ${effect}.`;
 }
 
