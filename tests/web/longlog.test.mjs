@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
-import { folded, withTransfers } from "../../static/js/stage/draw/longlog.js";
+import { folded, withoutUpkeep, withTransfers } from "../../static/js/stage/draw/longlog.js";
 
 /** A node whose slots from 1 on hold these values, of which the first `chosen` are chosen. */
 const nodeOf = (values, chosen) => ({
@@ -36,4 +36,10 @@ test("an entry of two-phase commit names its transfer only if the slot has just 
     Object.values(nodes[0].cells).map(({ label }) => label),
     ["prepare 7→4000", ...values.slice(1)],
   );
+});
+
+test("a phone's log leaves out upkeep and free slots, unless the log has nothing else", () => {
+  const slotsOf = (values) => withoutUpkeep({ slots: [1, 2, 3, 4, 5], nodes: [{ cells: {} }, nodeOf(values, 3)] }).slots;
+  assert.deepEqual(slotsOf(["commit", "finish", "audit", "prepare"]), [1, 4]);
+  assert.deepEqual(slotsOf(["finish", "audit"]), [1, 2, 3, 4, 5]);
 });

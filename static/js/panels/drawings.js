@@ -1,7 +1,7 @@
 /** The stage's other drawings (stage/drawing.js is the first), of its beats or else of the store's view. */
 
 import { diagramOf } from "../stage/draw/diagram.js";
-import { folded, longLogOf, withTransfers } from "../stage/draw/longlog.js";
+import { folded, longLogOf, withoutUpkeep, withTransfers } from "../stage/draw/longlog.js";
 import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
 import { mark } from "../stage/marks.js";
 import { clustersOf } from "../stage/scene.js";
@@ -36,9 +36,9 @@ export function drawingsOf({ store, player }) {
   const log = (scene, width, height, { opened, picks }) => {
     const clusters = player.isOpen
       ? scene.clusters
-      : clustersOf(store.view, worldOf(store.view), recordedSlots).map((cluster) =>
-          folded(width < PHONE_WIDTH ? cluster : withTransfers(cluster, store.view)),
-        );
+      : clustersOf(store.view, worldOf(store.view), recordedSlots)
+          .map((cluster) => folded(withTransfers(cluster, store.view)))
+          .map((cluster) => (width < PHONE_WIDTH ? withoutUpkeep(cluster) : cluster));
     return longLogOf({ ...scene, clusters }, { top: topOf(scene, width), width, height, opened }, pickerOf(picks));
   };
   return { messages, log };

@@ -10,11 +10,15 @@ const GAP = 8;
 const HEAD = 30;
 const FOOT = 8;
 const TWO_PHASE_VALUES = new Set(["prepare", "commit", "abort"]);
+const UPKEEP_VALUES = new Set(["audit", "finish"]);
 
 export function longLogOf(scene, { top, width, height, opened }, pick) {
   const isNarrow = width < 700;
   const left = isNarrow ? 44 : 140;
-  const perLine = Math.max(1, Math.floor((width - left - 12) / (isNarrow ? COLUMN.narrow : COLUMN.wide)));
+  const perLine = Math.max(
+    1,
+    Math.floor((width - left - 12) / (isNarrow && !scene.clusters[0]?.isAtEnd ? COLUMN.narrow : COLUMN.wide)),
+  );
   const clusters = shownClusters(scene, opened, height - top);
   const share = (height - top + GAP) / clusters.length - GAP;
   const title = isNarrow ? 22 : 0;
@@ -66,6 +70,12 @@ export function folded(cluster) {
     for (const { cells } of cluster.nodes) cells[slot].label = `${slot - firstOf[slot] + 1} audits`;
   }
   return { ...cluster, slots, firstOf, isAtEnd: true };
+}
+
+/** A cluster of `folded` for a phone, where two columns fit: without its upkeep, unless it has nothing else. */
+export function withoutUpkeep(cluster) {
+  const isWork = (slot) => cluster.nodes.some(({ cells }) => cells[slot] && !UPKEEP_VALUES.has(cells[slot].value));
+  return cluster.slots.some(isWork) ? { ...cluster, slots: cluster.slots.filter(isWork) } : cluster;
 }
 
 /** Write on the entries of two-phase commit whose transfer they are, where a `state` of reducer.js knows that. */
