@@ -317,7 +317,19 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
         return f"All did about {number(highest_tps)} operations a second."
     if not lowest_tps:
         return f"Run {fastest['id']} did most: {number(highest_tps)} operations a second."
+    of_fastest, of_slowest = _sole_difference(fastest, slowest)
     return (
-        f"Run {fastest['id']} did {highest_tps / lowest_tps:.1f} times as much as run {slowest['id']}: "
+        f"Run {fastest['id']}{of_fastest} did {highest_tps / lowest_tps:.1f} times as much as "
+        f"run {slowest['id']}{of_slowest}: "
         f"{number(highest_tps)} operations a second against {number(lowest_tps)}."
     )
+
+
+def _sole_difference(first: dict[str, Any], second: dict[str, Any]) -> list[str]:
+    """For each run " (across clusters: 10 %)", or "" unless they differ in exactly one parameter."""
+    differences = differing_parameters([first, second])
+    if len(differences) != 1:
+        return ["", ""]
+    [(words, values)] = differences
+    what, _, unit = words.partition(", ")
+    return [f" ({what[0].lower()}{what[1:]}: {f'{value} {unit}'.strip()})" for value in values]

@@ -78,6 +78,16 @@ def test_comparison_sentence_summarizes_the_throughputs(throughputs: list[float]
     )
 
 
+def test_comparison_sentence_names_a_parameter_only_if_no_other_differs() -> None:
+    from bankweb.benchmarks.pages import comparison_sentence
+
+    slow = make_run(1, 100.0, cross_pct=50.0, clients=1)
+    assert comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=1)]).startswith(
+        "Run 2 (across clusters: 10 %) did 2.0 times as much as run 1 (across clusters: 50 %):"
+    )
+    assert "(" not in comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=9)])
+
+
 async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import DONE, now

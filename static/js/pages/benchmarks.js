@@ -36,7 +36,7 @@ function layout(text, xAxis, yAxis) {
 }
 
 /** 1 / (share of slower operations), so that p90, p99 and p99.9 are evenly spaced on a log axis. */
-const axisPosition = (percentile) => 1 / (1 - Math.min(percentile, 99.99) / 100);
+const axisPosition = (percentile) => 1 / (1 - percentile / 100);
 
 /** Whether latencies differ so much that, on a linear scale, the fastest run would lie flat on the axis. */
 function needsLogScale(runs) {
@@ -50,7 +50,9 @@ async function draw() {
   if (!plotly || !find("#curves")) return;
   const runs = JSON.parse(find("#curves").textContent).map((run, index) => {
     const color = colour("--tx", find(`.compared [data-tint="${run.tint}"]`));
-    return { ...run, style: { name: run.name, line: { color, width: 3, dash: DASHES[index % DASHES.length] } } };
+    // The slowest operation, p100, has no place on that axis.
+    const distribution = run.distribution.filter(([percentile]) => percentile < 100);
+    return { ...run, distribution, style: { name: run.name, line: { color, width: 3, dash: DASHES[index % DASHES.length] } } };
   });
   const curves = runs.map(({ distribution, style }) => ({
     x: distribution.map(([percentile]) => axisPosition(percentile)),
@@ -60,7 +62,7 @@ async function draw() {
     mode: "lines",
     ...style,
   }));
-  const percentiles = { type: "log", tickvals: [2, 10, 100, 1000], ticktext: ["p50", "p90", "p99", "p99.9"] };
+  const percentiles = { type: "log", tickvals: [2, 10, 100, 1e3, 1e4], ticktext: ["p50", "p90", "p99", "p99.9", "p99.99"] };
   const scale = { type: needsLogScale(runs) ? "log" : "linear" };
   plotly.react(find("[data-plot=distribution]"), curves, layout("Latency, ms", percentiles, scale), SETTINGS);
 
