@@ -21,7 +21,9 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
-from consensus.scenarios.checking import NODES_PER_CLUSTER, misfit
+from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
+from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, accounts_of, misfit
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.recording import lines_so_far
 from consensus.scenarios.scenario import LESSON, scenarios
@@ -46,19 +48,43 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         return redirect("lab")
     if definition is None:
         raise Http404(f"there is no scenario {name}")
+    bank = topology_file.generate(CLUSTERS, NODES_PER_CLUSTER, definition.accounts, definition.balance)
     context = {
         "name": name,
         "scenario": definition,
-        "steps": [
-            " ".join(without_placeholders(definition.steps[index].caption) for index in indexes)
-            for indexes in definition.rounds()
-        ],
+        "steps": _rounds(definition, bank),
+        "cluster_count": _clusters_needed(definition, bank),
         "hit": _first_victims(definition),
         "questions": sum(step.ask is not None for step in definition.steps),
         "misfit": misfit(definition, topology()),
         "own": name not in scenarios(),
     }
     return render(request, "scenario.html", context)
+
+
+def _clusters_needed(definition: Scenario, bank: Topology) -> int:
+    """How many clusters to draw: all, unless the scenario only pays and reads within the first."""
+    homes = [bank.initial_owner(account) for step in definition.steps for account in accounts_of(step)]
+    is_plain = all(step.transfer or step.read or step.replicas for step in definition.steps)
+    return 1 if is_plain and all(home == bank.clusters[0] for home in homes) else CLUSTERS
+
+
+def _rounds(definition: Scenario, bank: Topology) -> list[dict[str, Any]]:
+    """For each round its caption and its first payment, while the accounts' clusters are known."""
+    rounds, have_moved = [], False
+    for indexes in definition.rounds():
+        steps = [definition.steps[index] for index in indexes]
+        have_moved |= any(step.move or step.reshard for step in steps)
+        transfer = next((step.transfer for step in steps if step.transfer and not have_moved), None)
+        homes = [bank.initial_owner(account) for account in (transfer.from_, transfer.to)] if transfer else []
+        rounds.append(
+            {
+                "caption": " ".join(without_placeholders(step.caption) for step in steps),
+                "transfer": transfer,
+                "clusters": [home.id for home in homes if home],
+            }
+        )
+    return rounds
 
 
 def _first_victims(definition: Scenario) -> list[int]:

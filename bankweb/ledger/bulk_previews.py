@@ -42,10 +42,9 @@ class Payer(NamedTuple):
         return self.balance is not None and self.amount > self.balance
 
     @property
-    def percent(self) -> int:
-        """How much of its balance it would pay or, if it is short, how much of the amount it has."""
-        part, whole = sorted((self.amount, self.balance or 0))
-        return max(1, round(100 * part / max(1, whole))) if part else 0
+    def covered(self) -> int:
+        """The part of the amount that it has."""
+        return min(self.amount, self.balance or 0)
 
 
 class Repeat(NamedTuple):
@@ -80,8 +79,10 @@ async def check_payers(largest: list[tuple[int, int]]) -> dict[str, Any]:
     balances = await asyncio.gather(*(_balance_of(account) for account, _ in largest))
     payers = [Payer(*payer, balance) for payer, balance in zip(largest, balances, strict=True)]
     short_count = sum(payer.is_short for payer in payers)
+    shown = sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN]
     return {
-        "payers": sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN],
+        "payers": shown,
+        "largest_amount": max((payer.amount for payer in shown), default=1),
         "checked_count": len(payers),
         "short_count": short_count,
         "more_short": short_count - PAYERS_SHOWN,

@@ -327,6 +327,8 @@ async def test_a_preview_counts_the_short_payers_beyond_those_that_it_shows(cler
     )
     assert "7 of the payers lack the money" in page and "and 2 more" in page
     assert page.count("but it has only 10") == 5
+    widths = [int(width) for width in re.findall(r'<rect[^>]*width="(\d+)%"', page)]
+    assert widths == [100, 59, 94, 59, 88, 59, 82, 59, 76, 59], "17 to 13, and each one's 10, on one scale"
 
 
 async def test_a_preview_names_a_short_payer_and_guesses_no_balance(clerk: Clerk, bank: FakeBank):

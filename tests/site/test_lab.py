@@ -293,12 +293,26 @@ async def test_click_runs_the_next_step_and_the_visitors_answer_is_graded(site: 
     assert (await site.get(f"{path}trace/", token=None)).json == [], "the run is over"
 
 
-@pytest.mark.parametrize(("name", "down"), [("kill-the-leader", 1), ("first-transfer", 0)])
+@pytest.mark.parametrize(
+    ("name", "down", "leaders"),
+    [("kill-the-leader", 1, 2), ("first-transfer", 0, 1), ("across-clusters", 0, 3)],
+)
 async def test_scenario_page_draws_the_nodes_that_its_first_fault_hits(
-    site: Site, name: str, down: int
+    site: Site, name: str, down: int, leaders: int
 ) -> None:
     page = (await site.get(f"/lab/scenarios/{name}/")).text
-    assert (page.count('<g data-state="down"'), page.count('<g data-state="leader"')) == (down, 3 - down)
+    assert (page.count('<g data-state="down"'), page.count('<g data-state="leader"')) == (down, leaders)
+
+
+@pytest.mark.parametrize(
+    ("name", "clusters"),
+    [("first-transfer", "1111"), ("across-clusters", "1212"), ("leader-dies-in-a-move", "")],
+)
+async def test_scenario_page_draws_payments_in_their_clusters_until_accounts_move(
+    site: Site, name: str, clusters: str
+) -> None:
+    page = (await site.get(f"/lab/scenarios/{name}/")).text
+    assert "".join(re.findall(r'<span data-hue="(\d)"><i>', page)) == clusters
 
 
 async def test_scenario_can_be_stepped_through_over_rest(site: Site) -> None:
