@@ -57,13 +57,15 @@ def _of_simulation(result: dict[str, Any]) -> list[Finding]:
             for name, count in broken.items()
         ]
 
-    def total(part: str, name: str) -> str:
-        return f"{sum(run[part][name] for run in result['runs']):,}"
+    def total(part: str, name: str, one: str = "", many: str = "") -> str:
+        count = sum(run[part][name] for run in result["runs"])
+        return f"{count:,} {one if count == 1 else many}".rstrip()
 
     return [
         Finding(
             "One value in each slot",
-            f"in all {total('seen', 'slots')} slots, through {total('coverage', 'elections')} elections",
+            f"in all {total('seen', 'slots')} slots, "
+            f"through {total('coverage', 'elections', 'election', 'elections')}",
         ),
         Finding(
             "One outcome for each transfer",
@@ -75,7 +77,8 @@ def _of_simulation(result: dict[str, Any]) -> list[Finding]:
         ),
         Finding(
             "Replicas end up identical",
-            f"after {total('coverage', 'crashes')} crashes, {total('seen', 'messages_lost')} lost messages",
+            f"after {total('coverage', 'crashes', 'crash', 'crashes')}, "
+            f"{total('seen', 'messages_lost', 'lost message', 'lost messages')}",
         ),
     ]
 
