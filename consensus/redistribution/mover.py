@@ -43,6 +43,8 @@ BASELINE_WAIT_S: Final = 2.0
 PAUSE_MIN_S: Final = 0.005
 PAUSE_MAX_S: Final = 1.0
 """The range of the pause that :class:`Throttle` puts between batches."""
+SLOWEST_ROUNDS_MAX: Final = 3
+"""After this many of the longest pauses in a row, a measurement of latency covers hardly any move."""
 ETA_WINDOW_S: Final = 10.0
 """The ETA is based on the rate of moves in this many recent seconds."""
 
@@ -95,6 +97,9 @@ class Throttle:
     The 99th percentile of latency is compared with a baseline, its value before the first batch. While it
     exceeds ``bound`` times the baseline, batches get smaller and pauses longer. Otherwise batches get larger
     and pauses shorter.
+
+    Latency that stays high at the slowest pace has another cause, such as more load or a placement in which
+    more transfers cross. It becomes the new baseline.
     """
 
     def __init__(self, p99_ms: Callable[[], float | None], bound: float = 2.0) -> None:
@@ -104,6 +109,7 @@ class Throttle:
         self.measure_baseline()
         self.size = START_SIZE
         self.pause_s = PAUSE_MIN_S
+        self._slowest_rounds = 0
 
     def measure_baseline(self) -> None:
         """Measure the baseline: the latency while no accounts are moving."""
@@ -116,6 +122,9 @@ class Throttle:
             # There is nothing to compare. If the baseline is missing, this sample becomes the baseline.
             self.baseline_p99_ms = self.baseline_p99_ms or current_p99_ms
             return
+        self._slowest_rounds = self._slowest_rounds + 1 if self.pause_s == PAUSE_MAX_S else 0
+        if self._slowest_rounds >= SLOWEST_ROUNDS_MAX:
+            self.baseline_p99_ms = max(self.baseline_p99_ms, current_p99_ms)
         if current_p99_ms > self._slowdown_max * self.baseline_p99_ms:
             self.size = max(1, self.size // 2)
             self.pause_s = min(PAUSE_MAX_S, 2 * self.pause_s)
