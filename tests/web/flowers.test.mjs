@@ -48,14 +48,13 @@ test("only accounts that move fly, and newcomers come out of their first partner
   assert.deepEqual(tripOf(804).from, { ...second.seat(0, 1), r: 0 });
 });
 
-test("an epoch's moves leave tracks from the cluster that each account has left, and the others are pale", () => {
+test("an epoch's moves are counted by their route, and the accounts that stay are pale", () => {
   const box = { width: 1240, height: 400, unit: 15 };
   const [was, is] = FRAMES.map(({ owners }) => owners);
   const seating = new Seating(cast, FRAMES[1], new Seating(cast, FRAMES[0]));
   const layout = seating.layout({ clusters: [1, 2, 3] }, box, is, { spanMs: 0, showsMoves: true });
   const movers = dots.filter((dot) => was[dot] && was[dot] !== is[dot]);
-  assert.deepEqual(layout.tracks.map(({ dot }) => dot), movers);
+  assert.deepEqual(layout.flows, [{ from: 2, to: 3, count: 116 }]);
   assert.deepEqual(dots.filter((dot) => layout.seat(dot, is[dot]).alpha === 1), movers);
-  for (const { dot, from } of layout.tracks) assert.ok(apart(from, layout.lands.get(was[dot])) < layout.lands.get(was[dot]).r);
-  assert.deepEqual(layouts(box)[1].tracks, []);
+  assert.deepEqual(layouts(box)[1].flows, []);
 });

@@ -5,7 +5,8 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const EXPECTED = "expected to cross";
+const EXPECTED = "expected";
+const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -25,7 +26,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
   const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
-  const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 1) : 0.5) * unit, height - 1.5 * unit];
+  const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 2) : 2.7) * unit, height - 1.5 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
   const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
   const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
@@ -68,14 +69,16 @@ function lineOf({ x, y, unit, path }, shares, grows) {
   ];
 }
 
-/** @param {{name: string, epoch: number, share: number}} head the newest thing on the bank's line */
+/** @param {{name: string, epoch: number, share: number, first?: number}} head the newest thing on the bank's line */
 function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
   const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
-  const hasRoom = x(head.epoch) + 10 * unit < right;
+  const hasRoom = x(head.epoch) + 6 * unit < right;
   if (!hasRoom) labels.push(own);
-  spread(labels, LINE * unit, 0.4 * unit, bottom);
+  spread(labels, LINE * unit, 1.6 * unit, bottom);
   if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });
+  // Where the prediction has taken the place of its name, the line is named at its start.
+  if (head.name !== OURS) labels.push({ name: OURS, class: "curve-name", x: x(1) + 0.3 * unit, y: y(head.first) - unit });
   return labels.map(({ name, ...label }) => svg("text", { x: right + unit, ...label }, name));
 }
 
@@ -85,9 +88,9 @@ function legendOf({ unit, left }, baselines, hasRanges) {
     svg("text", { x: x + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
   ];
   return [
-    ...baselines.flatMap(({ name }, index) => entry(index, name, baselineLook(index))),
-    ...entry(baselines.length, OURS, { class: "curve-line" }),
-    ...(hasRanges ? entry(baselines.length, EXPECTED, { class: "curve-range is-now" }, left + 8.5 * unit) : []),
+    ...baselines.flatMap(({ name }, index) => entry(index + 1, name, baselineLook(index))),
+    ...entry(baselines.length + 1, OURS, { class: "curve-line" }),
+    ...(hasRanges ? entry(baselines.length + 1, EXPECTED, { class: "curve-range is-now" }, left + 8.5 * unit) : []),
   ];
 }
 
@@ -98,9 +101,10 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
   const ranges = replay.epochs.slice(0, current).filter((one) => Number.isFinite(one.predicted_low_pct));
   const head = kind === "move" && ranges.length
-    ? { name: EXPECTED, epoch, share: ranges.at(-1).predicted_pct }
+    ? { name: EXPECTED, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
+    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, TITLE),
     ...axes(scales, current),
     ...ranges.map((one) => rangeOf(scales, one, current)),
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),

@@ -17,6 +17,7 @@ const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
 /** So pale are the accounts that stay while others move. */
 const STAYING = 0.3;
+const FLOWS_MAX = 6;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;
@@ -125,7 +126,7 @@ export class Seating {
   /**
    * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
    * Within `spanMs` all newcomers open, and all moves begin. With `showsMoves`, the dots that have come from another
-   * cluster leave `tracks`, and the others are pale.
+   * cluster are counted in `flows`, largest first, and the others are pale.
    */
   layout(picture, box, owners, { spanMs, showsMoves }) {
     const { cast, spots, before } = this;
@@ -159,10 +160,12 @@ export class Seating {
       const start = owners[partner] === owners[dot] && !spots[dot].core ? seat(partner, owners[dot]) : to;
       return { from: { ...start, r: 0 }, delay: spanMs * cast.opened[dot], ms: OPENING_MS };
     };
-    const tracks = movers.map((dot) => {
-      const from = inLand(before.spots[dot], before.owners[dot]);
-      return { dot, from, via: bend(before.owners[dot], owners[dot], from, seat(dot, owners[dot])) };
-    });
-    return { lands, bend, discs, seat, tripOf, tracks };
+    const routes = {};
+    for (const dot of movers) {
+      const [from, to] = [before.owners[dot], owners[dot]];
+      (routes[`${from} ${to}`] ??= { from, to, count: 0 }).count += 1;
+    }
+    const flows = Object.values(routes).sort((a, b) => b.count - a.count).slice(0, FLOWS_MAX);
+    return { lands, bend, discs, seat, tripOf, flows };
   }
 }

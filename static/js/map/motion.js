@@ -14,6 +14,7 @@
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../base/dom.js";
 import { dotNear, hubsOf, shortName } from "./dots.js";
+import { drawFlows } from "./flows.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
 
@@ -352,7 +353,6 @@ export class MapPicture extends EventTarget {
       const red = isWide ? { alpha: Math.max(style.alpha, 0.5 * visible), width: Math.max(style.width, 1.5) } : style;
       for (const tie of ties) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: easeCubicOut(clamp((now - tie.born) / GROW_MS)) });
     }
-    this.#drawTracks();
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
       const { trip, seat, owner } = flying[index];
@@ -365,21 +365,9 @@ export class MapPicture extends EventTarget {
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
-    this.#drawNames();
+    if (this.layout.flows?.length && !focus) drawFlows(paint, this.layout, this.scene.picture, box);
+    else this.#drawNames();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
-  }
-
-  /** The way that each dot has come, in the colour of where it goes. */
-  #drawTracks() {
-    const { paint, marks, layout: { tracks = [] } } = this;
-    const every = Math.ceil(tracks.length / TRAILS_MAX);
-    for (const { dot, from, via } of tracks.filter((_, index) => index % every === 0)) {
-      const { seat, trip, owner } = marks[dot];
-      const [stroke, to] = [paint.hue(owner), this.onScreen(seat)];
-      const end = trip?.flies ? trip.t ?? 0 : 1;
-      paint.way(this.onScreen(from), this.onScreen(via), to, { stroke, alpha: Math.max(0.3, 1 / Math.sqrt(tracks.length)), width: 1 / paint.ratio, end });
-      if (!trip) paint.circle(paint.air, { ...to, r: Math.max(to.r, 0.19 * this.box.unit) }, { fill: stroke, stroke: paint.colours.surface });
-    }
   }
 
   /** Hubs, the dots in focus and those with room for a number stand in front of the ties. */

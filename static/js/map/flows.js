@@ -1,0 +1,46 @@
+/** Arrows between territories, for the accounts that a plan moves from one to the other. */
+
+import { count } from "../base/format.js";
+import { along } from "./paint.js";
+
+/** An arrow begins and ends at this share of a territory's radius. */
+const RIM = 0.75;
+/** Opposite arrows keep to the right by this share of it. */
+const LANE = 0.16;
+const SHARES = Array.from({ length: 101 }, (_, index) => index / 100);
+
+function wayOf({ lands, bend, flows }, flow) {
+  const [from, to] = [lands.get(flow.from), lands.get(flow.to)];
+  const hasOpposite = flows.some((other) => other.from === flow.to && other.to === flow.from);
+  const side = (hasOpposite * LANE * from.r) / Math.hypot(to.x - from.x, to.y - from.y);
+  const shifted = ({ x, y }) => ({ x: x - side * (to.y - from.y), y: y + side * (to.x - from.x) });
+  const [a, via, b] = [from, bend(flow.from, flow.to, from, to), to].map(shifted);
+  const at = (share) => ({ x: along(a.x, via.x, b.x, share), y: along(a.y, via.y, b.y, share) });
+  const isOutside = (land) => (share) => Math.hypot(at(share).x - land.x, at(share).y - land.y) > RIM * land.r;
+  return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
+}
+
+/** Where the dots are a sample, their number is not that of the accounts, and is left out. */
+export function drawFlows(paint, layout, picture, { unit, width: room }) {
+  const { air } = paint;
+  const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
+  for (const { a, via, b, at, start, end, from, count: moved } of ways) {
+    const width = unit * (0.15 + 0.75 * Math.sqrt(moved / ways[0].count));
+    paint.way(a, via, b, { stroke: paint.hue(from), alpha: 1, width, start, end });
+    const [neck, behind] = [at(end), at(end - 0.01)];
+    const heading = Math.atan2(neck.y - behind.y, neck.x - behind.x);
+    air.fillStyle = paint.hue(from);
+    air.beginPath();
+    for (const turn of [0, 1.65, -1.65]) {
+      const reach = (turn ? 0.7 : 1.1) * (width + 0.6 * unit);
+      air.lineTo(neck.x + reach * Math.cos(heading + turn), neck.y + reach * Math.sin(heading + turn));
+    }
+    air.fill();
+  }
+  for (const { at, start, end, count: moved } of picture.dots.length === picture.accounts ? ways : []) {
+    const label = room < 600 ? count(moved) : `${count(moved)} account${moved === 1 ? "" : "s"}`;
+    // Short of the middle, where the label of the opposite arrow may be.
+    const { x, y } = at(start + 0.42 * (end - start));
+    paint.label(label, paint.labelBox(label, { x, y: y - unit, r: 0 }, unit));
+  }
+}
