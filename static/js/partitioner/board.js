@@ -5,7 +5,7 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
 import { SHORT_KEY_HEIGHT, netKey, padlock, shortKey } from "./netkey.js";
-import { isCut, nameOf, partOfGain, signed } from "./passes.js";
+import { isCut, nameOf, partOfGain, signed, sumOfGain } from "./passes.js";
 import { Seating } from "./seats.js";
 
 const GAP = 14;
@@ -15,6 +15,11 @@ const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
 /** Two clusters that are six apart would look alike. */
 const hue = (scene, side) => (side === undefined ? null : side && hueOf(scene, 0) === hueOf(scene, 1) ? (hueOf(scene, 0) % 6) + 1 : hueOf(scene, side));
 const tone = (gain) => (gain > 0 ? "is-gain" : "");
+
+/** While a move is chosen, the vertices that share no net with it recede. */
+const aside = ({ chosen, nets }, vertex) => (
+  Number.isInteger(chosen) && !nets.some(({ pins }) => pins.includes(chosen) && pins.includes(vertex)) && vertex !== chosen ? "is-remote" : ""
+);
 
 /** From a point to the line between `a` and `b`. */
 function distance({ x, y }, a, b) {
@@ -128,6 +133,9 @@ function cutSign({ scene, layout: { board, isNarrow } }) {
 function nets({ scene, layout: { radius }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
+  const chosen = seats[scene.chosen];
+  // The sum of the chosen vertex's gain stands above it.
+  if (chosen) taken.push(...[-36, 0, 36].map((x) => ({ x: chosen.x + x, y: chosen.y - radius - 21, radius: 14 })));
   const lines = scene.nets.filter(({ pins }) => pins.length === 2);
   /** The first of these places that is clear of accounts, other weights and other nets' lines, or else the clearest. */
   const claim = (net, places) => {
@@ -185,7 +193,7 @@ function accounts({ scene, layout: { radius }, seats, canPick }) {
       scene.locked?.includes(vertex) ? "locked" : scene.gains && `gain ${signed(scene.gains[vertex])}`,
     ];
     return group(account, place, {
-      class: `account ${vertex === scene.chosen && scale === 1 ? "is-chosen" : ""}`, "data-hue": hue(scene, side), "data-account": scene.names[account],
+      class: `account ${vertex === scene.chosen && scale === 1 ? "is-chosen" : ""} ${aside(scene, vertex)}`, "data-hue": hue(scene, side), "data-account": scene.names[account],
       ...(canPick ? { "data-pick": "account", "data-id": account, role: "button" } : { role: "img" }),
       title: [scene.names[account], ...facts.filter(Boolean)].join(", "),
     },
@@ -196,17 +204,19 @@ function accounts({ scene, layout: { radius }, seats, canPick }) {
   }));
 }
 
-function gains({ scene, layout: { radius }, seats }) {
+function gains({ scene, layout: { radius, board }, seats }) {
   return mark("g", "gains", { "aria-hidden": "true" }, (scene.gains ?? []).map((gain, vertex) => {
     const { outer } = radiiOf(scene.members[vertex], radius);
     const place = { x: seats[vertex].x + outer * 0.75 + 7, y: seats[vertex].y - outer * 0.75 - 5 };
     const key = scene.members[vertex][0];
     if (scene.locked.includes(vertex)) {
-      return group(key, place, { class: "gain is-locked" }, padlock());
+      return group(key, place, { class: `gain is-locked ${aside(scene, vertex)}` }, padlock());
     }
-    const width = 14 + 9.5 * signed(gain).length;
+    const label = vertex === scene.chosen ? sumOfGain(scene) : signed(gain);
+    const width = 14 + 9.5 * signed(gain).length + 7.5 * (label.length - signed(gain).length);
+    if (label !== signed(gain)) Object.assign(place, { x: Math.min(board.width - width / 2, Math.max(width / 2, seats[vertex].x)), y: seats[vertex].y - outer - 21 });
     const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
-    return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, signed(gain), "centred", 15));
+    return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""} ${vertex === scene.chosen || !Number.isInteger(scene.chosen) ? "" : "is-remote"}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, label, "centred", 15));
   }));
 }
 

@@ -15,6 +15,12 @@ const flipped = (sides, vertex) => sides.with(vertex, 1 - sides[vertex]);
 export const partOfGain = (net, { sides, chosen }) => (
   net.pins.includes(chosen) ? net.weight * (isCut(net, sides) - isCut(net, flipped(sides, chosen))) : 0
 );
+const lossOf = (scene) => scene.nets.reduce((sum, net) => sum - Math.min(0, partOfGain(net, scene)), 0);
+/** The chosen vertex's gain: "+3 − 1 = +2" if its move both mends and cuts nets. */
+export function sumOfGain(scene) {
+  const [gain, loss] = [scene.gains[scene.chosen], lossOf(scene)];
+  return loss && gain + loss ? `+${gain + loss} − ${loss} = ${signed(gain)}` : signed(gain);
+}
 const moves = (count) => (count === 1 ? "1 move" : `${count} moves`);
 
 function baseOf({ names, accounts, clusters, limit, flat }, { members, nets }) {
@@ -46,8 +52,7 @@ function whyChosen(scene) {
     return `Cluster ${clusters[1 - sides[best]]} has no room for ${nameOf(scene, best)}. The best move that fits is ${name}: it ${effect}.`;
   }
   if (gain > 0) {
-    const parts = scene.nets.map((net) => partOfGain(net, scene));
-    const broken = -parts.filter((part) => part < 0).reduce((sum, part) => sum + part, 0);
+    const broken = lossOf(scene);
     const why = broken ? `${gain + broken} transfers stop crossing, and ${broken} start${broken === 1 ? "s" : ""}` : `it ${effect}`;
     return `Moving ${scene.members[chosen].length > 1 ? "group" : "account"} ${name} gains most: ${why}.`;
   }
