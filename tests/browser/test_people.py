@@ -79,6 +79,7 @@ def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, a
     page.wait_for_url("**/api/docs/")
     page.goto("/tokens/")
     token_headers = {"Authorization": f"Token {token}"}
+    page.goto("about:blank")
     visitor.context.clear_cookies()
     assert visitor.context.request.get("/api/nodes/", headers=token_headers).ok
     transfer_body = urlencode({"sender": 1001, "receiver": 1002, "amount": 1})

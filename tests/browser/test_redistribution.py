@@ -78,7 +78,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     assert serious_violations(page, axe) == []
     _step_through_the_states(page, sorted_owners)
     _ask_why(page, run["moves"][0][0])
-    _look_at_the_search_and_the_charts(page, url)
+    _look_at_the_search_and_the_charts(visitor, url)
     _follow_a_batch(page, url, run["moves"][-1][0])
 
     file = stage.save(page, tmp_path)
@@ -157,10 +157,18 @@ def _ask_why(page: Page, account: int) -> None:
     expect(why.locator("h2")).to_have_text(f"Why account {account} moved")
 
 
-def _look_at_the_search_and_the_charts(page: Page, url: str) -> None:
+def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
+    page = visitor.page
     page.goto(url)
+    # Which searches have made passes depends on the traffic. One with levels is drawn, if there is one.
+    stored = api_get(visitor, f"/api{urlsplit(url).path}picture/")["search"]
+    searches = [one for one in stored if one["cuts"]]
+    levelled = [one for one in searches if len(one["levels"]) > 1 and one["method"] != "v-cycle"]
+    sizes = [", ".join(str(level["vertices"]) for level in one["levels"]) for one in levelled or searches]
     click(page, "How it was divided")
-    expect(page.get_by_role("img", name=re.compile(rf"levels of {ACCOUNTS}, \d+"))).to_be_visible()
+    expect(
+        page.get_by_role("img", name=re.compile(f"levels of ({'|'.join(sizes)}) vertices"))
+    ).to_be_visible()
     page.get_by_role("link", name="Try it by hand").click()
     page.go_back()
     click(page, "Map")
