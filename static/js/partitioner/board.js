@@ -65,7 +65,7 @@ export class HandPicture extends Picture {
       width,
       height,
       marks: [
-        territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context),
+        territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context), cutMeaning(context),
         ...(scene.hasKey ? [netKey(layout, width, height)] : [
           scene.ladder && !scene.buckets ? ladder(context, upper) : buckets(context, upper),
           scene.curve ? curve(context, lower) : records(context, lower),
@@ -127,6 +127,10 @@ function cutSign({ scene, layout: { board, isNarrow } }) {
   const width = size * (3.1 + 0.62 * String(scene.cut).length);
   return scene.sides && group("cut", { x: board.width / 2, y: 10 }, { class: "cut-sign", title: "The cut: the weight of the nets that cross clusters." },
     box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, `cut ${scene.cut}`, "centred", size));
+}
+
+function cutMeaning({ scene, layout: { board, isNarrow } }) {
+  return scene.sides && words("meaning", board.width / 2, isNarrow ? 54 : 68, `transfer${scene.cut === 1 ? " crosses" : "s cross"}`, "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
 /** Hulls below lines, and the weights on top. */
