@@ -5,7 +5,7 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const EXPECTED = "expected";
+const EXPECTED = "expected range";
 const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
@@ -73,7 +73,7 @@ function lineOf({ x, y, unit, path }, shares, grows) {
 function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
   const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
-  const hasRoom = x(head.epoch) + 6 * unit < right;
+  const hasRoom = x(head.epoch) + 9 * unit < right;
   if (!hasRoom) labels.push(own);
   spread(labels, LINE * unit, 1.6 * unit, bottom);
   if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });

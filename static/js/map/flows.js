@@ -20,9 +20,18 @@ function wayOf({ lands, bend, flows }, flow) {
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
+/** In place of the hubs' names, the largest flower says what a flower is. */
+function explainFlower(paint, { discs }, { unit, width }) {
+  const largest = discs.reduce((best, disc) => (disc.r > best.r ? disc : best), { r: 0 });
+  if (largest.r < 3 * unit) return;
+  const label = width < 600 ? "one account's partners" : "a busy account, and its partners";
+  paint.label(label, paint.labelBox(label, { ...largest, r: 1.4 * unit }, 0.85 * unit));
+}
+
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */
 export function drawFlows(paint, layout, picture, { unit, width: room }) {
   const { air } = paint;
+  explainFlower(paint, layout, { unit, width: room });
   const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
   for (const { a, via, b, at, start, end, from, count: moved } of ways) {
     const width = unit * (0.15 + 0.75 * Math.sqrt(moved / ways[0].count));
