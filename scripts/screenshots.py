@@ -23,7 +23,7 @@ LAPTOP: ViewportSize = {"width": 1280, "height": 720}
 PHONE: ViewportSize = {"width": 390, "height": 844}
 FILM: ViewportSize = {"width": 1120, "height": 600}
 FILM_BYTES_MAX = 2_000_000
-FILM_COLOURS = 96
+FILM_COLOURS = 80
 FRAME_MS = 100
 MOVING_FRAMES = 9
 """The frames of a beat in which something moves. The last one is held, so that the sentence can be read."""
