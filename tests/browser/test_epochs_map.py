@@ -53,7 +53,9 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     assert problems_by_layout(page, axe) == {}
 
     page.get_by_role("button", name="2", exact=True).click()
-    expect(page.locator("[data-caption]")).to_contain_text(f"{told['epochs'][1]['moves']} accounts move")
+    expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
+    flows = page.locator(".map-picture").evaluate("(root) => root.map.layout.flows")
+    assert sum(flow["count"] for flow in flows) == int(figure.inner_text()) == told["epochs"][1]["moves"]
     expect_places(
         page, [now * bool(was) for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True)]
     )

@@ -18,7 +18,7 @@ function spread(labels, gap, top, bottom) {
 }
 
 /** Where it is narrow, the names of the lines stand in a legend above them, and not to their right. */
-function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
+function scalesOf(drawing, { epoch_count: total, epochs, baselines }, shownCount) {
   const { clientWidth: width, clientHeight: height } = drawing;
   const unit = parseFloat(getComputedStyle(drawing).fontSize);
   const isNarrow = width < 45 * unit;
@@ -26,7 +26,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
   const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
-  const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 2) : 2.7) * unit, height - 1.5 * unit];
+  const [top, bottom] = [(isNarrow ? 1 + LINE * (shownCount + 2) : 2.7) * unit, height - 1.5 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
   const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
   const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
@@ -50,9 +50,9 @@ function axes({ total, x, y, most, left, right, bottom, unit }, current) {
   ];
 }
 
-const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }, current) => svg(
+const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }) => svg(
   "path",
-  { class: `curve-range${epoch === current ? " is-now" : ""}`, d: `M${x(epoch)} ${y(low)}V${y(high)}` },
+  { class: "curve-range", d: `M${x(epoch)} ${y(low)}V${y(high)}` },
   svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
 );
 
@@ -73,7 +73,7 @@ function lineOf({ x, y, unit, path }, shares, grows) {
 function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
   const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
   const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
-  const hasRoom = x(head.epoch) + 9 * unit < right;
+  const hasRoom = x(head.epoch) + 10 * unit < right;
   if (!hasRoom) labels.push(own);
   spread(labels, LINE * unit, 1.6 * unit, bottom);
   if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });
@@ -90,23 +90,25 @@ function legendOf({ unit, left }, baselines, hasRanges) {
   return [
     ...baselines.flatMap(({ name }, index) => entry(index + 1, name, baselineLook(index))),
     ...entry(baselines.length + 1, OURS, { class: "curve-line" }),
-    ...(hasRanges ? entry(baselines.length + 1, EXPECTED, { class: "curve-range is-now" }, left + 8.5 * unit) : []),
+    ...(hasRanges ? entry(baselines.length + 1, EXPECTED, { class: "curve-range" }, left + 8.5 * unit) : []),
   ];
 }
 
 /** @param {{kind: string, epoch: number}} beat during its moves, an epoch has only its prediction */
-export function drawCurve(drawing, replay, { kind, epoch }, grows) {
-  const scales = scalesOf(drawing, replay);
+export function drawCurve(drawing, whole, { kind, epoch }, grows) {
+  // While the epochs play, one baseline is enough.
+  const replay = kind === "result" ? whole : { ...whole, baselines: whole.baselines.slice(0, 1) };
+  const scales = scalesOf(drawing, whole, replay.baselines.length);
   const current = kind === "result" ? 0 : epoch;
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
-  const ranges = replay.epochs.slice(0, current).filter((one) => Number.isFinite(one.predicted_low_pct));
+  const ranges = replay.epochs.filter((one) => one.epoch === current && Number.isFinite(one.predicted_low_pct));
   const head = kind === "move" && ranges.length
-    ? { name: EXPECTED, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
+    ? { name: `expected: ${Math.round(ranges[0].predicted_low_pct)} to ${percent(ranges[0].predicted_high_pct)}`, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
     svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, TITLE),
     ...axes(scales, current),
-    ...ranges.map((one) => rangeOf(scales, one, current)),
+    ...ranges.map((one) => rangeOf(scales, one)),
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
     ...lineOf(scales, shares, grows),
     ...(scales.isNarrow
@@ -114,5 +116,5 @@ export function drawCurve(drawing, replay, { kind, epoch }, grows) {
       : namesOf(scales, replay.baselines, head, grows)),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");
-  attribute(drawing, "aria-label", `Transfers across clusters in ${told}`);
+  attribute(drawing, "aria-label", `Transfers across clusters in ${told}${head.name === OURS ? "" : `; ${head.name}`}`);
 }

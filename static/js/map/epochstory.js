@@ -22,21 +22,23 @@ function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
   return `Epoch ${epoch} runs, ${newcomers ? `and ${opening}${where}` : "among accounts that are known"}.`;
 }
 
-function moveCaption({ epoch, moves, predicted_low_pct: low, predicted_high_pct: high }) {
-  const what = `${moves ? plural(moves, "account") : "Nothing"} move${moves > 1 ? "" : "s"} before epoch ${epoch}.`;
-  return Number.isFinite(low) ? `${what} The plan expects ${Math.round(low)} to ${percent(high)} of its transfers to cross.` : what;
+function moveCaption({ epoch, moves }) {
+  if (!moves) return `Nothing moves before epoch ${epoch}.`;
+  return `Before epoch ${epoch}, a plan moves ${plural(moves, "account")}, to keep partners together and the work even.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
   const share = percent(mean(planned(epochs.map((epoch) => epoch.cross_shard_pct))));
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  const [rival] = baselines;
-  const against = rival ? `; ${rival.name}, ${percent(mean(planned(rival.cross_shard_pct)))} would` : "";
+  // The first baseline, and the best of the others.
+  const [first, ...others] = baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: mean(planned(line)) }));
+  const rivals = [first, others.sort((a, b) => a.share - b.share)[0]].filter(Boolean);
+  const against = first ? `, against ${rivals.map((one) => `${percent(one.share)} (${one.name})`).join(" and ")}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
     kind: "result", phase: "Result", epoch: epochs.length, figure: share,
     label: epochs.length > 1 ? `crossed clusters (red lines) in epochs 2 to ${epochs.length}.` : "of the transfers crossed.",
-    caption: status === "done" ? `With ${moves}, ${share} of the transfers crossed clusters${against}.` : stopped,
+    caption: status === "done" ? `With ${moves}, ${share} crossed${against}.` : stopped,
   };
 }
 

@@ -68,7 +68,10 @@ export class MapView {
     scene.picture.clusters.forEach((cluster, index) => {
       const land = layout.lands.get(cluster);
       const at = land && this.picture.onScreen({ x: land.x, y: land.y + land.r });
-      Object.assign(this.names.children[index].style, { left: at ? `${at.x}px` : "", top: at ? `${at.y}px` : "" });
+      const name = this.names.children[index];
+      Object.assign(name.style, { left: at ? `${at.x}px` : "", top: at ? `${at.y}px` : "" });
+      name.style.setProperty("--across", `${2 * (land?.r ?? 0)}px`);
+      name.toggleAttribute("data-upper", [...layout.lands.values()].some(({ y }) => y > land.y + land.r));
     });
   }
 }
