@@ -36,12 +36,14 @@ def checked_cut(page: Page) -> int:
     shown = page.evaluate(SHOWN)
     is_right = {name: side for name, (side, _) in shown.items()}
     cut = cut_of(is_right)
-    assert page.locator(".cut-sign text").text_content() == f"cut {cut}"
+    sign = page.locator(".cut-sign text").text_content()
+    assert sign.partition(" → ")[0] == f"cut {cut}"
     for name, (side, gain) in shown.items():
         assert gain is None or int(gain) == cut - cut_of(is_right | {name: not side}), name
     parts = [int(part.replace("−", "-")) for part in page.locator(".is-part text").all_text_contents()]
     for chosen in page.locator(".account.is-chosen").all():
         assert sum(parts) == int(shown[chosen.get_attribute("data-account")][1]), "its nets explain its gain"
+        assert sign == f"cut {cut} → {cut - sum(parts)}"
     return cut
 
 

@@ -123,10 +123,11 @@ function territories({ scene, layout }) {
 }
 
 function cutSign({ scene, layout: { board, isNarrow } }) {
-  const size = isNarrow ? 19 : 26;
-  const width = size * (3.1 + 0.62 * String(scene.cut).length);
+  const size = isNarrow ? 17 : 26;
+  const figure = Number.isInteger(scene.chosen) ? `${scene.cut} → ${scene.cut - scene.gains[scene.chosen]}` : String(scene.cut);
+  const width = size * (3.1 + 0.55 * figure.length);
   return scene.sides && group("cut", { x: board.width / 2, y: 10 }, { class: "cut-sign", title: "The cut: the weight of the nets that cross clusters." },
-    box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, `cut ${scene.cut}`, "centred", size));
+    box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, `cut ${figure}`, "centred", size));
 }
 
 function cutMeaning({ scene, layout: { board, isNarrow } }) {
@@ -250,7 +251,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   }).sort((a, b) => a.key - b.key);
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
-    heading(isNarrow ? "Gains on red nets" : "Gain buckets: accounts on red nets", isNarrow),
+    heading(isNarrow ? "Gain of each move" : "Gain buckets: the best move first", isNarrow),
     !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
     mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];

@@ -29,13 +29,10 @@ const sign = (look, content, ...shapes) => mark("g", "sign", { class: look, "dat
 const disc = () => box("disc", -10, -10, 20, 20, 10);
 
 const SIGNS = [
-  ["an account", () => sign("chip-of-bucket", "A", disc())],
-  ["its gain, if it moves", () => sign("gain is-gain", "+2", box("badge", -15, -10, 30, 20, 10))],
-  ["a net: two transfers", () => [line("", 4), sign("weight", "×2")]],
+  ["two transfers cross", () => [line("is-cut", 4), sign("weight is-cut", "×2")]],
   ["moved in this pass", () => mark("g", "sign", { class: "gain is-locked", transform: "scale(0.85)" }, padlock())],
-  ["a net of three", () => line("is-hull", 17)],
+  ["three in one transfer", () => line("is-hull", 17)],
   ["no room over there", () => sign("chip-of-bucket is-blocked", "A", disc())],
-  ["cut: it crosses clusters", () => line("is-cut", 3)],
 ];
 const ROW = 23;
 export const SHORT_KEY_HEIGHT = ROW * Math.ceil(SIGNS.length / 2);
