@@ -28,7 +28,7 @@ from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import explain_result, explain_unfinished_run, format_latency, number
 from consensus.benchmark.options import build_options
-from consensus.benchmark.parameters import LABELS, format_value, label
+from consensus.benchmark.parameters import BY_NAME, LABELS, format_value, label
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
@@ -212,6 +212,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     stride = len(measurements) // MEASUREMENTS_LISTED_MAX + 1
     context = {
         "row": row,
+        "heading": plain_name(row),
         "over": row["status"] in FINAL_STATUSES,
         "on_show": row["bank"] == SHOWN,
         "percent": None if fraction_done is None else round(100 * fraction_done),
@@ -284,10 +285,32 @@ NOISE_FACTOR: Final = 1.05
 """Throughputs within this factor count as equal, because repeated runs vary that much."""
 
 
+def _setting(words: str, value: str) -> str:
+    """A parameter's label and value as a phrase: "10 % reads", "7 clients", "initial balance 100"."""
+    what, _, unit = (words[0].lower() + words[1:]).partition(", ")
+    if not value[0].isdigit():
+        return f"{what}: {value}"
+    is_count = what.endswith("s") and " " not in what
+    return " ".join(filter(None, (value, unit, what) if unit or is_count else (what, value)))
+
+
+def plain_name(row: dict[str, Any]) -> str:
+    """A run's name. In one that the site made up, the settings are written as the form labels them."""
+    name, parameters = str(row["name"]), row["parameters"]
+    if name != api.name_of({}, parameters):
+        return name
+    phrases = {
+        f"{key.replace('_', ' ')} {value:g}": _setting(BY_NAME[key].label, format_value(key, value))
+        for key, value in parameters.items()
+        if key in BY_NAME and BY_NAME[key].is_number
+    }
+    return ", ".join(phrases.get(part, part) for part in name.split(", ") if part != "custom") or name
+
+
 def title(row: dict[str, Any]) -> str:
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     should_add_system = system != TITLES[PAXOS] and system not in row["name"]
-    return f"{row['id']}: {row['name']} on {system}" if should_add_system else f"{row['id']}: {row['name']}"
+    return f"{row['id']}: {plain_name(row)}" + (f" on {system}" if should_add_system else "")
 
 
 def differing_parameters(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
@@ -326,10 +349,9 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
 
 
 def _sole_difference(first: dict[str, Any], second: dict[str, Any]) -> list[str]:
-    """For each run " (across clusters: 10 %)", or "" unless they differ in exactly one parameter."""
+    """For each run " with 10 % across clusters", or "" unless they differ in exactly one parameter."""
     differences = differing_parameters([first, second])
     if len(differences) != 1:
         return ["", ""]
     [(words, values)] = differences
-    what, _, unit = words.partition(", ")
-    return [f" ({what[0].lower()}{what[1:]}: {f'{value} {unit}'.strip()})" for value in values]
+    return [f" with {_setting(words, value)}" for value in values]

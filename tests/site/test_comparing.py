@@ -28,6 +28,16 @@ def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> N
     assert title(make_run(5, 1.0, "postgres", "PostgreSQL, default")) == "5: PostgreSQL, default"
 
 
+def test_a_name_that_the_site_made_up_is_shown_in_the_words_of_the_form() -> None:
+    from bankweb.benchmarks.pages import plain_name
+
+    parameters = {"duration": 5, "cross_shard": 50.0, "balance": 100_000}
+    row = {"name": "custom, duration 5, cross shard 50, balance 100000", "parameters": parameters}
+    assert plain_name(row) == "5 seconds, 50 % across clusters, initial balance 100,000"
+    assert plain_name({**row, "name": "duration 5"}) == "duration 5", "a user's name stays"
+    assert plain_name({"name": "custom", "parameters": {}}) == "custom"
+
+
 def test_every_parameter_has_a_label() -> None:
     option_names = {field.name for field in msgspec.structs.fields(BenchOptions)}
     of_epochs = {
@@ -83,9 +93,9 @@ def test_comparison_sentence_names_a_parameter_only_if_no_other_differs() -> Non
 
     slow = make_run(1, 100.0, cross_pct=50.0, clients=1)
     assert comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=1)]).startswith(
-        "Run 2 (across clusters: 10 %) did 2.0 times as much as run 1 (across clusters: 50 %):"
+        "Run 2 with 10 % across clusters did 2.0 times as much as run 1 with 50 % across clusters:"
     )
-    assert "(" not in comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=9)])
+    assert " with " not in comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=9)])
 
 
 async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
