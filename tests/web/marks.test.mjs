@@ -116,6 +116,12 @@ test("a pile is named briefly if the next one has no other room for its name", (
   assert.deepEqual(layOutMarks(marks, 300).labels.map(({ words }) => words), ["n1 dies", MARK_WORDS.epoch]);
 });
 
+test("a brief name stands at the mark that it names, and a mere start gives way to a fault", () => {
+  const pile = (x) => [placedAt(x, "fault", "node.down"), placedAt(x + 1, "election", "paxos.leader"), placedAt(x + 2, "mend", "node.up")];
+  assert.deepEqual(layOutMarks(pile(70), 160).labels, [{ words: "n1 dies", x: 60, side: "before" }]);
+  assert.deepEqual(layOutMarks([placedAt(0, "mend", "node.up"), ...pile(100)], 130).labels.map(({ words }) => words), ["n1 dies"]);
+});
+
 test("a crowded bar moves no mark, and has no label that would cover one", () => {
   const crowd = Array.from({ length: 100 }, (_, index) => placedAt(5 * index, "fault", "node.down"));
   assert.deepEqual(layOutMarks(crowd, 500), { placed: crowd, labels: [] });

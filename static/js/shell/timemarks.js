@@ -75,8 +75,11 @@ export function layOutMarks(marks, width) {
     const freeTo = endOfRoom(index);
     const choices = [3, 2, 1].map((most) => namesOf(pile).slice(0, most).join(", "));
     const fitsUpTo = (end) => choices.find(({ length }) => length * LETTER_WIDTH <= Math.max(first - freeFrom, end - last));
-    const words = fitsUpTo(freeTo - neededBefore(index + 1)) ?? fitsUpTo(freeTo);
-    const isAfter = words && words.length * LETTER_WIDTH <= freeTo - last;
+    const givesWay = pile.every(({ kind }) => kind === "mend");
+    const words = fitsUpTo(freeTo - neededBefore(index + 1)) ?? (givesWay ? undefined : fitsUpTo(freeTo));
+    // A brief name is that of the first marks, and stands beside them if it can.
+    const isBefore = words !== choices[0] && words?.length * LETTER_WIDTH <= first - freeFrom;
+    const isAfter = words && !isBefore && words.length * LETTER_WIDTH <= freeTo - last;
     if (words) labels.push({ words, x: isAfter ? last : first, side: isAfter ? "after" : "before" });
     freeFrom = last + MARK_WIDTH + (isAfter ? words.length * LETTER_WIDTH : 0);
   }
