@@ -134,6 +134,8 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
   return scene.sides && words("meaning", board.width / 2, isNarrow ? 54 : 68, `transfer${scene.cut === 1 ? " crosses" : "s cross"}`, "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
+const effectOf = (part) => `${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
+
 /** Hulls below lines, and the weights on top. */
 function nets({ scene, layout: { radius }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
@@ -172,6 +174,7 @@ function nets({ scene, layout: { radius }, seats }) {
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
         words("weight", 0, part ? 7 : 5, part ? signed(part) : `×${net.weight}`, "centred", part ? 21 : 15),
+        part !== 0 && words("effect", 0, 23, effectOf(part), "centred effect", 13),
       ),
     };
   });
@@ -251,7 +254,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   }).sort((a, b) => a.key - b.key);
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
-    heading(isNarrow ? "Gain of each move" : "Gain buckets: the best move first", isNarrow),
+    heading(isNarrow ? "Gains on red nets" : "Gain buckets: accounts on red nets", isNarrow),
     !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
     mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];

@@ -31,7 +31,7 @@ const disc = () => box("disc", -10, -10, 20, 20, 10);
 const SIGNS = [
   ["two transfers cross", () => [line("is-cut", 4), sign("weight is-cut", "×2")]],
   ["moved in this pass", () => mark("g", "sign", { class: "gain is-locked", transform: "scale(0.85)" }, padlock())],
-  ["three in one transfer", () => line("is-hull", 17)],
+  ["joins three accounts", () => line("is-hull", 17)],
   ["no room over there", () => sign("chip-of-bucket is-blocked", "A", disc())],
 ];
 const ROW = 23;
