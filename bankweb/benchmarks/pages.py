@@ -32,6 +32,7 @@ from consensus.benchmark.parameters import BY_NAME, LABELS, format_value, label
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
+SHORT_TITLE_MAX: Final = 32
 TINTS: Final = 5
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
@@ -123,7 +124,9 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     )
     # A dry run has no rate.
     compared = [
-        {**row, "title": title(row)} for row in map(api.detail, found) if row["throughput_tps"] is not None
+        {**row, "title": _short_title(row)}
+        for row in map(api.detail, found)
+        if row["throughput_tps"] is not None
     ]
     tints = {row["id"]: index % TINTS + 1 for index, row in enumerate(compared)}
     highest_rate = max(rates.values(), default=0) or 1
@@ -311,6 +314,12 @@ def title(row: dict[str, Any]) -> str:
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     should_add_system = system != TITLES[PAXOS] and system not in row["name"]
     return f"{row['id']}: {plain_name(row)}" + (f" on {system}" if should_add_system else "")
+
+
+def _short_title(row: dict[str, Any]) -> str:
+    """For a column's head and a legend. The list above them has the whole title."""
+    whole = title(row)
+    return whole if len(whole) <= SHORT_TITLE_MAX else f"Run {row['id']}"
 
 
 def differing_parameters(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
