@@ -5,7 +5,7 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const EXPECTED = "expected range";
+const EXPECTED = "the plan's forecast";
 const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
@@ -103,7 +103,7 @@ export function drawCurve(drawing, whole, { kind, epoch }, grows) {
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
   const ranges = replay.epochs.filter((one) => one.epoch === current && Number.isFinite(one.predicted_low_pct));
   const head = kind === "move" && ranges.length
-    ? { name: `expected: ${Math.round(ranges[0].predicted_low_pct)} to ${percent(ranges[0].predicted_high_pct)}`, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
+    ? { name: `forecast: ${Math.round(ranges[0].predicted_low_pct)} to ${percent(ranges[0].predicted_high_pct)}`, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
     svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, TITLE),

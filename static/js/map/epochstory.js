@@ -77,7 +77,7 @@ export function factsOf({ epochs, cast }, { kind, epoch }) {
   const { move_s: seconds, moves, throughput_tps: rate, load_imbalance_pct: uneven } = epochs[epoch - 1];
   const facts = {
     run: [rate && `${count(rate)} transfers a second`, `busiest cluster +${percent(uneven)}`],
-    move: [moves && `the strong dots moved${rate ? `, in ${seconds.toFixed(1)} s` : ""}`],
+    move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
     result: [!rate && "counted, not run", "each dot is an account; busy ones are large, among their partners"],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;

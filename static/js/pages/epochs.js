@@ -7,6 +7,7 @@ import { drawCurve } from "../map/curve.js";
 import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
+import { drawFlows } from "../map/flows.js";
 import { MapView } from "../map/map.js";
 import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";
@@ -80,7 +81,7 @@ class EpochsMap {
     const loads = last.loads.map((_, index) => counted.reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
     const labels = loads.map((load) => `does ${Math.round((100 * load) / total)} % of the work`);
-    return { picture, owners, arrange, labels, state: kind, layout: "epoch", sizes: last.sizes };
+    return { picture, owners, arrange, drawFlows, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
   #draw(beat, isNext) {
