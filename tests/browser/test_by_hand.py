@@ -40,9 +40,8 @@ def checked_cut(page: Page) -> int:
     assert sign.partition(" → ")[0] == f"cut {cut}"
     for name, (side, gain) in shown.items():
         assert gain is None or int(gain) == cut - cut_of(is_right | {name: not side}), name
-    parts = [
-        int(part.replace("−", "-")) for part in page.locator(".is-part text:not(.effect)").all_text_contents()
-    ]
+    labels = page.locator(".is-part").all_text_contents()
+    parts = [int(label.split()[0]) * (1 if "stop" in label else -1) for label in labels]
     for chosen in page.locator(".account.is-chosen").all():
         assert sum(parts) == int(shown[chosen.get_attribute("data-account")][1]), "its nets explain its gain"
         assert sign == f"cut {cut} → {cut - sum(parts)}"

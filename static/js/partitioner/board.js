@@ -137,7 +137,7 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
 const effectOf = (part) => `${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
 /** Hulls below lines, and the weights on top. */
-function nets({ scene, layout: { radius }, seats }) {
+function nets({ scene, layout: { radius, isNarrow }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
   const chosen = seats[scene.chosen];
@@ -173,8 +173,8 @@ function nets({ scene, layout: { radius }, seats }) {
       label: (net.weight > 1 || isHull || part !== 0) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
-        words("weight", 0, part ? 7 : 5, part ? signed(part) : `×${net.weight}`, "centred", part ? 21 : 15),
-        part !== 0 && words("effect", 0, 23, effectOf(part), "centred effect", 13),
+        words("weight", 0, 5, part && !isNarrow ? `${net.weight} transfer${net.weight === 1 ? "" : "s"}` : `×${net.weight}`, "centred", 15),
+        part !== 0 && words("effect", 0, 20, effectOf(part), "centred effect", 13),
       ),
     };
   });
