@@ -165,6 +165,8 @@ def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
     searches = [one for one in stored if one["cuts"]]
     levelled = [one for one in searches if len(one["levels"]) > 1 and one["method"] != "v-cycle"]
     sizes = [", ".join(str(level["vertices"]) for level in one["levels"]) for one in levelled or searches]
+    sizes = [one for one in sizes if one.partition(",")[0] == str(ACCOUNTS)]
+    assert sizes, "a search begins with all accounts"
     click(page, "How it was divided")
     expect(
         page.get_by_role("img", name=re.compile(f"levels of ({'|'.join(sizes)}) vertices"))
