@@ -98,6 +98,13 @@ def test_slot_lists_a_bounded_number_of_transactions() -> None:
     assert slot["tx"] == ["b-1", *(f"a-{n}" for n in range(SLOT_TX_MAX - 1))]
 
 
+def test_an_answered_transaction_keeps_the_slot_of_its_coordinator() -> None:
+    reply = event("tx.reply", 1, tx="a-1", s=4, outcome="committed", ms=2.5)
+    participant = event("tx.apply", 4, tx="a-1", s=9, cl=2, outcome="committed")
+    (entry,) = fold_all(INITIAL_STATE, [reply, participant])["tx"]
+    assert (entry["cl"], entry["s"], entry["applied"]) == (1, 4, [4])
+
+
 def test_view_shows_candidate_reason_and_promises() -> None:
     """``silent`` is the unresponsive old leader, ``led`` when node 2 won, ``again`` the reproposed slots."""
     (view,) = paxos_state_after(

@@ -55,10 +55,9 @@ export function submit(draft, event) {
 export function apply(draft, event) {
   const entry = writableEntry(draft, event);
   copyDetails(entry, event);
-  entry.s = event.s;
   entry.outcome = event.outcome;
   entry.why = event.why ?? "";
-  entry.cl = clusterOf(draft, event);
+  if (!entry.ms) Object.assign(entry, { s: event.s, cl: clusterOf(draft, event) });
   if ("bulk" in event) entry.paid = event.bulk;
   if (!entry.applied.includes(event.n) && entry.applied.length < APPLIED_MAX) {
     entry.applied = [...entry.applied, event.n];
