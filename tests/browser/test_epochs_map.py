@@ -46,8 +46,16 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="Result").click(timeout=WAIT_MS)
     told = api_get(visitor, f"/api/map/epochs/{url.split('/')[-2]}/")
     shares, frames = [epoch["cross_shard_pct"] for epoch in told["epochs"]], told["frames"]
+    lines = {"this bank": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
+    assert len(lines) >= 3
+    for name, line in lines.items():
+        bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
+        assert float(bar.inner_text().split()[0]) == pytest.approx(sum(line[1:]) / 9, abs=0.5)
+    work = [sum(frame["loads"][cluster] for frame in frames[1:]) for cluster in range(3)]
+    expect(page.locator(".map-names p")).to_contain_text(
+        [f"did {round(100 * part / sum(work))} % of the work" for part in work]
+    )
     figure = page.locator(".epochs-figure strong")
-    assert float(figure.inner_text().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
     expect(page.locator(".epochs-curve")).to_contain_text("placed by hash")
     expect_places(page, frames[9]["owners"])
     assert problems_by_layout(page, axe) == {}

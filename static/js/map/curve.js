@@ -1,12 +1,13 @@
-/** The share across clusters, epoch by epoch: the bank's as a line that grows, and the baselines dashed. */
+/** The share across clusters. Epoch by epoch, the bank's is a line that grows, and the baselines are dashed. In sum, each is a bar. */
 
-import { attribute, svg } from "../base/dom.js";
+import { attribute, make, show, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
 const EXPECTED = "the plan's forecast";
 const TITLE = "Transfers that cross clusters";
+const RESULT_TITLE = "The same, epoch by epoch";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -26,7 +27,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }, shownCount
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
   const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
-  const [top, bottom] = [(isNarrow ? 1 + LINE * (shownCount + 2) : 2.7) * unit, height - 1.5 * unit];
+  const [top, bottom] = [(isNarrow ? 1 + LINE * (shownCount + 2) : 2.7) * unit, height - 1.7 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
   const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
   const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
@@ -44,7 +45,7 @@ function axes({ total, x, y, most, left, right, bottom, unit }, current) {
       svg("text", { x: left - 0.7 * unit, y: y(share), "text-anchor": "end" }, `${share} %`),
     ]),
     ...epochs.map((epoch) => svg("text", {
-      x: x(epoch) - (epoch === 1 ? 1.5 * unit : 0), y: bottom + unit,
+      x: x(epoch) - (epoch === 1 ? 1.5 * unit : 0), y: bottom + 1.15 * unit,
       "text-anchor": "middle", class: epoch === current ? "is-now" : "",
     }, epoch === 1 ? "epoch 1" : String(epoch))),
   ];
@@ -94,10 +95,24 @@ function legendOf({ unit, left }, baselines, hasRanges) {
   ];
 }
 
+/** @param {{name?: string, share: number}[]} bars the bank's has no name */
+export function drawBars(list, bars) {
+  show(list, bars.length > 0);
+  const most = Math.max(1, ...bars.map(({ share }) => share));
+  list.replaceChildren(...bars.map(({ name, share }) => make(
+    "li",
+    name ? {} : { class: "is-ours" },
+    make("span", {}, name ?? OURS),
+    svg("svg", { "aria-hidden": "true" }, svg("rect", { width: `${(100 * share) / most}%`, height: "100%", rx: 4 })),
+    make("strong", {}, percent(share)),
+  )));
+}
+
 /** @param {{kind: string, epoch: number}} beat during its moves, an epoch has only its prediction */
 export function drawCurve(drawing, whole, { kind, epoch }, grows) {
   // While the epochs play, one baseline is enough.
   const replay = kind === "result" ? whole : { ...whole, baselines: whole.baselines.slice(0, 1) };
+  if (drawing.clientWidth === 0) return;
   const scales = scalesOf(drawing, whole, replay.baselines.length);
   const current = kind === "result" ? 0 : epoch;
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
@@ -106,7 +121,7 @@ export function drawCurve(drawing, whole, { kind, epoch }, grows) {
     ? { name: `forecast: ${Math.round(ranges[0].predicted_low_pct)} to ${percent(ranges[0].predicted_high_pct)}`, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
-    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, TITLE),
+    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, kind === "result" ? RESULT_TITLE : TITLE),
     ...axes(scales, current),
     ...ranges.map((one) => rangeOf(scales, one)),
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),

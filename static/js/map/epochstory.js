@@ -17,28 +17,30 @@ export const planned = (values) => (values.length > 1 ? values.slice(1) : values
 
 function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
   const opening = `${plural(newcomers, "new account")} open${newcomers === 1 ? "s" : ""}`;
-  const where = hasOpenedBeside ? " beside their first partners" : "";
-  if (epoch === 1) return `In the first ${plural(transfers, "transfer")}, ${opening}${where}. Red transfers cross.`;
-  return `Epoch ${epoch} runs, ${newcomers ? `and ${opening}${where}` : "among accounts that are known"}.`;
+  if (epoch === 1) {
+    const where = hasOpenedBeside ? ", nearly all beside their first partners" : "";
+    return `The first ${plural(transfers, "transfer")} open ${plural(newcomers, "account")}${where}.`;
+  }
+  return `Epoch ${epoch} brings transfers that no plan has seen${newcomers ? `, and ${opening}` : ""}.`;
 }
 
 function moveCaption({ epoch, moves }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `Before epoch ${epoch}, a plan moves ${plural(moves, "account")}, to keep partners together and the work even.`;
+  return `Before epoch ${epoch}, a plan learns from the transfers so far, and moves ${plural(moves, "account")}.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
-  const share = percent(mean(planned(epochs.map((epoch) => epoch.cross_shard_pct))));
+  const share = mean(planned(epochs.map((epoch) => epoch.cross_shard_pct)));
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  // The first baseline, and the best of the others.
-  const [first, ...others] = baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: mean(planned(line)) }));
-  const rivals = [first, others.sort((a, b) => a.share - b.share)[0]].filter(Boolean);
-  const against = first ? `, against ${rivals.map((one) => `${percent(one.share)} (${one.name})`).join(" and ")}` : "";
+  const rivals = baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: mean(planned(line)) }));
+  rivals.sort((a, b) => a.share - b.share);
+  const against = rivals.length ? ` The best of the other placements has ${percent(rivals[0].share)}.` : "";
+  const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, figure: share,
-    label: epochs.length > 1 ? `crossed clusters (red lines) in epochs 2 to ${epochs.length}.` : "of the transfers crossed.",
-    caption: status === "done" ? `With ${moves}, ${share} crossed${against}.` : stopped,
+    kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars: [{ share }, ...rivals],
+    label: `crossed clusters ${span}.`,
+    caption: status === "done" ? `With ${moves}, ${percent(share)} of the transfers crossed.${against}` : stopped,
   };
 }
 
@@ -54,7 +56,7 @@ function opensBeside({ cast, frames: [{ owners }] }) {
 
 /** The beats of stage/player.js: for each epoch the moves before it and its transfers, and then the result. */
 export function beatsOf(replay) {
-  const { epochs, frames } = replay;
+  const { epochs, frames, baselines } = replay;
   const hasOpenedBeside = opensBeside(replay);
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
@@ -64,9 +66,11 @@ export function beatsOf(replay) {
     };
     const run = {
       ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside),
-      figure: percent(figures.cross_shard_pct), label: `cross in epoch ${index + 1}, which no plan had seen.`,
+      figure: percent(figures.cross_shard_pct), label: "cross clusters: the red lines.",
     };
-    return index ? [move, run] : [run];
+    if (index > 0) return [move, run];
+    const rivals = baselines.slice(0, 1).map(({ name, cross_shard_pct: [share] }) => ({ name, share }));
+    return [{ ...run, bars: [{ share: figures.cross_shard_pct }, ...rivals] }];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));
@@ -74,11 +78,11 @@ export function beatsOf(replay) {
 
 /** The small print beside the phases. */
 export function factsOf({ epochs, cast }, { kind, epoch }) {
-  const { move_s: seconds, moves, throughput_tps: rate, load_imbalance_pct: uneven } = epochs[epoch - 1];
+  const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
   const facts = {
-    run: [rate && `${count(rate)} transfers a second`, `busiest cluster +${percent(uneven)}`],
+    run: ["each dot is an account", rate && `replayed at ${count(rate)} transfers a second`],
     move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
-    result: [!rate && "counted, not run", "each dot is an account; busy ones are large, among their partners"],
+    result: [!rate && "counted, not run", "each dot is an account", epoch > 1 && `the bars are of epochs 2 to ${epoch}`],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
   return [...facts, sampled].filter(Boolean).join(" · ");

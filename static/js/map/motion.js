@@ -5,7 +5,7 @@
  * @property {object} picture see dots.js
  * @property {"traffic" | "groups" | "plan" | "result" | "epoch"} layout
  * @property {(box: object) => object} [arrange] makes a layout that territories.js does not have
- * @property {Function} [drawFlows] draws the `flows` of such a layout, in place of the hubs' names
+ * @property {Function} [annotate] writes on such a layout while no account is in focus, in place of the hubs' names
  * @property {number[]} owners
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
@@ -365,7 +365,7 @@ export class MapPicture extends EventTarget {
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
-    if (this.layout.flows?.length && !focus) this.scene.drawFlows(paint, this.layout, this.scene.picture, box);
+    if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
     else this.#drawNames();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
   }

@@ -3,11 +3,11 @@
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { drawCurve } from "../map/curve.js";
+import { annotate } from "../map/annotations.js";
+import { drawBars, drawCurve } from "../map/curve.js";
 import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
-import { drawFlows } from "../map/flows.js";
 import { MapView } from "../map/map.js";
 import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";
@@ -73,6 +73,7 @@ class EpochsMap {
     const picture = {
       ...cast, owners, clusters: frame.sizes.map((_, index) => index + 1), ties: kind === "result" ? frame.ties : [],
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
+      showsNames: kind !== "move" && epoch > 1,
       hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, showsMoves: kind === "move" });
@@ -80,8 +81,8 @@ class EpochsMap {
     const counted = kind === "result" ? planned(frames) : [last];
     const loads = last.loads.map((_, index) => counted.reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
-    const labels = loads.map((load) => `does ${Math.round((100 * load) / total)} % of the work`);
-    return { picture, owners, arrange, drawFlows, labels, state: kind, layout: "epoch", sizes: last.sizes };
+    const labels = loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`);
+    return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
   #draw(beat, isNext) {
@@ -93,9 +94,10 @@ class EpochsMap {
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs);
     drawCurve(this.curve, replay, beat, isNext && kind === "run");
+    drawBars(find(".epochs-bars", this.root), beat.bars ?? []);
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
-    attribute(find(".epochs-figure", this.root), "data-kind", kind);
+    attribute(find(".epochs", this.root), "data-shows", kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();

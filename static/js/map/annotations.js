@@ -1,6 +1,7 @@
-/** Arrows between territories, for the accounts that a plan moves from one to the other. */
+/** What is written on the map of a replay: labels on its flowers, and arrows for the accounts that a plan moves. */
 
 import { count } from "../base/format.js";
+import { shortName } from "./dots.js";
 import { along } from "./paint.js";
 
 /** An arrow begins and ends at this share of a territory's radius. */
@@ -20,18 +21,23 @@ function wayOf({ lands, bend, flows }, flow) {
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
-/** In place of the hubs' names, the largest flower says what a flower is. */
-function explainFlower(paint, { discs }, { unit, width }) {
-  const largest = discs.reduce((best, disc) => (disc.r > best.r ? disc : best), { r: 0 });
-  if (largest.r < 3 * unit) return;
-  const label = width < 600 ? "one account's partners" : "a busy account, and its partners";
-  paint.label(label, paint.labelBox(label, { ...largest, r: 1.4 * unit }, 0.85 * unit));
+/** The largest flower says what a flower is. With `showsNames`, the largest of each cluster is named. */
+function labelFlowers(paint, { discs }, { dots, names, showsNames }, { unit, width }) {
+  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
+  const isWide = width >= 600;
+  const isNamed = isWide && showsNames;
+  const labelled = bySize.filter((disc) => disc === bySize.find(({ cluster }) => !isNamed || cluster === disc.cluster));
+  for (const [index, disc] of labelled.slice(0, width / (20 * unit) + 1).entries()) {
+    const hub = isNamed ? `account ${shortName(names[dots[disc.dots[0]]])}` : "a busy account";
+    const label = index > 0 ? hub : isWide ? `${hub}, and its partners` : "one account's partners";
+    paint.label(label, paint.labelBox(label, { ...disc, r: 1.4 * unit }, 0.85 * unit));
+  }
 }
 
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */
-export function drawFlows(paint, layout, picture, { unit, width: room }) {
+export function annotate(paint, layout, picture, { unit, width: room }) {
   const { air } = paint;
-  explainFlower(paint, layout, { unit, width: room });
+  labelFlowers(paint, layout, picture, { unit, width: room });
   const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
   for (const { a, via, b, at, start, end, from, count: moved } of ways) {
     const width = unit * (0.15 + 0.75 * Math.sqrt(moved / ways[0].count));
