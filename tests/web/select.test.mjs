@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { lastStretch, lineEnds } from "../../static/js/charts/livecharts.js";
+import { headline, lastStretch, lineEnds } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -175,8 +175,18 @@ test("a moved account belongs to its new cluster, and range descriptions count t
 test("the live charts begin after the last long gap, and bridge short ones", () => {
   const time = Array.from({ length: 40 }, (_, second) => second);
   const committed = time.map((second) => (second < 5 || second === 25 || second > 30 ? 7 : null));
-  assert.deepEqual(lastStretch({ time, committed }).time, time.slice(25));
-  assert.deepEqual(lastStretch({ time, committed: time.map(() => null) }).time, [39]);
+  assert.deepEqual(lastStretch({ time, committed, aborted: [] }).time, time.slice(25));
+  assert.deepEqual(lastStretch({ time, committed: time.map(() => null), aborted: [] }).time, [39]);
+});
+
+test("a quiet bank's charts begin just before its first transfer, and their figure is the sum", () => {
+  const time = Array.from({ length: 40 }, (_, second) => second);
+  const series = (committed, aborted) => lastStretch({
+    time, committed: time.map((second) => committed[second] ?? 0), aborted: time.map((second) => aborted[second] ?? 0),
+  });
+  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["6", "committed and 1 aborted in the last 13 s"]);
+  assert.deepEqual(headline(series({ 31: 500, 39: 200 }, {})), ["200", "transfers a second now, and 500 at the peak"]);
+  assert.deepEqual(headline(series({}, {})), ["0", "transfers a second now"]);
 });
 
 test("a lone value and the ends of a line get a dot", () => {

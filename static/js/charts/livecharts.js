@@ -1,13 +1,14 @@
 /** Throughput and latency over the last minutes, drawn with uPlot once a second. */
 
 import { attribute, colour, find, findAll, make, text } from "../base/dom.js";
-import { millis, rate } from "../base/format.js";
+import { count, millis, rate } from "../base/format.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 import { chartSeries } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
 const CHART_SECONDS_MIN = 20;
 const GAP_SECONDS_MAX = 10;
+const QUIET_SECONDS_MAX = 3;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
 const ANNOTATED = ["epoch", "fault", "election"];
@@ -16,8 +17,8 @@ const CHARTS = {
   throughput: {
     label: "Throughput", unit: "per second", format: rate,
     lines: [
-      { key: "committed", label: "committed", colour: "--good", isFilled: true },
-      { key: "aborted", label: "aborted", colour: "--bad", dash: [5, 4] },
+      { key: "committed", label: "committed", colour: "--good", fill: "--good-soft" },
+      { key: "aborted", label: "aborted", colour: "--bad", fill: "--bad-soft", dash: [5, 4] },
     ],
   },
   latency: {
@@ -31,12 +32,22 @@ const CHARTS = {
 
 const compactNumber = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
-/** Nodes measure only while a page is open. The charts begin after the last long gap. */
+/** Nodes measure only while a page is open. The charts begin after the last long gap, just before the first transfer. */
 export function lastStretch(series) {
   const measured = series.time.filter((_, index) => series.committed[index] !== null);
   const start = measured.findLast((second, index) => !(second - measured[index - 1] <= GAP_SECONDS_MAX));
-  const first = start === undefined ? -1 : series.time.indexOf(start);
+  const opened = series.time.indexOf(start);
+  const busy = series.time.findIndex((_, index) => index >= opened && (series.committed[index] || series.aborted[index]));
+  const first = Math.max(opened, busy - QUIET_SECONDS_MAX);
   return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
+}
+
+/** The figure above the throughput, and its words: the last second's, or while nothing commits, the chart's sum. */
+export function headline({ time, committed, aborted }) {
+  const [paid, failed] = [committed, aborted].map((values) => Math.round(values.reduce((sum, value) => sum + value, 0)));
+  if (committed.at(-1) > 0) return [rate(committed.at(-1)), `transfers a second now, and ${rate(Math.max(...committed))} at the peak`];
+  if (paid + failed === 0) return ["0", "transfers a second now"];
+  return [count(paid), `committed${failed ? ` and ${count(failed)} aborted` : ""} in the last ${time.length} s`];
 }
 
 /** Where a line begins or ends. A lone value has no line, and would not show otherwise. */
@@ -66,11 +77,11 @@ class Chart {
     this.#describe();
     const [{ key }] = this.spec.lines;
     const values = this.series[key];
-    // The figure is where the line ends. A second without transfers has a rate, but no latency.
-    text(find(`[data-kpi=${key}]`), this.spec.format((key === "p50" ? values.findLast((value) => value !== null) : values.at(-1)) ?? null));
-    const peak = Math.max(0, ...values);
-    attribute(this.root, "data-idle", peak > 0 ? null : "");
-    if (key === "committed") text(find("[data-peak]"), peak > 0 ? `, and ${rate(peak)} at the peak` : "");
+    // A second without transfers has a rate, but no latency.
+    const [figure, words] = key === "p50" ? [millis(values.findLast((value) => value !== null) ?? null)] : headline(this.series);
+    text(find(`[data-kpi=${key}]`), figure);
+    if (words) text(find("[data-kpi-words]"), words);
+    attribute(this.root, "data-idle", this.data.slice(1).flat().some(Boolean) ? null : "");
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -86,7 +97,7 @@ class Chart {
     const { format } = this.spec;
     this.plot = new globalThis.uPlot({
       ...this.#size(),
-      padding: [1.3 * em, 22, 0, 0],
+      padding: [1.3 * em, 2.2 * em, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { live: true, markers: { dash: (_, index) => (this.spec.lines[index - 1]?.dash ? "dashed" : "solid") } },
       hooks: { draw: [(plot) => this.#annotate(plot)] },
@@ -98,8 +109,9 @@ class Chart {
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
         ...this.spec.lines.map((line) => ({
-          label: line.label, stroke: colour(line.colour), width: 2.2, fill: line.isFilled ? colour("--good-soft") : undefined, dash: line.dash, spanGaps: false,
-          points: { show: false, filter: lineEnds, size: line.dash ? 5 : 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
+          label: line.label, stroke: colour(line.colour), width: 2.2, dash: line.dash, spanGaps: false,
+          ...(line.fill && { fill: colour(line.fill), paths: globalThis.uPlot.paths.stepped({ align: 1 }) }),
+          points: { show: false, filter: line.fill ? null : lineEnds, size: line.dash ? 5 : 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
         })),
       ],
     }, this.data, this.root);
