@@ -181,5 +181,13 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     assert serious_violations(page, axe) == []
     page.locator("#set-1 [data-command]").first.click()
     assert "reply" in list(beats(page))
+
+    # On a phone the sets are below the stage, and a command brings it back.
+    page.set_viewport_size({"width": 390, "height": 844})
+    page.get_by_role("button", name="PrintReshard").scroll_into_view_if_needed()
+    expect(verdict).not_to_be_in_viewport()
+    page.locator("#set-1 [data-command]").first.click()
+    expect(page.locator("[data-picture]")).to_be_in_viewport(ratio=1)
+    assert serious_violations(page, axe) == []
     page.goto("/testsets/")
     expect(page.get_by_role("list", name="Runs").locator("li").first).to_contain_text("passed")

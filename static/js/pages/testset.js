@@ -56,7 +56,9 @@ class TestSetPage {
     root.addEventListener("click", ({ target }) => {
       const button = target.closest("[data-command], [data-play-set]");
       const section = button?.closest("[data-set]");
-      if (section) this.#play(section.id, findAll("[data-command]", section).indexOf(button), "playSet" in button.dataset);
+      if (!section) return;
+      this.#play(section.id, findAll("[data-command]", section).indexOf(button), "playSet" in button.dataset);
+      find("#stage").scrollIntoView({ block: "nearest" });
     });
     root.addEventListener("htmx:beforeSwap", () => (this.wasOnButtons = Boolean(find(".run-next .buttons:focus-within"))));
     root.addEventListener("htmx:afterSwap", ({ target }) => target === root && this.#onRun());
@@ -102,8 +104,9 @@ class TestSetPage {
     Object.assign(this, { shown: { id, index }, playsOn });
     const section = find(`#${id}`);
     const button = this.#markCommand();
-    // The list follows the picture, unless the visitor is at work in it.
-    if (playsOn && !find("#run .print:focus-within, #run .predict[open]") && !find(".run-side").matches(":hover")) button?.scrollIntoView({ block: "nearest" });
+    // The list follows the picture, unless the visitor is at work in it, or the picture would scroll with it.
+    const side = find(".run-side");
+    if (playsOn && side.clientHeight > 0 && !find("#run .print:focus-within, #run .predict[open]") && !side.matches(":hover")) button?.scrollIntoView({ block: "nearest" });
     this.stage.playFrom(async () => {
       if (!section.dataset.set) throw new Error("this set was not recorded");
       const set = parseJson(section.dataset.set);
