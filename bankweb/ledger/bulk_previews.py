@@ -85,7 +85,6 @@ async def check_payers(largest: list[tuple[int, int]]) -> dict[str, Any]:
         "largest_amount": max((payer.amount for payer in shown), default=1),
         "checked_count": len(payers),
         "short_count": short_count,
-        "more_short": short_count - PAYERS_SHOWN,
     }
 
 
