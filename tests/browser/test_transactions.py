@@ -75,7 +75,7 @@ def test_account_page_lists_its_transactions_and_updates_live(visit: Visit, axe:
     expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 2861")
     balances = page.locator("[data-replica] strong")
     expect(balances).to_have_text(["7", "7", "7"])
-    expect(page.get_by_text("Account 2861 has not moved")).to_be_visible()
+    expect(page.get_by_text("It has been in cluster 1 since")).to_be_visible()
     api_post(visitor, "/api/transactions/", sender=2861, receiver=2863, amount=2)
     expect(balances).to_have_text(["5", "5", "5"])
     expect(page.locator(".statement tbody tr")).to_have_count(2)
