@@ -313,7 +313,7 @@ def plain_name(row: dict[str, Any]) -> str:
 def title(row: dict[str, Any]) -> str:
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     should_add_system = system != TITLES[PAXOS] and system not in row["name"]
-    return f"{row['id']}: {plain_name(row)}" + (f" on {system}" if should_add_system else "")
+    return f"Run {row['id']}: {plain_name(row)}" + (f" on {system}" if should_add_system else "")
 
 
 def _short_title(row: dict[str, Any]) -> str:
