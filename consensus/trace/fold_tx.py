@@ -89,9 +89,10 @@ def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply``: a node applied the outcome."""
     entry = _transaction_entry(draft, event)
     _copy_details(entry, event)
-    entry["outcome"], entry["why"] = event["outcome"], event.get("why", "")
-    if not entry["ms"]:  # the reply names the coordinator's slot, and a participant may apply after it
-        entry["s"], entry["cl"] = event["s"], _cluster_of(draft, event)
+    # A participant may apply after the reply. It has another slot, and does not know an abort's reason.
+    if not entry["ms"]:
+        entry["s"], entry["outcome"], entry["why"] = event["s"], event["outcome"], event.get("why", "")
+        entry["cl"] = _cluster_of(draft, event)
     if "bulk" in event:
         entry["paid"] = event["bulk"]
     if event["n"] not in entry["applied"] and len(entry["applied"]) < APPLIED_MAX:

@@ -98,11 +98,11 @@ def test_slot_lists_a_bounded_number_of_transactions() -> None:
     assert slot["tx"] == ["b-1", *(f"a-{n}" for n in range(SLOT_TX_MAX - 1))]
 
 
-def test_an_answered_transaction_keeps_the_slot_of_its_coordinator() -> None:
-    reply = event("tx.reply", 1, tx="a-1", s=4, outcome="committed", ms=2.5)
-    participant = event("tx.apply", 4, tx="a-1", s=9, cl=2, outcome="committed")
+def test_an_answered_transaction_keeps_the_slot_and_the_reason_of_its_coordinator() -> None:
+    reply = event("tx.reply", 1, tx="a-1", s=4, outcome="aborted", why="insufficient_funds", ms=2.5)
+    participant = event("tx.apply", 4, tx="a-1", s=9, cl=2, outcome="aborted")
     (entry,) = fold_all(INITIAL_STATE, [reply, participant])["tx"]
-    assert (entry["cl"], entry["s"], entry["applied"]) == (1, 4, [4])
+    assert (entry["cl"], entry["s"], entry["why"], entry["applied"]) == (1, 4, "insufficient_funds", [4])
 
 
 def test_view_shows_candidate_reason_and_promises() -> None:

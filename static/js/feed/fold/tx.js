@@ -55,9 +55,8 @@ export function submit(draft, event) {
 export function apply(draft, event) {
   const entry = writableEntry(draft, event);
   copyDetails(entry, event);
-  entry.outcome = event.outcome;
-  entry.why = event.why ?? "";
-  if (!entry.ms) Object.assign(entry, { s: event.s, cl: clusterOf(draft, event) });
+  const { s, outcome, why = "" } = event;
+  if (!entry.ms) Object.assign(entry, { s, outcome, why, cl: clusterOf(draft, event) });
   if ("bulk" in event) entry.paid = event.bulk;
   if (!entry.applied.includes(event.n) && entry.applied.length < APPLIED_MAX) {
     entry.applied = [...entry.applied, event.n];
