@@ -129,7 +129,8 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         if row["throughput_tps"] is not None
     ]
     tints = {row["id"]: index % TINTS + 1 for index, row in enumerate(compared)}
-    highest_rate = max(rates.values(), default=0) or 1
+    # The compared runs set the scale, so that a much faster one does not shrink them.
+    highest_rate = max([row["throughput_tps"] for row in compared] or rates.values(), default=0) or 1
     return {
         "rows": [
             {

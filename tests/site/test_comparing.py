@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import msgspec
@@ -23,9 +24,9 @@ def make_run(
 def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> None:
     from bankweb.benchmarks.pages import title
 
-    assert title(make_run(4, 1.0)) == "4: mine"
-    assert title(make_run(5, 1.0, "postgres")) == "5: mine on PostgreSQL"
-    assert title(make_run(5, 1.0, "postgres", "PostgreSQL, default")) == "5: PostgreSQL, default"
+    assert title(make_run(4, 1.0)) == "Run 4: mine"
+    assert title(make_run(5, 1.0, "postgres")) == "Run 5: mine on PostgreSQL"
+    assert title(make_run(5, 1.0, "postgres", "PostgreSQL, default")) == "Run 5: PostgreSQL, default"
 
 
 def test_a_name_that_the_site_made_up_is_shown_in_the_words_of_the_form() -> None:
@@ -123,3 +124,18 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     assert f"{run_ids[1]}: mine on PostgreSQL</th>" in page
     assert f">Run {run_ids[0]}</th>" in page and f"{run_ids[0]}: {long_name}</a>" in page
     assert "Across clusters, %" in page and "cross_pct" not in page
+
+
+async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:
+    from bankweb.benchmarks.models import Benchmark, records
+    from bankweb.runs.records import DONE, now
+
+    for tps in (4_000.0, 200.0, 50.0):
+        run = make_run(1, tps)
+        common_fields = {"created": now(), "actor": "a", "name": "mine", "bank": "private", "status": DONE}
+        await records.add(Benchmark(**common_fields, parameters=run["parameters"], result=run["result"]))
+    await site.sign_in()
+    for query, widths, beyond in (("", ["25", "100", "2000"], 1), ("?run=", ["1", "5", "100"], 0)):
+        page = (await site.get(f"/benchmarks/{query}", token=None)).text
+        assert re.findall(r'<rect width="(\d+)%" height="100%" rx="5"', page) == widths
+        assert page.count("is-beyond") == beyond
