@@ -367,7 +367,7 @@ def test_failed_simulation_is_stepped_by_keyboard_from_just_before_the_failure(
 @pytest.mark.controls
 def test_rarer_moves_have_their_effects(visit: Visit) -> None:
     page = visit().open_live_page("/lab/")
-    page.get_by_role("link", name="Empty sandbox").click()
+    page.get_by_role("link", name="Open the sandbox").click()
     settled(page)
     choose(page, "[data-account='1']", "Read its balance")
     expect(page.locator("[data-request=A]")).to_contain_text("read 1")

@@ -5,7 +5,6 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const EXPECTED = "the plan's forecast";
 const TITLE = "Transfers that cross clusters";
 const RESULT_TITLE = "The same, epoch by epoch";
 /** The height of a line of text, in em. */
@@ -57,6 +56,8 @@ const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: 
   svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
 );
 
+const forecastOf = ({ predicted_low_pct: low, predicted_high_pct: high }) => `forecast: ${Math.round(low)} to ${percent(high)}`;
+
 const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
 
 function lineOf({ x, y, unit, path }, shares, grows) {
@@ -83,7 +84,7 @@ function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
   return labels.map(({ name, ...label }) => svg("text", { x: right + unit, ...label }, name));
 }
 
-function legendOf({ unit, left }, baselines, hasRanges) {
+function legendOf({ unit, left }, baselines, forecast) {
   const entry = (row, name, look, x = left) => [
     svg("path", { ...look, d: `M${x} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
     svg("text", { x: x + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
@@ -91,7 +92,7 @@ function legendOf({ unit, left }, baselines, hasRanges) {
   return [
     ...baselines.flatMap(({ name }, index) => entry(index + 1, name, baselineLook(index))),
     ...entry(baselines.length + 1, OURS, { class: "curve-line" }),
-    ...(hasRanges ? entry(baselines.length + 1, EXPECTED, { class: "curve-range" }, left + 8.5 * unit) : []),
+    ...(forecast ? entry(baselines.length + 1, forecast, { class: "curve-range" }, left + 8.5 * unit) : []),
   ];
 }
 
@@ -118,7 +119,7 @@ export function drawCurve(drawing, whole, { kind, epoch }, grows) {
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
   const ranges = replay.epochs.filter((one) => one.epoch === current && Number.isFinite(one.predicted_low_pct));
   const head = kind === "move" && ranges.length
-    ? { name: `forecast: ${Math.round(ranges[0].predicted_low_pct)} to ${percent(ranges[0].predicted_high_pct)}`, epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
+    ? { name: forecastOf(ranges[0]), epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
     svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, kind === "result" ? RESULT_TITLE : TITLE),
@@ -127,7 +128,7 @@ export function drawCurve(drawing, whole, { kind, epoch }, grows) {
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
     ...lineOf(scales, shares, grows),
     ...(scales.isNarrow
-      ? legendOf(scales, replay.baselines, ranges.length > 0)
+      ? legendOf(scales, replay.baselines, ranges.length > 0 && forecastOf(ranges[0]))
       : namesOf(scales, replay.baselines, head, grows)),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");

@@ -80,7 +80,7 @@ export function beatsOf(replay) {
 export function factsOf({ epochs, cast }, { kind, epoch }) {
   const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
   const facts = {
-    run: ["each dot is an account", rate && `replayed at ${count(rate)} transfers a second`],
+    run: ["each dot is an account", rate && `this epoch ran at ${count(rate)} transfers a second`],
     move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
     result: [!rate && "counted, not run", "each dot is an account", epoch > 1 && `the bars are of epochs 2 to ${epoch}`],
   }[kind];
