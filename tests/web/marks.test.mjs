@@ -112,8 +112,11 @@ test("marks that would cover each other stand side by side within the bar, and a
 });
 
 test("a pile is named briefly if the next one has no other room for its name", () => {
-  const marks = [placedAt(20, "fault", "node.down"), placedAt(21, "election", "paxos.leader"), placedAt(22, "mend", "node.up"), placedAt(270, "epoch", "map.epoch")];
-  assert.deepEqual(layOutMarks(marks, 300).labels.map(({ words }) => words), ["n1 dies", MARK_WORDS.epoch]);
+  const marks = [placedAt(20, "fault", "node.down"), placedAt(21, "election", "paxos.leader"), placedAt(22, "mend", "node.up"), placedAt(200, "epoch", "map.epoch")];
+  assert.deepEqual(layOutMarks(marks, 230).labels.map(({ words }) => words), ["n1 dies", "moves"]);
+  assert.deepEqual(layOutMarks(marks, 230, true).labels, [
+    { words: "n1 dies, election", x: 15, side: "above" }, { words: "moves", x: 195, side: "above" },
+  ]);
 });
 
 test("a brief name stands at the mark that it names, and a mere start gives way to a fault", () => {

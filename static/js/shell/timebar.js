@@ -123,7 +123,7 @@ export class TimeBar {
     const width = this.parts.marks.clientWidth || WIDTH_GUESS;
     const marks = this.marks.between(from, to, MARK_POSITIONS).map(([kind, event, eventCount]) => (
       { kind, event, eventCount, x: width * this.axis.shareOf(event.ts) }));
-    const { placed, labels } = layOutMarks(marks, width);
+    const { placed, labels } = layOutMarks(marks, width, matchMedia("(max-width: 520px)").matches);
     const at = (element, x) => {
       element.style.left = `${((100 * x) / width).toFixed(2)}%`;
       return element;

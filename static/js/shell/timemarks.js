@@ -32,12 +32,22 @@ export function axisOf(from, to, times = []) {
 }
 
 function wordsOf({ kind, event, eventCount }) {
-  if (kind === "mend") return event.k === "link.heal" ? "healed" : eventCount === 1 ? `n${event.n} is up` : "nodes are up";
+  if (kind === "mend") return event.k === "link.heal" ? "healed" : eventCount === 1 ? `n${event.n} is up` : "nodes up";
+  if (kind === "epoch") return "moves";
   if (kind === "election") return event.k === "paxos.leader" || eventCount > 1 ? "election" : "";
   return event.k in VERBS && eventCount === 1 ? `n${event.n} ${VERBS[event.k]}` : MARK_WORDS[kind];
 }
 
 const namesOf = (pile) => [...new Set(pile.map(wordsOf).filter(Boolean))];
+
+const choicesOf = (pile) => [3, 2, 1].map((most) => namesOf(pile).slice(0, most).join(", "));
+
+/** Each name begins above the first mark of its pile, and ends before the next pile. */
+const labelsAbove = (piles, width) => piles.flatMap((pile, index) => {
+  const x = pile[0].x - MARK_WIDTH / 2;
+  const words = choicesOf(pile).find(({ length }) => x + length * LETTER_WIDTH <= (piles[index + 1]?.[0].x - MARK_WIDTH || width));
+  return words ? [{ words, x, side: "above" }] : [];
+});
 
 function pilesOf(marks) {
   const piles = [];
@@ -57,12 +67,13 @@ function spread(pile, width) {
 
 /**
  * Marks that would cover each other stand side by side. A pile is named on whichever side has room for it, and
- * more briefly if the next pile needs that room too.
+ * more briefly if the next pile needs that room too. With `isAbove`, the names have a row of their own.
  * @param {{kind: string, event: object, eventCount: number, x: number}[]} marks
  */
-export function layOutMarks(marks, width) {
+export function layOutMarks(marks, width, isAbove = false) {
   const piles = pilesOf(marks);
   for (const pile of piles) spread(pile, width);
+  if (isAbove) return { placed: piles.flat(), labels: labelsAbove(piles, width) };
   const labels = [];
   const endOfRoom = (index) => (index + 1 < piles.length ? piles[index + 1][0].x - MARK_WIDTH : width);
   const neededBefore = (index) => {
@@ -73,7 +84,7 @@ export function layOutMarks(marks, width) {
   for (const [index, pile] of piles.entries()) {
     const [first, last] = [pile[0].x - MARK_WIDTH, pile.at(-1).x + MARK_WIDTH];
     const freeTo = endOfRoom(index);
-    const choices = [3, 2, 1].map((most) => namesOf(pile).slice(0, most).join(", "));
+    const choices = choicesOf(pile);
     const fitsUpTo = (end) => choices.find(({ length }) => length * LETTER_WIDTH <= Math.max(first - freeFrom, end - last));
     const givesWay = pile.every(({ kind }) => kind === "mend");
     const words = fitsUpTo(freeTo - neededBefore(index + 1)) ?? (givesWay ? undefined : fitsUpTo(freeTo));
