@@ -184,9 +184,10 @@ test("a quiet bank's charts begin just before its first transfer, and their figu
   const series = (committed, aborted) => lastStretch({
     time, committed: time.map((second) => committed[second] ?? 0), aborted: time.map((second) => aborted[second] ?? 0),
   });
-  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["6", "committed and 1 aborted in the last 13 s"]);
-  assert.deepEqual(headline(series({ 31: 500, 39: 200 }, {})), ["200", "transfers a second now, and 500 at the peak"]);
-  assert.deepEqual(headline(series({}, {})), ["0", "transfers a second now"]);
+  assert.equal(series({ 31: 5 }, { 30: 1 }).time[0], 27);
+  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["6", "committed in all, 1 aborted"]);
+  assert.deepEqual(headline(series({ 31: 500, 39: 200 }, {})), ["200", "now, 500 at the peak"]);
+  assert.deepEqual(headline(series({}, {})), ["0", "now"]);
 });
 
 test("a lone value and the ends of a line get a dot", () => {

@@ -43,11 +43,11 @@ export function lastStretch(series) {
 }
 
 /** The figure above the throughput, and its words: the last second's, or while nothing commits, the chart's sum. */
-export function headline({ time, committed, aborted }) {
+export function headline({ committed, aborted }) {
   const [paid, failed] = [committed, aborted].map((values) => Math.round(values.reduce((sum, value) => sum + value, 0)));
-  if (committed.at(-1) > 0) return [rate(committed.at(-1)), `transfers a second now, and ${rate(Math.max(...committed))} at the peak`];
-  if (paid + failed === 0) return ["0", "transfers a second now"];
-  return [count(paid), `committed${failed ? ` and ${count(failed)} aborted` : ""} in the last ${time.length} s`];
+  if (committed.at(-1) > 0) return [rate(committed.at(-1)), `now, ${rate(Math.max(...committed))} at the peak`];
+  if (paid + failed === 0) return ["0", "now"];
+  return [count(paid), `committed in all${failed ? `, ${count(failed)} aborted` : ""}`];
 }
 
 /** Where a line begins or ends. A lone value has no line, and would not show otherwise. */
@@ -103,7 +103,7 @@ class Chart {
       hooks: { draw: [(plot) => this.#annotate(plot)] },
       scales: { x: { range: (_, from, to) => [from, Math.max(to, from + CHART_SECONDS_MIN)] }, y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, space: 6 * em, values: "{HH}:{mm}:{ss}", size: 2 * em },
+        { ...axis, space: 6 * em, values: "{HH}:{mm}:{ss}", size: 2 * em, gap: 9 },
         { ...axis, size: 3.2 * em, space: 2.4 * em, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
       ],
       series: [
