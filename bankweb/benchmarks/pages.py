@@ -314,7 +314,12 @@ def plain_name(row: dict[str, Any]) -> str:
 def title(row: dict[str, Any]) -> str:
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     should_add_system = system != TITLES[PAXOS] and system not in row["name"]
-    return f"Run {row['id']}: {plain_name(row)}" + (f" on {system}" if should_add_system else "")
+    name = plain_name(row) + (f" on {system}" if should_add_system else "")
+    # Bulk calls are several times as fast, which a list of rates has to say.
+    is_in_bulks = (
+        row["parameters"].get("bulk", row["parameters"].get("epochs")) and "bulk" not in name.lower()
+    )
+    return f"Run {row['id']}: {name}" + (", sent in bulks" if is_in_bulks else "")
 
 
 def _short_title(row: dict[str, Any]) -> str:

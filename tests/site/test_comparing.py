@@ -29,6 +29,20 @@ def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> N
     assert title(make_run(5, 1.0, "postgres", "PostgreSQL, default")) == "Run 5: PostgreSQL, default"
 
 
+@pytest.mark.parametrize(
+    ("parameters", "ending"),
+    [
+        ({"epochs": 10}, ", sent in bulks"),
+        ({"bulk": 500}, ", sent in bulks"),
+        ({"epochs": 10, "bulk": 0}, ""),
+    ],
+)
+def test_title_says_if_a_run_was_sent_in_bulks(parameters: dict[str, int], ending: str) -> None:
+    from bankweb.benchmarks.pages import title
+
+    assert title({"id": 4, "name": "mine", "parameters": parameters}) == f"Run 4: mine{ending}"
+
+
 def test_a_name_that_the_site_made_up_is_shown_in_the_words_of_the_form() -> None:
     from bankweb.benchmarks.pages import plain_name
 
@@ -135,7 +149,7 @@ async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:
         common_fields = {"created": now(), "actor": "a", "name": "mine", "bank": "private", "status": DONE}
         await records.add(Benchmark(**common_fields, parameters=run["parameters"], result=run["result"]))
     await site.sign_in()
-    for query, widths, beyond in (("", ["25", "100", "2000"], 1), ("?run=", ["1", "5", "100"], 0)):
+    for query, widths, beyond in (("", ["25", "100"], 1), ("?run=", ["1", "5", "100"], 0)):
         page = (await site.get(f"/benchmarks/{query}", token=None)).text
         assert re.findall(r'<rect width="(\d+)%" height="100%" rx="5"', page) == widths
-        assert page.count("is-beyond") == beyond
+        assert page.count("off the scale") == beyond
