@@ -60,17 +60,12 @@ export class HandPicture extends Picture {
     const layout = layOut(scene, width, height);
     const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
     const context = { scene, layout, seats, canPick: "account" in this.onPick };
-    const [upper, lower] = layout.panels;
     return {
       width,
       height,
       marks: [
         territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context), cutMeaning(context),
-        ...(scene.hasKey ? [netKey(layout, width, height)] : [
-          scene.ladder && !scene.buckets ? ladder(context, upper) : buckets(context, upper),
-          scene.curve ? curve(context, lower) : records(context, lower),
-          shortKey(layout, width, height),
-        ]),
+        ...(scene.hasKey ? [netKey(layout, width, height)] : [...panelsOf(context), shortKey(layout, width, height)]),
       ].filter(Boolean),
     };
   }
@@ -96,6 +91,16 @@ export class HandPicture extends Picture {
     this.last = { scene, places: placesOf(scene, seats, radius) };
     return seats;
   }
+}
+
+/** Where it is narrow, one panel has the whole width: the buckets while a move is left, and then the curve. */
+function panelsOf(context) {
+  const { scene, layout: { panels: [upper, lower], isNarrow, board } } = context;
+  const whole = { ...upper, width: board.width };
+  const hasLadder = scene.ladder && !scene.buckets;
+  if (isNarrow && scene.buckets?.flat().some((vertex) => !scene.blocked.includes(vertex))) return [buckets(context, whole)];
+  if (isNarrow && !hasLadder) return [(scene.curve ? curve : records)(context, whole)];
+  return [(hasLadder ? ladder : buckets)(context, upper), (scene.curve ? curve : records)(context, lower)];
 }
 
 /** The place of each account. */
@@ -231,7 +236,7 @@ function gains({ scene, layout: { radius, board }, seats }) {
 const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, content, "strong", isNarrow ? 15 : 19);
 
 function buckets({ scene, layout: { isNarrow } }, panel) {
-  const [top, pitch] = isNarrow ? [21, 25] : [32, 32];
+  const [top, pitch] = isNarrow ? [24, 36] : [32, 32];
   const rowCount = Math.floor((panel.height - top) / pitch);
   const all = scene.buckets ?? [];
   // The bucket of the next move stays in sight.
@@ -249,17 +254,17 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
       return group(scene.members[vertex][0], place, {
         class: `chip-of-bucket ${vertex === scene.chosen ? "is-chosen" : ""} ${isBlocked ? "is-blocked" : ""}`, "data-hue": hue(scene, scene.sides[vertex]),
         title: isBlocked && "The other cluster has no room for it.",
-      }, box("chip", -widths[index] / 2, (9 - pitch) / 2, widths[index], pitch - 9, (pitch - 9) / 2), words("name", 0, 4.8, nameOf(scene, vertex), "centred", isNarrow ? 13 : 14));
+      }, box("chip", -widths[index] / 2, (9 - pitch) / 2, widths[index], pitch - 9, (pitch - 9) / 2), words("name", 0, isNarrow ? 5.6 : 4.8, nameOf(scene, vertex), "centred", isNarrow ? 16 : 14));
     });
   }).sort((a, b) => a.key - b.key);
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
-    heading(isNarrow ? "Gains on red nets" : "Gain buckets: accounts on red nets", isNarrow),
+    heading(isNarrow ? "What a move would gain, best first" : "Gain buckets: accounts on red nets", isNarrow),
     !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
     mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
-        box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", isNarrow ? 14 : 16));
+        box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", 16));
     })),
     hidden > 0 && words("more", left + 7, top + shown.length * pitch + 15, `and ${hidden} more`, "note", 14), mark("g", "chips", {}, chips));
 }
