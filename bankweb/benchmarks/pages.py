@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from django.contrib import messages
@@ -116,7 +116,9 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
 
 async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     """The list of runs and the comparison. Until somebody ticks, the two newest are compared."""
-    rows = [{**row, "title": title(row)} for row in map(api.summary, await records.newest(RUNS_LISTED_MAX))]
+    rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
+    shared = shared_settings(rows)
+    rows = [{**row, "title": title(row, shared)} for row in rows]
     rates = {row["id"]: row["throughput_tps"] for row in rows if row["throughput_tps"] is not None}
     ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal() and len(text) < 19]
     found = await records.find_many(
@@ -311,10 +313,20 @@ def plain_name(row: dict[str, Any]) -> str:
     return ", ".join(phrases.get(part, part) for part in name.split(", ") if part != "custom") or name
 
 
-def title(row: dict[str, Any]) -> str:
+def shared_settings(rows: Sequence[dict[str, Any]]) -> set[str]:
+    """The phrases that all made-up names have in common, unless they are all that one of them has."""
+    names = [set(plain_name(row).split(", ")) for row in rows if plain_name(row) != row["name"]]
+    shared = set.intersection(*names) if names else set()
+    return set() if shared in names else shared
+
+
+def title(row: dict[str, Any], left_out: Collection[str] = ()) -> str:
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     should_add_system = system != TITLES[PAXOS] and system not in row["name"]
-    name = plain_name(row) + (f" on {system}" if should_add_system else "")
+    name = plain_name(row)
+    if name != row["name"]:
+        name = ", ".join(phrase for phrase in name.split(", ") if phrase not in left_out)
+    name += f" on {system}" if should_add_system else ""
     # Bulk calls are several times as fast, which a list of rates has to say.
     is_in_bulks = (
         row["parameters"].get("bulk", row["parameters"].get("epochs")) and "bulk" not in name.lower()

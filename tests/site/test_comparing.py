@@ -43,6 +43,21 @@ def test_title_says_if_a_run_was_sent_in_bulks(parameters: dict[str, int], endin
     assert title({"id": 4, "name": "mine", "parameters": parameters}) == f"Run 4: mine{ending}"
 
 
+def test_a_list_leaves_out_the_settings_that_all_made_up_names_share() -> None:
+    from bankweb.benchmarks.api import name_of
+    from bankweb.benchmarks.pages import shared_settings, title
+
+    def listed(*settings: dict[str, Any]) -> list[str]:
+        rows = [{"id": 1, "name": name_of({}, one), "parameters": one} for one in settings]
+        rows.append({"id": 2, "name": "5 seconds", "parameters": {}})
+        return [title(row, shared_settings(rows)).partition(": ")[2] for row in rows]
+
+    ten, fifty = ({"duration": 5, "cross_shard": share} for share in (10.0, 50.0))
+    assert listed(ten, fifty) == ["10 % across clusters", "50 % across clusters", "5 seconds"]
+    assert listed(ten) == ["5 seconds, 10 % across clusters", "5 seconds"]
+    assert listed(ten, {"duration": 5}) == ["5 seconds, 10 % across clusters", "5 seconds", "5 seconds"]
+
+
 def test_a_name_that_the_site_made_up_is_shown_in_the_words_of_the_form() -> None:
     from bankweb.benchmarks.pages import plain_name
 
