@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { headline, lastStretch, lineEnds } from "../../static/js/charts/livecharts.js";
+import { headline, lastStretch, lineEnds, quietCaption } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -179,13 +179,16 @@ test("the live charts begin after the last long gap, and bridge short ones", () 
   assert.deepEqual(lastStretch({ time, committed: time.map(() => null), aborted: [] }).time, [39]);
 });
 
-test("a quiet bank's charts begin just before its first transfer, and their figure is the sum", () => {
+test("a quiet bank's charts begin just before its first transfer, and its caption sums them", () => {
   const time = Array.from({ length: 40 }, (_, second) => second);
   const series = (committed, aborted) => lastStretch({
     time, committed: time.map((second) => committed[second] ?? 0), aborted: time.map((second) => aborted[second] ?? 0),
   });
   assert.equal(series({ 31: 5 }, { 30: 1 }).time[0], 27);
-  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["6", "committed in all, 1 aborted"]);
+  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["5", "at the peak, none now"]);
+  assert.equal(quietCaption(series({ 31: 5, 33: 1 }, { 30: 1 }), false), "6 committed and 1 aborted. Now the bank is quiet, and every node is up to date.");
+  assert.equal(quietCaption(series({}, {}), true), "The bank is quiet, but a node lags.");
+  assert.equal(quietCaption(series({ 38: 1 }, {}), false), "");
   assert.deepEqual(headline(series({ 31: 500, 39: 200 }, {})), ["200", "now, 500 at the peak"]);
   assert.deepEqual(headline(series({}, {})), ["0", "now"]);
 });

@@ -3,12 +3,15 @@
 import { attribute, colour, find, findAll, make, text } from "../base/dom.js";
 import { count, millis, rate } from "../base/format.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
-import { chartSeries } from "../feed/select.js";
+import { chartSeries, lagOf } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
 const CHART_SECONDS_MIN = 20;
 const GAP_SECONDS_MAX = 10;
 const QUIET_SECONDS_MAX = 3;
+const FEW_MAX = 20;
+/** In slots. Upkeep goes on in a quiet bank, and its followers learn of it a moment later. */
+const LAG_MAX = 2;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
 const ANNOTATED = ["epoch", "fault", "election"];
@@ -42,12 +45,21 @@ export function lastStretch(series) {
   return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
 }
 
-/** The figure above the throughput, and its words: the last second's, or while nothing commits, the chart's sum. */
-export function headline({ committed, aborted }) {
-  const [paid, failed] = [committed, aborted].map((values) => Math.round(values.reduce((sum, value) => sum + value, 0)));
-  if (committed.at(-1) > 0) return [rate(committed.at(-1)), `now, ${rate(Math.max(...committed))} at the peak`];
-  if (paid + failed === 0) return ["0", "now"];
-  return [count(paid), `committed in all${failed ? `, ${count(failed)} aborted` : ""}`];
+const sum = (values) => Math.round(values.reduce((total, value) => total + value, 0));
+
+/** The figure above the throughput, and its words. */
+export function headline({ committed }) {
+  const [now, peak] = [committed.at(-1), Math.max(...committed)];
+  if (now > 0) return [rate(now), `now, ${rate(peak)} at the peak`];
+  return peak > 0 ? [count(peak), "at the peak, none now"] : ["0", "now"];
+}
+
+/** What the charts of a quiet bank come to; "" for a busy one, whose sentence would change each second. */
+export function quietCaption({ committed, aborted }, isLagging) {
+  const [paid, failed] = [sum(committed), sum(aborted)];
+  if (paid + failed > FEW_MAX || sum([...committed.slice(-QUIET_SECONDS_MAX), ...aborted.slice(-QUIET_SECONDS_MAX)]) > 0) return "";
+  const past = paid + failed ? `${paid} committed and ${failed || "none"} aborted. Now the` : "The";
+  return `${past} bank is quiet, ${isLagging ? "but a node lags" : "and every node is up to date"}.`;
 }
 
 /** Where a line begins or ends. A lone value has no line, and would not show otherwise. */
@@ -71,7 +83,9 @@ class Chart {
     if (second === this.shownSecond || second === 0) return;
     this.shownSecond = second;
     this.series = lastStretch(chartSeries(view, CHART_SECONDS));
-    this.data = [this.series.time, ...this.spec.lines.map((line) => this.series[line.key])];
+    // The last step lasts until its second ends.
+    const { time } = this.series;
+    this.data = [[...time, time.at(-1) + 1], ...this.spec.lines.map(({ key, fill }) => [...this.series[key], fill ? this.series[key].at(-1) : null])];
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
     this.#describe();
@@ -104,7 +118,7 @@ class Chart {
       scales: { x: { range: (_, from, to) => [from, Math.max(to, from + CHART_SECONDS_MIN)] }, y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, space: 6 * em, values: "{HH}:{mm}:{ss}", size: 2 * em, gap: 9 },
-        { ...axis, size: 3.2 * em, space: 2.4 * em, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
+        { ...axis, size: 3.2 * em, space: 1.5 * em, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
       ],
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
@@ -174,6 +188,7 @@ export function startCharts(marks, onError) {
       await library;
       if (globalThis.uPlot) for (const chart of charts) chart.update(view);
     },
+    caption: (view) => (charts[0]?.series ? quietCaption(charts[0].series, Object.values(view.nodes).some((node) => lagOf(view, node) > LAG_MAX)) : ""),
     recolour: () => charts.forEach((chart) => chart.draw()),
   };
 }

@@ -11,7 +11,7 @@ import { LinkPicker } from "../panels/linkpicker.js";
 import { startNodes } from "../panels/nodetable.js";
 import { startRecordedViews } from "../panels/recordedviews.js";
 import { startStageActions } from "../panels/stageactions.js";
-import { startStageViews } from "../panels/stageviews.js";
+import { CAPTIONS, startStageViews } from "../panels/stageviews.js";
 import { startDrawers } from "../shell/drawer.js";
 import { toast } from "../shell/toasts.js";
 
@@ -43,7 +43,11 @@ export function start(shell) {
   store.subscribe((view) => {
     if (!view.run) return;
     nodes.update(view, store.held);
-    if (shown === "figures") charts.update(view);
+    if (shown === "figures") {
+      charts.update(view);
+      const caption = charts.caption(view) || CAPTIONS.figures;
+      if (caption !== stage.calmCaption) stage.sayWhenCalm(caption);
+    }
     if (shown === "events") feed.update(view, store.paused);
     if (store.live) showAmbient(view);
   });
