@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
 import pytest
@@ -63,10 +62,7 @@ def test_queued_run_links_to_the_one_before_it(visit: Visit) -> None:
     page.get_by_role("radio", name="Simulated").check()
     expect(page.get_by_role("button", name="Start")).to_be_hidden()
     page.get_by_role("radio", name="Real").check()
-    page.set_viewport_size({"width": 390, "height": 844})
-    page.get_by_role("button", name="Run it now").click()
-    page.wait_for_url(re.compile(r"/lab/\d+/"))
-    page.set_viewport_size({"width": 1280, "height": 720})
+    page.get_by_role("button", name="Start").click()
     first_url = page.url
     page.goto("/lab/verify/")
     page.get_by_role("radio", name="Simulated").check()

@@ -93,14 +93,14 @@ export class HandPicture extends Picture {
   }
 }
 
-/** Where it is narrow, one panel has the whole width: the buckets while a move is left, and then the curve. */
+/** Between passes the cut has the room of both panels. Where it is narrow, so have the buckets while a move is left. */
 function panelsOf(context) {
-  const { scene, layout: { panels: [upper, lower], isNarrow, board } } = context;
-  const whole = { ...upper, width: board.width };
-  const hasLadder = scene.ladder && !scene.buckets;
-  if (isNarrow && scene.buckets?.flat().some((vertex) => !scene.blocked.includes(vertex))) return [buckets(context, whole)];
-  if (isNarrow && !hasLadder) return [(scene.curve ? curve : records)(context, whole)];
-  return [(hasLadder ? ladder : buckets)(context, upper), (scene.curve ? curve : records)(context, lower)];
+  const { scene, layout: { panels: [upper, lower], isNarrow } } = context;
+  const whole = { ...upper, width: lower.x + lower.width - upper.x, height: lower.y + lower.height - upper.y };
+  const cut = scene.curve ? curve : records;
+  if (!scene.buckets) return scene.ladder ? [ladder(context, upper), cut(context, lower)] : [cut(context, whole)];
+  if (!isNarrow) return [buckets(context, upper), cut(context, lower)];
+  return [(scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
 }
 
 /** The place of each account. */
@@ -238,7 +238,7 @@ const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, c
 function buckets({ scene, layout: { isNarrow } }, panel) {
   const [top, pitch] = isNarrow ? [24, 36] : [32, 32];
   const rowCount = Math.floor((panel.height - top) / pitch);
-  const all = scene.buckets ?? [];
+  const all = scene.buckets;
   // The bucket of the next move stays in sight.
   const first = Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2);
   const shown = all.slice(first, first + (all.length - first > rowCount ? rowCount - 1 : rowCount));
@@ -260,7 +260,6 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
     heading(isNarrow ? "What a move would gain, best first" : "Gain buckets: accounts on red nets", isNarrow),
-    !scene.buckets && ["A pass sorts the accounts", "here, by how much a", "move lowers the cut."].map((line, row) => words(`hint ${row}`, 0, top + 16 + 21 * row, line, "note", 15)),
     mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },

@@ -72,7 +72,7 @@ function* beatsOfPass(base, pass, explains) {
   const end = sceneAfter(base, pass, last);
   const best = pass.positions[pass.kept].cut;
   yield { kind: "stuck", caption: `No move is left. The cut was lowest, at ${best}, after ${moves(pass.kept)}.`, scene: end };
-  const caption = pass.kept < last ? `FM winds back to that best prefix: it keeps ${moves(pass.kept)} and undoes ${last - pass.kept}.` : "So FM keeps all moves.";
+  const caption = pass.kept < last ? `The pass keeps the ${moves(pass.kept)} up to the lowest cut, and undoes the other ${last - pass.kept}.` : "So FM keeps all moves.";
   yield { kind: "rewind", caption, scene: woundBack(base, pass) };
 }
 
