@@ -65,7 +65,7 @@ def fill_benchmark_form(page: Page, **value_by_label: object) -> None:
 def submit_benchmark_form(page: Page) -> str:
     """Submit the form, and return the URL of the new run's page."""
     page.get_by_role("button", name="Run", exact=True).click()
-    expect(page.locator(".page-head")).to_contain_text(re.compile(r"Benchmark \d+"))
+    expect(page.locator(".page-head")).to_contain_text(re.compile(r"Run \d+"))
     return page.url
 
 
@@ -172,7 +172,7 @@ def test_ticked_runs_are_compared(visit: Visit, tmp_path: Path) -> None:
     page.locator("#ticks li", has_text="a curve").get_by_role("checkbox").uncheck()
     expect(page.locator("[data-plot=distribution] .scatterlayer .trace")).to_have_count(1)
     expect(sweep_plot).to_be_hidden()
-    page.get_by_role("link", name=re.compile(r"^\d+: a short one")).click()
+    page.get_by_role("link", name=re.compile(r"^Run \d+: a short one")).click()
     expect(page).to_have_url(last_run_url)
 
 

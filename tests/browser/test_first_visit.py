@@ -81,3 +81,13 @@ def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit)
     expect(page.locator(f"[data-node='{old_leader_id}']")).to_have_attribute(
         "data-state", "up", timeout=30_000
     )
+
+
+def test_a_phone_starts_the_first_verification_above_its_picture(visit: Visit) -> None:
+    page = visit(width=390).open_live_page("/lab/verify/")
+    start = page.get_by_role("button", name="Run it now")
+    expect(start).to_be_in_viewport()
+    start.click()
+    expect(page).to_have_url(re.compile(r"/lab/\d+/"))
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.get_by_role("button", name="Run it again")).to_be_visible()
