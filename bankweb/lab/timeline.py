@@ -22,6 +22,7 @@ STATES: Final = {"down": "down", "link": "bad links"}
 NAMES: Final = {
     "kill": "killed", "pause": "paused", "fail": "offline", "partition": "bad links", "disk": "bad disk",
     "clock": "bad clock", "site": "website stopped", "database": "the website's database fails",
+    "isolate": "cut off", "isolate_leader": "cut off", "cut": "link cut", "cut_one_way": "link cut one way",
 }  # fmt: skip
 
 NO_FAULTS: Final = ("backup", "restore")
@@ -129,6 +130,7 @@ def _layout(
         ],
         "bars": bars,
         "clusters": [(number, _nodes_hit(bars, lanes, end_s)) for number, lanes in groups if number],
+        "named": [] if is_crowded else [(number, _names_of(bars, lanes)) for number, lanes in groups],
         "commits": [
             (round(index * span, 2), 100 - height, round(0.85 * span, 2), height, count)
             for index, count in enumerate(counts)
@@ -155,6 +157,16 @@ def _nodes_hit(bars: list[Bar], lanes: list[str], end_s: float) -> list[dict[str
         for begin, end, look in steps
         if look
     ]
+
+
+def _names_of(bars: list[Bar], lanes: list[str]) -> str:
+    """The faults of a cluster in their order, as in "n1: deaf (2 ×) · n2: crash"."""
+    times = Counter(f"{bar.lane}: {_name_of(bar)}" for bar in bars if bar.lane in lanes)
+    return " · ".join(name if count == 1 else f"{name} ({count} ×)" for name, count in times.items())
+
+
+def _name_of(bar: Bar) -> str:
+    return NAMES.get(bar.kind, bar.kind.replace("_", " "))
 
 
 def _middle_of_stall(counts: Sequence[int], span: float) -> float | None:
@@ -200,7 +212,7 @@ def _lane(overlapping: list[Bar], end_s: float, is_crowded: bool) -> list[dict[s
         width = round(max(BAR_WIDTH_MIN, 100 * (bar.end - bar.begin) / end_s), 2)
         covered = [other for other in overlapping if other.begin <= bar.end and bar.begin <= other.end]
         alike = sum(_look_of(other) == _look_of(bar) for other in covered)
-        name = NAMES.get(bar.kind, bar.kind.replace("_", " ")) if alike == 1 else f"{alike} faults"
+        name = _name_of(bar) if alike == 1 else f"{alike} faults"
         name = STATES.get(_look_of(bar), "") if is_crowded else name
         room = LETTER_WIDTH * (len(name) + 1 + is_crowded)
         label_x = x if width >= room else round(x + width, 2)

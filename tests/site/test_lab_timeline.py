@@ -42,7 +42,7 @@ def test_overlapping_faults_are_one_bar_of_the_gravest_and_labels_cover_nothing(
     schedule = [{"at_us": at_us, "kind": kind, "node": 1, "for_us": 1_000_000} for at_us, kind in faults]
     layout = layout_of_schedule([*schedule, {"at_us": 1_900_000, "kind": "cut", "node": 1}])
     assert [(bar["x"], bar["width"], bar["label"]) for bar in lanes_of(layout)["n1"]] == [
-        (0, 25, "2 faults"), (25, 12.5, "cut"), (47.5, 0.5, ""), (48.75, 25, "crash"), (75, 25, "crash")
+        (0, 25, "2 faults"), (25, 12.5, "link cut"), (47.5, 0.5, ""), (48.75, 25, "crash"), (75, 25, "crash")
     ]  # fmt: skip
     assert lanes_of(layout)["n1"][0]["kind"] == "crash, cut"
     assert layout["ticks"][::4] == [(0, "0"), (50, "2"), (100, "4")]
@@ -105,6 +105,7 @@ def test_a_clusters_lane_shows_when_faults_leave_it_no_majority() -> None:
         [(0, 25, "minority"), (25, 12.5, "majority"), (37.5, 12.5, "minority")],
         [(75, 25, "minority")],
     ]
+    assert layout["named"] == [(1, "n1: crash · n1: link cut · n2: crash"), (2, "n4: crash")]
     assert layout["stall"] == 50
     assert layout_of_schedule(schedule, commits=([1, 0, 1, 2], 4.0))["stall"] is None
 
