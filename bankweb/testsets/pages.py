@@ -33,6 +33,7 @@ from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
 from bankweb.testsets.words import in_words, story, tally
 from consensus.course.report.reasons import Reasons, explain
+from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
 from consensus.trace.events import plain_topology
@@ -218,12 +219,20 @@ async def _context(run: Run) -> dict[str, Any]:
         "run": run,
         "topology": plain_topology(run.topology.clusters),
         "upcoming": upcoming_set,
-        "preview": list(map(in_words, previewed)),
+        "preview": [(in_words(command), command, _parties(run, command)) for command in previewed],
         "percent": 100 * run.commands_finished // command_count if command_count else 0,
         "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],
         "earlier": visible_indexes.start,
         "questions": None if run.busy or upcoming_set is None else _prediction_form(run, upcoming_set),
     }
+
+
+def _parties(run: Run, command: Command) -> list[tuple[int, int]]:
+    """The accounts of a transfer or a read, each with its cluster; none if the bank cannot place one."""
+    if command.implies_one_cluster or command.is_fault:
+        return []
+    owners = [(account, run.topology.initial_owner(account)) for account in command.accounts]
+    return [(account, owner.id) for account, owner in owners if owner] if all(o for _, o in owners) else []
 
 
 def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:

@@ -171,6 +171,7 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     page.get_by_role("button", name="Open one-node.csv").click()
     expect(page.get_by_role("region", name="Set 1 is next").get_by_role("listitem").first).to_be_visible()
     expect(page.locator("[data-node][data-state=up]")).to_have_count(1)
+    expect(page.locator("[data-picture] [data-account]").first).to_contain_text("is to pay")
     page.get_by_role("button", name="Run all").click()
     verdict = page.locator("[data-verdict=passed]")
     expect(verdict).to_be_visible(timeout=60_000)

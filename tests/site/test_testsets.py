@@ -342,7 +342,7 @@ async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench
         "1 committed",
         "n1 : 7",
         "ballot (2, n2)",
-        "a note of it",
+        "A note of it",
         "Next: set 2",
         "mean 2.0 ms",
     ):

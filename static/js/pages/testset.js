@@ -12,6 +12,8 @@ import { AFTERMATH_US, slice, stillBeat, subjectBeats } from "../stage/episodes.
 
 /** The live bank's events reach its recording up to this much later than the report of their set. */
 const REPORTS_MS = 600;
+/** In each cluster, before the first set. */
+const CARDS_MAX = 2;
 const CAPTIONS = {
   starting: "The bank starts.", running: "The set runs at full speed first. Then you see it in slow motion.", stopping: "Stopping.",
 };
@@ -86,11 +88,15 @@ class TestSetPage {
     this.#markCommand();
   }
 
-  /** The nodes as the next set will begin with them. */
+  /** The nodes as the next set will begin with them, and the first accounts of its transfers. */
   #lineUp() {
     const scene = this.stage.nodesOnly();
     const live = find("[data-live-nodes]")?.dataset.liveNodes.split(" ").map(Number);
     if (live) for (const node of scene.clusters.flatMap(({ nodes }) => nodes)) node.state = live.includes(node.id) ? "up" : "failed";
+    const cards = findAll("[data-amount]").flatMap((row) => findAll("[data-hue]", row).map((party, index) => (
+      { id: Number(party.textContent), cluster: Number(party.dataset.hue), text: `is to ${index ? "get" : "pay"} ${row.dataset.amount}` })));
+    const firsts = cards.filter((card) => card === cards.find(({ id }) => id === card.id));
+    for (const cluster of scene.clusters) cluster.accounts = firsts.filter((card) => card.cluster === cluster.id).slice(0, CARDS_MAX);
     return scene;
   }
 
