@@ -52,11 +52,11 @@ function axes({ total, x, y, most, left, right, bottom, unit }, current) {
 
 const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }) => svg(
   "path",
-  { class: "curve-range", d: `M${x(epoch)} ${y(low)}V${y(high)}` },
+  { class: "curve-range", d: `M${x(epoch)} ${y(low)}m-6 0h12m-6 0V${y(high)}m-6 0h12` },
   svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
 );
 
-const forecastOf = ({ predicted_low_pct: low, predicted_high_pct: high }) => `forecast: ${Math.round(low)} to ${percent(high)}`;
+const forecastOf = ({ predicted_low_pct: low, predicted_high_pct: high }) => `the plan expects ${Math.round(low)} to ${percent(high)}`;
 
 const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
 
@@ -92,7 +92,7 @@ function legendOf({ unit, left }, baselines, forecast) {
   return [
     ...baselines.flatMap(({ name }, index) => entry(index + 1, name, baselineLook(index))),
     ...entry(baselines.length + 1, OURS, { class: "curve-line" }),
-    ...(forecast ? entry(baselines.length + 1, forecast, { class: "curve-range" }, left + 8.5 * unit) : []),
+    ...(forecast ? entry(baselines.length + 1, forecast, { class: "curve-range" }, left + 7.6 * unit) : []),
   ];
 }
 
