@@ -258,8 +258,8 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     });
   }).sort((a, b) => a.key - b.key);
   const hidden = all.length - shown.length;
-  return group("buckets", panel, { class: "buckets", title: "The accounts on a cut net that are not locked, by gain." },
-    heading(isNarrow ? "What a move would gain, best first" : "Gain buckets: accounts on red nets", isNarrow),
+  return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts on a cut net that are not locked, by gain." },
+    heading("What a move would gain, best first", isNarrow),
     mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
