@@ -56,6 +56,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
         [f"did {round(100 * part / sum(work))} % of the work" for part in work]
     )
     figure = page.locator(".epochs-figure strong")
+    assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
     expect(page.locator(".epochs-curve")).to_contain_text("placed by hash")
     expect_places(page, frames[9]["owners"])
     assert problems_by_layout(page, axe) == {}
