@@ -131,7 +131,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
             "shell": shell_line(row),
             "curl": post_snippets(request, route, _body_to_repeat_run(kind, parameters))["curl"],
         },
-        "cases": reports.cases(run_json["progress"], run_json["result"]) if kind == REPORT else [],
+        "cases": _cases_of(run_json) if kind == REPORT else [],
         "single": kind == SIMULATION and parameters["seed"] == parameters["last"],
     }
     if kind == SCENARIO:
@@ -325,6 +325,14 @@ async def _report_context(form: ReportForm) -> dict[str, Any]:
     return {
         "report_form": form,
         "row": row,
-        "cases": reports.cases(row["progress"], row["result"]) if row else [],
+        "cases": _cases_of(row) if row and row["result"] else reports.cases({}, None, is_built_in=True),
         "seconds": duration_s,
     }
+
+
+def _cases_of(run_json: dict[str, Any]) -> list[reports.CaseState]:
+    # With another number of accounts, the same sets reach other clusters.
+    parameters = run_json["parameters"]
+    has_usual_size = parameters.get("accounts", reports.ACCOUNTS_DEFAULT) == reports.ACCOUNTS_DEFAULT
+    is_built_in = has_usual_size and "upload" not in parameters
+    return reports.cases(run_json["progress"], run_json["result"], is_built_in=is_built_in)

@@ -11,6 +11,8 @@ import asyncio
 import hashlib
 import re
 import time
+from collections.abc import Iterable
+from functools import cache
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -20,9 +22,11 @@ from django.conf import settings
 from bankweb.benchmarks.plan import Share, shares_of
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
-from bankweb.testsets.files import read_sets
+from bankweb.testsets.files import COURSE_FILE, read_sets, read_shipped
 from consensus import project
-from consensus.course.report.cases import CASES, Part
+from consensus.course.report.cases import CASES, Case, Part
+from consensus.course.testset.banks import BankSize, bank_for
+from consensus.course.testset.parser import parse
 from consensus.text_files.workbooks import from_base64
 
 ACCOUNTS_DEFAULT: Final = 9_000
@@ -41,6 +45,24 @@ FORM_PARTS: Final = {
     Part.PERFORMANCE: "speed",
     Part.LEVELS: "speed at both levels",
 }
+SUBJECTS: Final = {
+    1: "Within a cluster",
+    2: "A majority is lost",
+    3: "A new leader",
+    4: "Too little money",
+    5: "Across clusters",
+    6: "Followers fail",
+    7: "A participant is stuck",
+    8: "Every leader fails",
+    9: "Accounts move",
+    10: "Many transfers",
+    11: "A mixed load",
+    12: "Two kinds of read",
+    13: "A few hot accounts",
+    14: "A long load",
+    15: "Five clusters of five",
+}
+"""What each case tests. For test sets, that holds only of the built-in file."""
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 
@@ -115,6 +137,10 @@ class Step(NamedTuple):
     words: str
 
 
+PLANNED_TRANSFER: Final = Step("planned", "transfer")
+Bank = tuple[int, int, set[int]]
+
+
 class CaseState(NamedTuple):
     """One test case as the run's page lists it.
 
@@ -126,7 +152,8 @@ class CaseState(NamedTuple):
         shares: the mix of its load, if it is a benchmark.
         bank: the bank as a test set began: its clusters, the nodes in each, and those that were not live.
         found: the transfers of a test set, or the rate of a benchmark.
-        steps: what happened in a test set, in order.
+        steps: what happened in a test set, in order; until it has ended, what it will do.
+        subject: what it tests, if that is known.
     """
 
     number: int
@@ -136,12 +163,15 @@ class CaseState(NamedTuple):
     seconds: float | None
     wrong: list[str]
     shares: tuple[Share, ...] = ()
-    bank: tuple[int, int, set[int]] | None = None
+    bank: Bank | None = None
     found: str = ""
     steps: tuple[Step, ...] = ()
+    subject: str = ""
 
 
-def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseState]:
+def cases(
+    progress: dict[str, Any], result: dict[str, Any] | None, *, is_built_in: bool = False
+) -> list[CaseState]:
     """The state of each case of a report. ``result`` is None until the report has finished."""
     # Until there is a result, the progress lists the finished cases under "over".
     outcomes = (result or {}).get("cases") or progress.get("over", ())
@@ -150,9 +180,7 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
     states = []
     for case in CASES:
         outcome = outcome_by_number.get(case.number)
-        shares = shares_of(case.load) if case.load else ()
-        asks = ", ".join(FORM_PARTS[part] for part in case.parts)
-        waiting = CaseState(case.number, case.title, asks, "waits", None, [], shares)
+        waiting = _planned(case, is_built_in)
         if outcome is not None:
             states.append(
                 waiting._replace(
@@ -160,9 +188,9 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
                     state="ok" if outcome["ok"] else "not ok",
                     seconds=outcome["seconds"],
                     wrong=outcome.get("wrong", []),
-                    bank=_bank_of(outcome),
+                    bank=_bank_of(outcome) or waiting.bank,
                     found=_found(outcome),
-                    steps=_steps_of(outcome),
+                    steps=_steps_of(outcome) or waiting.steps,
                 )
             )
         elif case.number in running_by_number and result is None:
@@ -173,12 +201,41 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
     return states
 
 
-def _bank_of(outcome: dict[str, Any]) -> tuple[int, int, set[int]] | None:
+def _planned(case: Case, is_built_in: bool) -> CaseState:
+    asks = ", ".join(FORM_PARTS[part] for part in case.parts)
+    state = CaseState(case.number, case.title, asks, "waits", None, [])
+    if case.load:
+        return state._replace(shares=shares_of(case.load), subject=SUBJECTS[case.number])
+    if not is_built_in:
+        return state
+    bank, steps = _built_in_sets()[case.number]
+    return state._replace(bank=bank, steps=steps, subject=SUBJECTS[case.number])
+
+
+@cache
+def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...]]]:
+    file, data = read_shipped(COURSE_FILE)
+    planned = {}
+    for test_set in parse(data):
+        size, _remark = bank_for(test_set, BankSize(file.sizes.clusters, file.sizes.nodes))
+        singles = (
+            PLANNED_TRANSFER if command.kind == "transfer" else _fault_step(command.kind, command.text)
+            for command in test_set.commands
+        )
+        planned[test_set.number] = _bank(*size, test_set.live), _counted(singles)
+    return planned
+
+
+def _bank(clusters: int, nodes: int, live: Iterable[int]) -> Bank:
+    return clusters, nodes, set(range(1, clusters * nodes + 1)).difference(live)
+
+
+def _bank_of(outcome: dict[str, Any]) -> Bank | None:
     size = re.fullmatch(r"(\d+) clusters? of (\d+)", outcome.get("bank", ""))
     if size is None or not outcome.get("sets"):
         return None
     clusters, nodes = map(int, size.groups())
-    return clusters, nodes, set(range(1, clusters * nodes + 1)).difference(outcome["sets"][0]["live"])
+    return _bank(clusters, nodes, outcome["sets"][0]["live"])
 
 
 def _found(outcome: dict[str, Any]) -> str:
@@ -193,11 +250,15 @@ def _steps_of(outcome: dict[str, Any]) -> tuple[Step, ...]:
         return ()
     commands = outcome["sets"][0]["commands"]
     reasons = (outcome.get("reasons") or {}).get("commands") or [""] * len(commands)
-    singles = (_step_of(command, reason) for command, reason in zip(commands, reasons, strict=True))
-    steps = [
-        step if step.kind in FAULT_VERBS else step._replace(words=f"{len(list(alike)):,} {step.words}")
-        for step, alike in groupby(filter(None, singles))
-    ]
+    return _counted(_step_of(command, reason) for command, reason in zip(commands, reasons, strict=True))
+
+
+def _counted(singles: Iterable[Step | None]) -> tuple[Step, ...]:
+    steps = []
+    for step, alike in groupby(filter(None, singles)):
+        count = len(list(alike))
+        words = f"{count:,} {step.words}{'s' * (step is PLANNED_TRANSFER and count > 1)}"
+        steps.append(step if step.kind in FAULT_VERBS else step._replace(words=words))
     if len(steps) > STEPS_MAX:
         steps[STEPS_MAX - 1 :] = [Step("more", f"and {len(steps) - STEPS_MAX + 1:,} more")]
     return tuple(steps)
@@ -206,12 +267,16 @@ def _steps_of(outcome: dict[str, Any]) -> tuple[Step, ...]:
 def _step_of(command: dict[str, Any], reason: str) -> Step | None:
     """None for a read, and for a fault that did not happen."""
     kind, outcome = command["kind"], command["outcome"]
-    if kind in FAULT_VERBS and outcome == "ok":
-        nodes = re.findall(r"\d+", command["command"])  # it is spelled as in the file
-        if len(nodes) > 1:
-            return Step(kind, command["command"])
-        return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}")
     if kind != "transfer":
-        return None
+        return _fault_step(kind, command["command"]) if outcome == "ok" else None
     words = "unanswered" if outcome == "unknown" else outcome
     return Step(outcome, f"{words}: {reason.partition(':')[0]}" if reason else words)
+
+
+def _fault_step(kind: str, text: str) -> Step | None:
+    if kind not in FAULT_VERBS:
+        return None
+    nodes = re.findall(r"\d+", text)  # it is spelled as in the file
+    if len(nodes) > 1:
+        return Step(kind, text)
+    return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}")

@@ -208,8 +208,10 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     visit: Visit, data_folder: Path
 ) -> None:
     visitor = visit()
-    page = visitor.open_live_page("/report/")
-    page.get_by_role("button", name="Fill it in").click()
+    page = visitor.open_live_page("/testsets/")
+    page.get_by_role("link", name="its report").click()
+    expect(page.locator(".cases > li").nth(1)).to_be_in_viewport(ratio=1)
+    page.get_by_role("button", name="Run all cases").click()
     expect(page.locator(".page-head")).to_contain_text("report")
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
@@ -242,7 +244,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     page.get_by_text("From other sets").click()
     page.get_by_label("Test sets, if").set_input_files(upload)
     page.locator("#report").get_by_label("Accounts").fill("90")
-    page.get_by_role("button", name="Fill it in again").click()
+    page.get_by_role("button", name="Run all cases again").click()
     expect(page.locator(".cases > li")).to_have_count(15)
     expect(page.locator(".cases > li", has_text="running").first).to_be_visible(timeout=RUN_TIMEOUT_MS)
     page.get_by_role("button", name="Cancel").click()

@@ -145,6 +145,27 @@ def test_a_case_is_drawn_with_its_bank_as_it_began_or_with_its_load() -> None:
     assert (second.bank, [share.percent for share in second.shares]) == (None, [64, 16, 20])
 
 
+def test_built_in_cases_are_drawn_from_their_file_before_they_run() -> None:
+    cases = reports.cases({}, None, is_built_in=True)
+    assert all(case.subject and (case.steps or case.shares) for case in cases)
+    assert cases[1].bank == (3, 3, {2, 5, 8}) and cases[14].bank[:2] == (5, 5)
+    words = ", ".join(step.words for step in cases[1].steps)
+    assert words == "2 transfers, n6 fails, 2 transfers, n3 fails, 1 transfer"
+
+
+@pytest.mark.parametrize(
+    ("body", "is_named"), [({}, True), ({"content": TEST_SETS_CSV}, False), ({"accounts": 90}, False)]
+)
+async def test_other_sets_are_not_named_like_the_built_in_ones(
+    site: Site, body: dict, is_named: bool
+) -> None:
+    run = (await site.post("/api/verdicts/", {"kind": "report", **body})).json["id"]
+    await wait_for_verdict(site, run)
+    await site.sign_in()
+    for path in (f"/lab/{run}/", "/testsets/"):
+        assert (reports.SUBJECTS[1] in (await site.get(path, token=None)).text) == is_named
+
+
 def steps_of(*commands: tuple[str, str, str, str]) -> list[str]:
     rows = [CommandResult(text, None, kind, outcome).to_json() for text, kind, outcome, _ in commands]
     case = {"case": 1, "ok": True, "seconds": 1.0, "sets": [{"commands": rows}]}
