@@ -25,6 +25,10 @@ SHOWN = """() => Object.fromEntries([...document.querySelectorAll(".account")].m
   const gain = account.querySelector("title").textContent.match(/gain (.*)/)?.[1].replace("−", "-");
   return [account.dataset.account, [account.querySelector(".body").getBoundingClientRect().x > border, gain]];
 }))"""
+SEATS = """() => [...document.querySelectorAll(".account .body")].flatMap((body) => {
+  const [seat, whole] = [body, body.ownerSVGElement].map((element) => element.getBoundingClientRect());
+  return [(seat.x - whole.x) / whole.width, (seat.y - whole.y) / whole.height];
+})"""
 
 
 def cut_of(is_right: dict[str, bool]) -> int:
@@ -63,6 +67,21 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
         saved.goto(save(page, tmp_path).as_uri())
         saved.get_by_role("button", name="Result").click()
         assert checked_cut(saved) == cuts["result"]
+
+
+def test_accounts_keep_their_seats_when_the_window_grows_and_moved_ones_have_a_row(visit: Visit) -> None:
+    page = visit().open_live_page(PATH)
+    page.get_by_role("button", name="Nets").click()
+    for _ in range(6):
+        page.keyboard.press(".")
+    expect(page.locator(".bucket .remark")).to_have_text(
+        ["moves next", "no room in cluster 2", "moved in this pass"]
+    )
+    before = page.evaluate(SEATS)
+    old_box = page.locator("svg.hand").get_attribute("viewBox")
+    page.set_viewport_size({"width": 1700, "height": 900})
+    expect(page.locator("svg.hand")).not_to_have_attribute("viewBox", old_box)
+    assert page.evaluate(SEATS) == pytest.approx(before, abs=0.04)
 
 
 def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Visit, axe: str) -> None:

@@ -4,7 +4,7 @@ import { attribute, find } from "../base/dom.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
-import { SHORT_KEY_HEIGHT, netKey, padlock, shortKey } from "./netkey.js";
+import { netKey, padlock } from "./netkey.js";
 import { isCut, nameOf, partOfGain, signed, sumOfGain } from "./passes.js";
 import { Seating } from "./seats.js";
 
@@ -34,8 +34,8 @@ function layOut({ names }, width, height) {
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
-  const inner = (isNarrow ? rest.height : height) - SHORT_KEY_HEIGHT - GAP / 2;
-  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * 0.55 }, { ...rest, y: inner * 0.57, height: inner * 0.42 }];
+  const inner = isNarrow ? rest.height : height;
+  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * 0.61 }, { ...rest, y: inner * 0.64, height: inner * 0.36 }];
   const spacing = Math.sqrt(board.width * board.height / names.length);
   return { board, territories, panels, spacing, isNarrow, radius: Math.max(12, Math.min(24, spacing * 0.145)) };
 }
@@ -65,33 +65,40 @@ export class HandPicture extends Picture {
       height,
       marks: [
         territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context), cutMeaning(context),
-        ...(scene.hasKey ? [netKey(layout, width, height)] : [...panelsOf(context), shortKey(layout, width, height)]),
+        ...(scene.hasKey ? [netKey(layout, width, height)] : panelsOf(context)),
       ].filter(Boolean),
     };
   }
 
-  /** The same position always has the same seats, so winding back retraces the moves. */
+  /**
+   * The same position always has the same seats, so winding back retraces the moves. They are kept as shares of their
+   * rooms, so they also stay when the window changes its size.
+   */
   #seats({ board, territories: sides, radius, spacing, isNarrow }) {
     const { scene } = this;
-    const graph = JSON.stringify([board, scene.names.length, scene.accounts]);
+    const graph = JSON.stringify([isNarrow, scene.names.length, scene.accounts]);
     if (graph !== this.graph) Object.assign(this, { graph, known: new Map(), last: null });
+    const [inset, top, bottom] = isNarrow ? [14, 62, 18] : [34, 74, 28];
+    const rooms = scene.members.map((_, vertex) => sides[scene.sides?.[vertex]] ?? board)
+      .map(({ x, width, height }) => ({ x: x + inset, y: top, width: width - 2 * inset, height: height - top - bottom }));
     const key = JSON.stringify([scene.members, scene.sides, scene.depth]);
     if (!this.known.has(key)) {
-      const [inset, top, bottom] = isNarrow ? [14, 62, 18] : [34, 74, 28];
-      const rooms = scene.members.map((_, vertex) => sides[scene.sides?.[vertex]] ?? board)
-        .map(({ x, width, height }) => ({ x: x + inset, y: top, width: width - 2 * inset, height: height - top - bottom }));
       const seating = new Seating(scene.nets, scene.members.map((members) => radiiOf(members, radius).outer), rooms, spacing);
       const { last } = this;
       const before = last && scene.members.map((members) => mean(members.map((account) => last.places[account])));
       const isSameLevel = last?.scene.depth === scene.depth && last?.scene.sides && scene.sides;
       const movers = [...scene.members.keys()].filter((vertex) => !isSameLevel || last.scene.sides[vertex] !== scene.sides[vertex]);
-      this.known.set(key, last && (scene.sides || scene.depth) ? seating.reseat(before, movers) : seating.fresh());
+      const found = last && (scene.sides || scene.depth) ? seating.reseat(before, movers) : seating.fresh();
+      this.known.set(key, found.map((seat, vertex) => shareOf(rooms[vertex], seat)));
     }
-    const seats = this.known.get(key);
+    const seats = this.known.get(key).map((share, vertex) => placeIn(rooms[vertex], share));
     this.last = { scene, places: placesOf(scene, seats, radius) };
     return seats;
   }
 }
+
+const shareOf = (room, { x, y }) => ({ x: (x - room.x) / room.width, y: (y - room.y) / room.height });
+const placeIn = (room, { x, y }) => ({ x: room.x + x * room.width, y: room.y + y * room.height });
 
 /** Between passes the cut has the room of both panels. Where it is narrow, so have the buckets while a move is left. */
 function panelsOf(context) {
@@ -235,37 +242,56 @@ function gains({ scene, layout: { radius, board }, seats }) {
 
 const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, content, "strong", isNarrow ? 15 : 19);
 
+/** What stands at the end of a bucket's row. */
+function remarkOn(bucket, { chosen, blocked, sides, clusters }) {
+  if (bucket.includes(chosen)) return "moves next";
+  if (!bucket.every((vertex) => blocked.includes(vertex))) return "";
+  const goals = new Set(bucket.map((vertex) => clusters[1 - sides[vertex]]));
+  return goals.size === 1 ? `no room in cluster ${[...goals][0]}` : "no room";
+}
+
+function bucketChip(scene, vertex, place, width, height) {
+  const isBlocked = scene.blocked.includes(vertex) && !scene.locked.includes(vertex);
+  return group(scene.members[vertex][0], place, {
+    class: `chip-of-bucket ${vertex === scene.chosen ? "is-chosen" : ""} ${isBlocked ? "is-blocked" : ""}`, "data-hue": hue(scene, scene.sides[vertex]),
+    title: isBlocked && "The other cluster has no room for it.",
+  }, box("chip", -width / 2, -height / 2, width, height, height / 2), words("name", 0, 5.6, nameOf(scene, vertex), "centred", 16));
+}
+
+/** A row for each gain, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
-  const [top, pitch] = isNarrow ? [24, 36] : [32, 32];
-  const rowCount = Math.floor((panel.height - top) / pitch);
+  const [top, pitch] = isNarrow ? [22, 33] : [34, 44];
+  const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
   const all = scene.buckets;
   // The bucket of the next move stays in sight.
-  const first = Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2);
-  const shown = all.slice(first, first + (all.length - first > rowCount ? rowCount - 1 : rowCount));
-  const left = 12 + 10 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
-  const chips = shown.flatMap((bucket, row) => {
-    const widths = bucket.map((vertex) => pitch - 9 + 11 * (scene.members[vertex].length - 1));
-    const squeeze = Math.min(1, (panel.width - left - 12) / widths.reduce((sum, width) => sum + width + 6, 0));
-    let x = left + 7;
-    return bucket.map((vertex, index) => {
-      const place = { x: x + widths[index] / 2, y: top + row * pitch + (pitch - 4) / 2 };
-      x += (widths[index] + 6) * squeeze;
-      const isBlocked = scene.blocked.includes(vertex);
-      return group(scene.members[vertex][0], place, {
-        class: `chip-of-bucket ${vertex === scene.chosen ? "is-chosen" : ""} ${isBlocked ? "is-blocked" : ""}`, "data-hue": hue(scene, scene.sides[vertex]),
-        title: isBlocked && "The other cluster has no room for it.",
-      }, box("chip", -widths[index] / 2, (9 - pitch) / 2, widths[index], pitch - 9, (pitch - 9) / 2), words("name", 0, isNarrow ? 5.6 : 4.8, nameOf(scene, vertex), "centred", isNarrow ? 16 : 14));
-    });
-  }).sort((a, b) => a.key - b.key);
+  const first = all.length > rowCount ? Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2) : 0;
+  const shown = all.slice(first, first + (all.length > rowCount ? rowCount - 1 : rowCount));
   const hidden = all.length - shown.length;
+  const left = 14 + 11 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
+  const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
+  if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "moved in this pass" });
+  const size = pitch * 0.73;
+  const drawn = rows.map(({ bucket, row, gain, remark }) => {
+    const widths = bucket.map((vertex) => size + 12 * (scene.members[vertex].length - 1));
+    const [room, needed] = [panel.width - left - 14, widths.reduce((sum, width) => sum + width + 6, 0)];
+    const y = top + row * pitch + (pitch - 4) / 2;
+    let x = left + 7;
+    const chips = bucket.map((vertex, index) => {
+      const place = { x: x + widths[index] / 2, y };
+      x += (widths[index] + 6) * Math.min(1, room / needed);
+      return bucketChip(scene, vertex, place, widths[index], size);
+    });
+    const ground = group(row, { x: 0, y }, { class: `bucket ${tone(gain)}` },
+      box("row", left, 2 - pitch / 2, panel.width - left, pitch - 4, 8),
+      gain === undefined ? group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, signed(gain), "ended strong", 18),
+      needed + 8 * remark.length < room && words("remark", panel.width - 10, 5.5, remark, "ended remark", 16));
+    return { chips, ground };
+  });
   return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts on a cut net that are not locked, by gain." },
     heading("What a move would gain, best first", isNarrow),
-    mark("g", "rows", {}, Array.from({ length: shown.length }, (_, row) => {
-      const gain = scene.gains?.[shown[row]?.[0]];
-      return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
-        box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", 16));
-    })),
-    hidden > 0 && words("more", left + 7, top + shown.length * pitch + 15, `and ${hidden} more`, "note", 14), mark("g", "chips", {}, chips));
+    mark("g", "rows", {}, drawn.map(({ ground }) => ground)),
+    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, `and ${hidden} more`, "note", 14),
+    mark("g", "chips", {}, drawn.flatMap(({ chips }) => chips).sort((a, b) => a.key - b.key)));
 }
 
 /** The levels as a tree: each vertex sits above the middle of what is fused in it. */
@@ -300,7 +326,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
   const isUndone = kept < names.length;
   const marked = Map.groupBy(scene.records ?? [], ({ cut }) => cut);
   return group("curve", panel, { class: "curve", role: "img", title: `The cut after each move: ${cuts.join(", ")}.` },
-    heading(isNarrow ? "Goal: a low cut" : "The goal: a low cut, move by move", isNarrow),
+    heading("The cut after each move", isNarrow),
     isUndone && box("undone", points[kept].x, top - 8, panel.width - points[kept].x, bottom - top + 8, 0, "undone"),
     isUndone && panel.width - points[kept].x > 70 && words("word", panel.width - 6, bottom - 7, "undone", "ended note", 14),
     mark("path", "axis", { class: "axis", d: `M${left} ${bottom}H${panel.width}` }),

@@ -1,4 +1,4 @@
-/** How to read the partitioner by hand: a long key in the place of the buckets until there are any, then a short one. */
+/** How to read the partitioner by hand: a key in the place of the buckets, until there are any. */
 
 import { box, group, mark, words } from "../stage/marks.js";
 
@@ -23,21 +23,3 @@ export function netKey({ panels: [upper], isNarrow }, width, height) {
 }
 
 export const padlock = () => [mark("circle", "disc", { r: 12 }), box("case", -5.5, -2, 11, 8.5, 2), mark("path", "bow", { d: "M-3.2-2v-2a3.2 3.2 0 0 1 6.4 0v2" })];
-
-const line = (look, stroke) => mark("path", "net", { class: `net ${look}`, d: look === "is-hull" ? "M-10 0H10" : "M-17 0H17", "stroke-width": stroke });
-const sign = (look, content, ...shapes) => mark("g", "sign", { class: look, "data-hue": 1 }, shapes, words("sign", 0, 4.6, content, "centred", 13));
-const disc = () => box("disc", -10, -10, 20, 20, 10);
-
-const SIGNS = [
-  ["two transfers cross", () => [line("is-cut", 4), sign("weight is-cut", "×2")]],
-  ["moved in this pass", () => mark("g", "sign", { class: "gain is-locked", transform: "scale(0.85)" }, padlock())],
-  ["joins three accounts", () => line("is-hull", 17)],
-  ["no room over there", () => sign("chip-of-bucket is-blocked", "A", disc())],
-];
-const ROW = 23;
-export const SHORT_KEY_HEIGHT = ROW * Math.ceil(SIGNS.length / 2);
-
-export function shortKey({ panels: [{ x }] }, width, height) {
-  return group("signs", { x: x + 18, y: height - SHORT_KEY_HEIGHT + ROW / 2 }, { "aria-hidden": "true" }, SIGNS.map(([about, draw], index) =>
-    group(index, { x: (index % 2) * (width - x) / 2, y: Math.floor(index / 2) * ROW }, {}, draw(), words("about", 25, 4.6, about, "note", 14))));
-}
