@@ -36,6 +36,7 @@ from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
+from consensus.protocol.topology import Topology
 from consensus.trace.events import plain_topology
 
 ROWS_MAX: Final = 60
@@ -219,7 +220,7 @@ async def _context(run: Run) -> dict[str, Any]:
         "run": run,
         "topology": plain_topology(run.topology.clusters),
         "upcoming": upcoming_set,
-        "preview": [(in_words(command), command, _parties(run, command)) for command in previewed],
+        "preview": [(in_words(command), command, _parties(run.topology, command)) for command in previewed],
         "percent": 100 * run.commands_finished // command_count if command_count else 0,
         "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],
         "earlier": visible_indexes.start,
@@ -227,11 +228,11 @@ async def _context(run: Run) -> dict[str, Any]:
     }
 
 
-def _parties(run: Run, command: Command) -> list[tuple[int, int]]:
+def _parties(topology: Topology, command: Command) -> list[tuple[int, int]]:
     """The accounts of a transfer or a read, each with its cluster; none if the bank cannot place one."""
     if command.implies_one_cluster or command.is_fault:
         return []
-    owners = [(account, run.topology.initial_owner(account)) for account in command.accounts]
+    owners = [(account, topology.initial_owner(account)) for account in command.accounts]
     return [(account, owner.id) for account, owner in owners if owner] if all(o for _, o in owners) else []
 
 
@@ -257,7 +258,9 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
         if len(report.commands) <= EXPLAINED_MAX:
             reasons = explain(finished_set.test_set, report.commands, report.balances, topology)
         absent, *deeds = story(finished_set.test_set.commands, report, topology)
-        rows = list(zip(report.commands, reasons.commands, deeds, strict=True))
+        rows = list(
+            zip(report.commands, reasons.commands, deeds, finished_set.test_set.commands, strict=True)
+        )
         later_failures = (row for row in rows[ROWS_MAX:] if row[0].outcome not in ("committed", "ok"))
         listed_rows = [*rows[:ROWS_MAX], *islice(later_failures, UNCOMMITTED_ROWS_MAX)]
         balances = [
@@ -265,7 +268,10 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
             for account, balance_by_node in islice(report.balances.items(), BALANCES_MAX)
         ]
         context |= {
-            "rows": [(result, deed, why, _plan_of(result, report)) for result, why, deed in listed_rows],
+            "rows": [
+                (result, deed, why, _plan_of(result, report), command, _parties(topology, command))
+                for result, why, deed, command in listed_rows
+            ],
             "tally": tally(report),
             "absent": absent,
             "plan": _plan_of_set(report),

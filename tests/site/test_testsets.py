@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from django.utils.html import strip_tags
 
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from bankweb.testsets.runs import runs
@@ -346,7 +347,7 @@ async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench
         "Next: set 2",
         "mean 2.0 ms",
     ):
-        assert text in page, text
+        assert text in " ".join(strip_tags(page).split()), text
     print_fragment = await site.get(
         f"/testsets/{run_id}/print/?function=printbalance&argument=5", token=None, headers=HTMX_HEADERS
     )
