@@ -157,6 +157,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         ]
         + differing_parameters(compared),
         "finding": comparison_sentence(compared),
+        "paced": [row for row in compared if row["result"]["parameters"].get("rate")],
     }
 
 

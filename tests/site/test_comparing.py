@@ -136,7 +136,7 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     long_name = "custom, duration 5, cross shard 50"
     for engine, name in (("paxos", long_name), ("postgres", "mine")):
         cross_pct = float(len(engine))  # any value that differs between the runs
-        run = make_run(1, 5.0, engine, cross_pct=cross_pct)
+        run = make_run(1, 5.0, engine, cross_pct=cross_pct, rate=1_000.0 * (name == "mine"))
         common_fields = {"created": now(), "actor": "a", "name": name, "bank": "private", "status": DONE}
         row = Benchmark(**common_fields, parameters=run["parameters"], result=run["result"])
         await records.add(row)
@@ -153,6 +153,7 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     assert f"{run_ids[1]}: mine on PostgreSQL</th>" in page
     assert f">Run {run_ids[0]}</th>" in page and f"{run_ids[0]}: {long_name}</a>" in page
     assert "Across clusters, %" in page and "cross_pct" not in page
+    assert f"Run {run_ids[1]} was limited to 1,000." in page and page.count("was limited") == 1
 
 
 async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:

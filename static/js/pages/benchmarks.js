@@ -63,7 +63,7 @@ async function draw() {
     ...style,
   }));
   const percentiles = { type: "log", tickvals: [2, 10, 100, 1e3, 1e4], ticktext: ["p50", "p90", "p99", "p99.9", "p99.99"] };
-  const scale = { type: needsLogScale(runs) ? "log" : "linear" };
+  const scale = needsLogScale(runs) ? { type: "log", dtick: 1 } : { type: "linear" };
   plotly.react(find("[data-plot=distribution]"), curves, layout("Latency, ms", percentiles, scale), SETTINGS);
 
   const sweeps = runs
