@@ -21,17 +21,25 @@ class PlanForm(forms.Form):
     traffic = forms.ChoiceField(
         label="Plan for",
         choices=[
-            ("auto", "my traffic, or else the bank's own"),
-            ("recorded", "my traffic only"),
-            ("own", "the bank's own, which changes balances"),
+            ("auto", "my transfers, or else trial ones"),
+            ("recorded", "my transfers only"),
+            ("own", "trial transfers, which change balances"),
         ],
         required=False,
     )
     max_moves = forms.IntegerField(
-        label="Accounts moved, at most", min_value=0, max_value=10_000_000, required=False
+        label="Accounts moved, at most",
+        min_value=0,
+        max_value=10_000_000,
+        required=False,
+        widget=forms.NumberInput({"placeholder": "no limit"}),
     )
     price = forms.FloatField(
-        label="Price of a move, in transfers across clusters", min_value=0, max_value=1_000, required=False
+        label="Price of a move: the crossings it must save",
+        min_value=0,
+        max_value=1_000,
+        required=False,
+        widget=forms.NumberInput({"placeholder": "the planner chooses"}),
     )
 
     def options(self) -> dict[str, float | str]:
