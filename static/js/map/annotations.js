@@ -27,9 +27,9 @@ function labelFlowers(paint, { discs }, { dots, names, showsNames }, { unit, wid
   const isWide = width >= 600;
   const isNamed = isWide && showsNames;
   const labelled = bySize.filter((disc) => disc === bySize.find(({ cluster }) => !isNamed || cluster === disc.cluster));
-  for (const [index, disc] of labelled.slice(0, width / (20 * unit) + 1).entries()) {
-    const hub = isNamed ? `account ${shortName(names[dots[disc.dots[0]]])}` : "a busy account";
-    const label = index > 0 ? hub : isWide ? `${hub}, and its partners` : "one account's partners";
+  for (const disc of labelled.slice(0, width / (20 * unit) + 1)) {
+    const hub = isNamed ? `busy account ${shortName(names[dots[disc.dots[0]]])}` : "a busy account, and its partners";
+    const label = isWide ? hub : "a busy account";
     paint.label(label, paint.labelBox(label, { ...disc, r: 1.4 * unit }, 0.85 * unit));
   }
 }

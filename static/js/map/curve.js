@@ -56,7 +56,7 @@ const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: 
   svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
 );
 
-const forecastOf = ({ predicted_low_pct: low, predicted_high_pct: high }) => `the plan expects ${Math.round(low)} to ${percent(high)}`;
+const forecastOf = ({ predicted_low_pct: low, predicted_high_pct: high }) => `forecast: ${Math.round(low)} to ${percent(high)}`;
 
 const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
 
@@ -118,7 +118,7 @@ export function drawCurve(drawing, whole, { kind, epoch }, grows) {
   const current = kind === "result" ? 0 : epoch;
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
   const ranges = replay.epochs.filter((one) => one.epoch === current && Number.isFinite(one.predicted_low_pct));
-  const head = kind === "move" && ranges.length
+  const head = ranges.length > 0
     ? { name: forecastOf(ranges[0]), epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
