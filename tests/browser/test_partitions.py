@@ -53,6 +53,10 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     part_by_vertex = Path(download.value.path()).read_text().split()
     assert [part_by_vertex.count(part) for part in "012"] == [20, 20, 20]
     expect(page.get_by_role("img", name=re.compile("^3 groups of dots"))).to_be_visible()
+    page.get_by_text("More figures").click()
+    expect(page.get_by_role("list", name="How even").get_by_role("listitem")).to_contain_text(
+        ["20 vertices"] * 3
+    )
     assert serious_violations(page, axe) == []
 
     page.get_by_label("Parts", exact=True).fill("2")
