@@ -24,6 +24,12 @@ UNCHECKED = (
     Finding("The bank keeps answering", "wherever a majority is up", None),
 )
 """The checks of a verification."""
+FAULT_SKETCHES: tuple[tuple[str, str, tuple[int, ...], dict[int, str]], ...] = (
+    ("down", "Nodes are killed or paused", (1,), {1: "killed"}),
+    ("link", "Messages are lost or late", (), {}),
+    ("other", "Disks and clocks go wrong", (), {3: "bad disk"}),
+)
+"""Its faults, for a page without a run: their look, words, nodes that are down, and notes on nodes."""
 
 
 def findings(run: dict[str, Any]) -> list[Finding]:

@@ -97,10 +97,9 @@ async def _verify_page(
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
     if latest := next((row for row in context["rows"] if row["verdict"]), None):
-        context |= await _checked(api.detail(await records.find(latest["id"])), is_brief=True)
+        context |= await _checked(api.detail(await records.find(latest["id"])))
     else:
-        no_faults = _render_timeline(timeline.layout_of_verify_run((), 0))
-        context |= {"findings": findings.UNCHECKED, "lanes": no_faults}
+        context |= {"findings": findings.UNCHECKED, "sketches": findings.FAULT_SKETCHES}
     return render(request, "verify.html", context, status=422 if request.method == "POST" else 200)
 
 
@@ -156,20 +155,20 @@ def _percent_done(run_json: dict[str, Any]) -> int | None:
     return round(100 * int(progress["done"]) / int(progress["of"]))
 
 
-async def _checked(run_json: dict[str, Any], is_brief: bool = False) -> dict[str, Any]:
-    """What was checked, and under which faults. With ``is_brief``, each cluster has only one lane."""
+async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
+    """What was checked, and under which faults."""
     layout = findings.fault_layout(run_json)
     return {
         "row": run_json,
         "findings": findings.findings(run_json),
         "hits": findings.fault_count(run_json),
-        "lanes": layout and await asyncio.to_thread(_render_timeline, layout, is_brief),
+        "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
     }
 
 
-def _render_timeline(picture: dict[str, Any], is_brief: bool = False) -> SafeString:
+def _render_timeline(picture: dict[str, Any]) -> SafeString:
     """Render a timeline. Call this in a worker thread, since hundreds of faults are slow to render."""
-    return render_to_string("partials/fault_timeline.html", {"picture": picture, "is_brief": is_brief})
+    return render_to_string("partials/fault_timeline.html", {"picture": picture})
 
 
 def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:

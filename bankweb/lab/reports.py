@@ -135,6 +135,7 @@ class Step(NamedTuple):
 
     kind: str
     words: str
+    node: int = 0
 
 
 PLANNED_TRANSFER: Final = Step("planned", "transfer")
@@ -167,6 +168,10 @@ class CaseState(NamedTuple):
     found: str = ""
     steps: tuple[Step, ...] = ()
     subject: str = ""
+
+    @property
+    def notes(self) -> dict[int, str]:
+        return {step.node: "will fail" for step in self.steps if step.kind == "fail"}
 
 
 def cases(
@@ -279,4 +284,4 @@ def _fault_step(kind: str, text: str) -> Step | None:
     nodes = re.findall(r"\d+", text)  # it is spelled as in the file
     if len(nodes) > 1:
         return Step(kind, text)
-    return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}")
+    return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}", *map(int, nodes))

@@ -13,7 +13,9 @@ from consensus.protocol.faults import BY_NAME, CLOCK, DISK, LINK, NETWORK, NODE,
 VERIFIED_CLUSTERS: Final = ((1, 2, 3), (4, 5, 6), (7, 8, 9))
 """The nodes of the bank that ``verify`` starts."""
 BAR_WIDTH_MIN: Final = 0.5
-LETTER_WIDTH: Final = 0.8
+LETTER_WIDTH: Final = 0.9
+LABEL_GAP: Final = 3
+"""Between a label and the next bar, so that it is plain which bar is meant."""
 STALL_WIDTH_MIN: Final = 30
 TICKS_MAX: Final = 10
 NAMED_MAX: Final = 60
@@ -130,7 +132,6 @@ def _layout(
         ],
         "bars": bars,
         "clusters": [(number, _nodes_hit(bars, lanes, end_s)) for number, lanes in groups if number],
-        "named": [] if is_crowded else [(number, _names_of(bars, lanes)) for number, lanes in groups],
         "commits": [
             (round(index * span, 2), 100 - height, round(0.85 * span, 2), height, count)
             for index, count in enumerate(counts)
@@ -157,12 +158,6 @@ def _nodes_hit(bars: list[Bar], lanes: list[str], end_s: float) -> list[dict[str
         for begin, end, look in steps
         if look
     ]
-
-
-def _names_of(bars: list[Bar], lanes: list[str]) -> str:
-    """The faults of a cluster in their order, as in "n1: deaf (2 ×) · n2: crash"."""
-    times = Counter(f"{bar.lane}: {_name_of(bar)}" for bar in bars if bar.lane in lanes)
-    return " · ".join(name if count == 1 else f"{name} ({count} ×)" for name, count in times.items())
 
 
 def _name_of(bar: Bar) -> str:
@@ -216,7 +211,11 @@ def _lane(overlapping: list[Bar], end_s: float, is_crowded: bool) -> list[dict[s
         name = STATES.get(_look_of(bar), "") if is_crowded else name
         room = LETTER_WIDTH * (len(name) + 1 + is_crowded)
         label_x = x if width >= room else round(x + width, 2)
-        label = name if (width >= room if is_crowded else label_x + room <= next_x) else ""
+        label = (
+            name
+            if (width >= room if is_crowded else label_x + room + LABEL_GAP * (width < room) <= next_x)
+            else ""
+        )
         drawn.append(
             {
                 "kind": ", ".join(dict.fromkeys(other.kind for other in covered)),

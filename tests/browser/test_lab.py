@@ -26,7 +26,6 @@ def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str
     verdict = page.locator("#verdict-state")
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)
     expect(verdict.locator(".findings [data-kind=good]")).to_have_count(4)
-    page.get_by_text("Each fault, node by node").click()
     expect(verdict.locator(".lanes rect[data-look=down]").first).to_be_visible()
     expect(verdict.locator(".commits rect").first).to_be_visible()
     verdict.get_by_text("More figures").click()

@@ -105,7 +105,6 @@ def test_a_clusters_lane_shows_when_faults_leave_it_no_majority() -> None:
         [(0, 25, "minority"), (25, 12.5, "majority"), (37.5, 12.5, "minority")],
         [(75, 25, "minority")],
     ]
-    assert layout["named"] == [(1, "n1: crash · n1: link cut · n2: crash"), (2, "n4: crash")]
     assert layout["stall"] == 50
     assert layout_of_schedule(schedule, commits=([1, 0, 1, 2], 4.0))["stall"] is None
 

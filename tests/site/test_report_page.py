@@ -149,6 +149,7 @@ def test_built_in_cases_are_drawn_from_their_file_before_they_run() -> None:
     cases = reports.cases({}, None, is_built_in=True)
     assert all(case.subject and (case.steps or case.shares) for case in cases)
     assert cases[1].bank == (3, 3, {2, 5, 8}) and cases[14].bank[:2] == (5, 5)
+    assert set(cases[1].notes) == {3, 6}
     words = ", ".join(step.words for step in cases[1].steps)
     assert words == "2 transfers, n6 fails, 2 transfers, n3 fails, 1 transfer"
 

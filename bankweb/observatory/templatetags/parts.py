@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
@@ -61,12 +61,15 @@ def post(context: template.Context, words: str, route: str, *args: Any, **button
 
 @register.inclusion_tag("partials/miniature.html")
 def miniature(
-    clusters: Sequence[Sequence[int]] | int = 0, nodes: int = 0, hit: Collection[int] = ()
+    clusters: Sequence[Sequence[int]] | int = 0,
+    nodes: int = 0,
+    hit: Collection[int] = (),
+    notes: Mapping[int, str] | None = None,
 ) -> dict[str, Any]:
     """A bank as the stage draws it, without logs and messages. The nodes in ``hit`` are drawn as down.
 
     ``clusters`` has the ids of each cluster's nodes, or is a number of clusters with ``nodes`` each. Without
-    it, the live bank's clusters are drawn.
+    it, the live bank's clusters are drawn. ``notes`` has a word to pin on some of the nodes.
     """
     if not clusters:
         clusters = [cluster.members for cluster in topology().clusters]
@@ -75,15 +78,18 @@ def miniature(
     drawn = clusters[:CLUSTERS_DRAWN_MAX]
     return {
         "width": GROUND_WIDTH * len(drawn),
-        "grounds": [(GROUND_WIDTH * index, _ring(members, hit)) for index, members in enumerate(drawn)],
+        "grounds": [
+            (GROUND_WIDTH * index, _ring(members, hit, notes or {})) for index, members in enumerate(drawn)
+        ],
     }
 
 
-def _ring(members: Sequence[int], hit: Collection[int]) -> list[dict[str, Any]]:
+def _ring(members: Sequence[int], hit: Collection[int], notes: Mapping[int, str]) -> list[dict[str, Any]]:
     radius = RING_RADIUS if len(members) > 1 else 0
     return [
         {
             "id": node,
+            "note": notes.get(node, ""),
             "x": round(-radius * math.sin(2 * math.pi * index / len(members)), 1),
             "y": round(-radius * math.cos(2 * math.pi * index / len(members)), 1) + 8 * (len(members) == 3),
             "r": min(16, 80 // len(members)),
