@@ -60,7 +60,7 @@ def test_enter_submits_and_the_list_can_be_filtered(visit: Visit) -> None:
 def test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript(visit: Visit) -> None:
     page = visit(java_script_enabled=False).page
     page.goto("/shards/")
-    expect(page.get_by_role("listitem").filter(has_text="Cluster 1:")).to_contain_text("%")
+    expect(page.locator(".cluster-loads li").filter(has_text="Cluster 1")).to_contain_text("%")
     expect(page.get_by_role("button", name="Redistribute")).to_be_visible()
     page.goto("/")
     start_transfer(page, "601", "602")

@@ -170,7 +170,7 @@ function predictionLabel({ low_pct: low, high_pct: high }) {
 function planFacts({ method, predicted: { unseen_pct: unseen, paid_after: paidAfter } }) {
   if (unseen >= UNSEEN_TOLD_PCT) return `${percent(unseen)} of the newest transfers had an account not seen before`;
   const how = method && method !== "uploaded" && `method: ${method}`;
-  return [paidAfter && `pays after ${count(paidAfter)} transfers`, how].filter(Boolean).join(" · ");
+  return [paidAfter && `the moves pay off after ${count(paidAfter)} transfers`, how].filter(Boolean).join(" · ");
 }
 
 function restingFacts({ picture, now }) {
