@@ -26,7 +26,13 @@ from bankweb.rest.snippets import post_snippets
 from bankweb.runs.records import FINAL_STATUSES
 from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.epochs import report
-from consensus.benchmark.explain import explain_result, explain_unfinished_run, format_latency, number
+from consensus.benchmark.explain import (
+    Figures,
+    explain_result,
+    explain_unfinished_run,
+    format_latency,
+    number,
+)
 from consensus.benchmark.options import build_options
 from consensus.benchmark.parameters import BY_NAME, LABELS, format_value, label
 
@@ -38,7 +44,7 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
 SAMPLES: Final = (
-    ("high-throughput", "the most that the clusters can commit"),
+    ("high-throughput", "single transfers, as fast as they commit"),
     ("stress", "some of each kind, at a fixed rate"),
     ("read-only", "balances, without a transfer"),
 )
@@ -131,6 +137,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         if row["throughput_tps"] is not None
     ]
     tints = {row["id"]: index % TINTS + 1 for index, row in enumerate(compared)}
+    loads = {row["id"]: _load_of(row["result"]) for row in compared}
     # The compared runs set the scale, so that a much faster one does not shrink them.
     highest_rate = max([row["throughput_tps"] for row in compared] or rates.values(), default=0) or 1
     return {
@@ -138,6 +145,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
             {
                 **row,
                 "tint": tints.get(row["id"]),
+                "load": loads.get(row["id"]),
                 "percent": round(100 * rates.get(row["id"], 0) / highest_rate),
             }
             for row in rows
@@ -157,7 +165,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         ]
         + differing_parameters(compared),
         "finding": comparison_sentence(compared),
-        "paced": [row for row in compared if row["result"]["parameters"].get("rate")],
+        "paced": " ".join(filter(None, map(pace_sentence, compared))),
     }
 
 
@@ -374,6 +382,22 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
         f"run {slowest['id']}{of_slowest}: "
         f"{number(highest_tps)} operations a second against {number(lowest_tps)}."
     )
+
+
+def _load_of(result: dict[str, Any]) -> str:
+    """What most decides a run's rate: its clients, and the share of its transfers that crossed clusters."""
+    clients, share = Figures(result).clients, result.get("cross_shard_pct")
+    parts = [f"{clients:,} client{'s' * (clients != 1)}"] if clients else []
+    return ", ".join(parts if share is None else [*parts, f"{share:.0f} % across clusters"])
+
+
+def pace_sentence(row: dict[str, Any]) -> str:
+    """A run at a fixed rate shows that rate, or else a queue. Empty for any other run."""
+    run = Figures(row["result"])
+    rate = number(run.requested_rate)
+    if run.fell_behind:
+        return f"Run {row['id']} was asked for {rate}, so its operations queued."
+    return f"Run {row['id']} was limited to {rate}." if run.requested_rate else ""
 
 
 def _sole_difference(first: dict[str, Any], second: dict[str, Any]) -> list[str]:

@@ -21,7 +21,7 @@ UNCHECKED = (
     Finding("One order explains all answers", "strictly serializable", None),
     Finding("Money is conserved", "in an audit of all accounts", None),
     Finding("Nobody pays twice", "however often they retry", None),
-    Finding("The bank keeps answering", "wherever a majority is up", None),
+    Finding("The bank keeps answering", "while each cluster has a majority", None),
 )
 """The checks of a verification."""
 FAULT_SKETCHES: tuple[tuple[str, str, tuple[int, ...], dict[int, str]], ...] = (

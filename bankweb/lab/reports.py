@@ -171,7 +171,7 @@ class CaseState(NamedTuple):
 
     @property
     def notes(self) -> dict[int, str]:
-        return {step.node: "will fail" for step in self.steps if step.kind == "fail"}
+        return {step.node: "fails" for step in self.steps if step.kind == "fail"}
 
 
 def cases(

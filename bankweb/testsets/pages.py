@@ -74,9 +74,12 @@ async def testsets(request: HttpRequest, report: dict[str, Any]) -> HttpResponse
 
 
 def render_list(request: HttpRequest, context: dict[str, Any], status: int) -> HttpResponse:
+    all_runs = runs().newest_first()
+    latest = all_runs[0] if all_runs and all_runs[0].verdict else None
     listed = {
         "shipped": files.shipped(),
-        "runs": runs().newest_first(),
+        "latest": latest,
+        "runs": [run for run in all_runs if run is not latest],
         "shown_sizes": files.live_bank_sizes(),
     }
     return render(request, "testsets.html", {"form": UploadForm(), **listed, **context}, status=status)

@@ -191,4 +191,8 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     expect(page.locator("[data-picture]")).to_be_in_viewport(ratio=1)
     assert serious_violations(page, axe) == []
     page.goto("/testsets/")
-    expect(page.get_by_role("list", name="Runs").locator("li").first).to_contain_text("passed")
+    latest = page.get_by_role("region", name="The latest result")
+    expect(latest.locator("[data-mark]")).to_have_attribute("data-mark", "right")
+    assert problems_by_layout(page, axe) == {}
+    latest.get_by_role("link").click()
+    expect(verdict).to_be_visible()

@@ -209,7 +209,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
 ) -> None:
     visitor = visit()
     page = visitor.open_live_page("/testsets/")
-    page.get_by_role("link", name="its report").click()
+    page.get_by_role("link", name="The course's report").click()
     expect(page.locator(".cases > li").nth(1)).to_be_in_viewport(ratio=1)
     page.get_by_role("button", name="Run all cases").click()
     expect(page.locator(".page-head")).to_contain_text("report")

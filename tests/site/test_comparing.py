@@ -128,6 +128,15 @@ def test_comparison_sentence_names_a_parameter_only_if_no_other_differs() -> Non
     assert " with " not in comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=9)])
 
 
+@pytest.mark.parametrize(("committed", "words"), [(9_990, "limited to 1,000"), (7_000, "queued")])
+def test_a_rate_counts_as_the_limit_only_if_the_run_reached_it(committed: int, words: str) -> None:
+    from bankweb.benchmarks.pages import pace_sentence
+
+    run = make_run(1, committed / 10, rate=1_000.0)
+    run["result"] |= {"committed": committed, "duration_s": 10.0}
+    assert words in pace_sentence(run)
+
+
 async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     from bankweb.benchmarks.models import Benchmark, records
     from bankweb.runs.records import DONE, now
