@@ -153,7 +153,7 @@ class CaseState(NamedTuple):
         shares: the mix of its load, if it is a benchmark.
         bank: the bank as a test set began: its clusters, the nodes in each, and those that were not live.
         found: the transfers of a test set, or the rate of a benchmark.
-        steps: what happened in a test set, in order; until it has ended, what it will do.
+        steps: what happened in a test set, in order; until the report has ended, what is planned.
         subject: what it tests, if that is known.
     """
 
@@ -193,9 +193,9 @@ def cases(
                     state="ok" if outcome["ok"] else "not ok",
                     seconds=outcome["seconds"],
                     wrong=outcome.get("wrong", []),
-                    bank=_bank_of(outcome) or waiting.bank,
+                    bank=_bank_of(outcome) if result else waiting.bank,
                     found=_found(outcome),
-                    steps=_steps_of(outcome) or waiting.steps,
+                    steps=_steps_of(outcome) if result else waiting.steps,
                 )
             )
         elif case.number in running_by_number and result is None:

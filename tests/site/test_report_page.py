@@ -167,6 +167,12 @@ async def test_other_sets_are_not_named_like_the_built_in_ones(
         assert (reports.SUBJECTS[1] in (await site.get(path, token=None)).text) == is_named
 
 
+def test_a_result_does_not_show_the_plan_of_a_case_that_never_ran() -> None:
+    failed = {"case": 2, "ok": False, "seconds": 1.0, "wrong": ["no bank"], "sets": []}
+    (case,) = reports.cases({}, {"cases": [failed]}, is_built_in=True)
+    assert (case.bank, case.steps, case.wrong) == (None, (), ["no bank"])
+
+
 def steps_of(*commands: tuple[str, str, str, str]) -> list[str]:
     rows = [CommandResult(text, None, kind, outcome).to_json() for text, kind, outcome, _ in commands]
     case = {"case": 1, "ok": True, "seconds": 1.0, "sets": [{"commands": rows}]}
