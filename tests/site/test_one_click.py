@@ -352,11 +352,15 @@ async def test_a_program_that_sends_after_the_own_load_gets_a_window_of_its_own(
     assert (plan["own_traffic"], plan["before"]["window"], len(plan["moves"])) == (False, 200, 10)
 
 
-async def test_plans_follow_a_drift_that_old_traffic_would_hide(site: Site, nodes: Nodes) -> None:
+async def test_plans_follow_a_drift_that_old_traffic_would_hide(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
     from bankweb.redistribution.models import Trigger
-    from bankweb.redistribution.traffic import gatherer
+    from bankweb.redistribution.traffic import gatherer, now_ms
     from bankweb.redistribution.trigger import AutomaticTrigger
 
+    stopped_ms = now_ms()  # the traffic must not age while a slow machine plans
+    monkeypatch.setattr("bankweb.redistribution.traffic.now_ms", lambda: stopped_ms)
     nodes.record([[a, a + 1] for a in range(1, 60, 2)] * 200, ago_s=20)
     nodes.record([[a, a + 30] for a in range(1, 31)] * 40, ago_s=1)
     by_hand = (await site.post(URL, {})).json
