@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from collections import Counter, deque
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from bankweb.orchestration.node_connections import Listener, connections
+from bankweb.orchestration.node_connections import IDLE_HZ, Listener, connections
 from consensus.protocol.types import NodeId
 from consensus.trace.events import hist_bound_us
 
@@ -17,20 +17,34 @@ REPLIES_MIN: Final = 50
 """Minimum number of replies needed to compute a 99th percentile."""
 
 
+class _Interval(NamedTuple):
+    """What a node counted at some time between the arrivals of two of its reports."""
+
+    node: NodeId
+    since: float
+    arrived_at: float
+    histogram: dict[str, int]
+    commits: int
+
+    def commits_within(self, start: float, end: float) -> float:
+        if start <= self.since and self.arrived_at <= end:
+            return self.commits
+        overlap_s = min(end, self.arrived_at) - max(start, self.since)
+        return self.commits * overlap_s / (self.arrived_at - self.since) if overlap_s > 0 else 0.0
+
+
 class LatencyWatch(Listener):
     """Keeps the latency histograms and commit counts of the last few seconds."""
 
     def __init__(self) -> None:
-        self._intervals: deque[tuple[float, dict[str, int], int]] = deque(maxlen=4_096)
-        """One entry per reported interval: arrival time, latency histogram, committed transactions.
-
-        A histogram maps the number of a bucket, as a string, to a count of replies.
-        """
+        self._intervals: deque[_Interval] = deque(maxlen=4_096)
+        self._reported_at: dict[NodeId, float] = {}
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
         now = time.monotonic()
+        since, self._reported_at[node] = self._reported_at.get(node, now), now
         for event in events:
             # "k" is the kind of event. An "agg" (aggregate) holds a leader's statistics for one interval.
             if event.get("k") != "agg":
@@ -39,15 +53,15 @@ class LatencyWatch(Listener):
             histogram = event.get("hist") or {}
             commit_count = (event.get("tx") or {}).get("committed", 0)
             if histogram or commit_count:
-                self._intervals.append((now, histogram, commit_count))
+                self._intervals.append(_Interval(node, since, now, histogram, commit_count))
 
     def p99_ms(self) -> float | None:
         """The 99th percentile of the latency in the last two seconds; None if there were too few replies."""
         span_start = time.monotonic() - P99_SPAN_S
         replies_by_bucket: Counter[int] = Counter()
-        for arrived_at, histogram, _ in self._intervals:
-            if arrived_at >= span_start:
-                for bucket, count in histogram.items():
+        for interval in self._intervals:
+            if interval.arrived_at >= span_start:
+                for bucket, count in interval.histogram.items():
                     replies_by_bucket[int(bucket)] += count
         if replies_by_bucket.total() < REPLIES_MIN:
             return None
@@ -60,13 +74,17 @@ class LatencyWatch(Listener):
         return None
 
     def tps(self, span_s: float = 1.0, until_s: float = 0.0) -> float:
-        """Commits per second, over a period of ``span_s`` seconds that ended ``until_s`` seconds ago."""
-        span_end = time.monotonic() - until_s
-        total_commits = sum(
-            commit_count
-            for arrived_at, _, commit_count in self._intervals
-            if span_end - span_s <= arrived_at < span_end
-        )
+        """Commits per second, over a period of ``span_s`` seconds that ended ``until_s`` seconds ago.
+
+        Nodes report at changing intervals, so a node's present is its last report, until the next is due.
+        """
+        overdue_at = time.monotonic() - 1 / IDLE_HZ
+        ends = {node: max(at, overdue_at) - until_s for node, at in self._reported_at.items()}
+        total_commits = 0.0
+        for interval in reversed(self._intervals):
+            if interval.arrived_at < overdue_at - until_s - span_s:
+                break
+            total_commits += interval.commits_within(ends[interval.node] - span_s, ends[interval.node])
         return round(total_commits / span_s, 1)
 
 

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
+
+import pytest
 
 from bankweb.redistribution.latency import LatencyWatch
 
@@ -14,6 +17,24 @@ def interval_event(committed: int, **bucket_counts: int) -> dict[str, Any]:
         "tx": {"committed": committed},
         "hist": {name[1:]: count for name, count in bucket_counts.items()},
     }
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    clock = Mock(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr("bankweb.redistribution.latency.time", clock)
+    return clock
+
+
+def test_steady_load_has_one_rate_however_its_reports_are_spaced(clock: Mock) -> None:
+    watch, rates = LatencyWatch(), []
+    for pause_ms in (0, 1_000, 500, 500, 100, 200, 700, 200, 300, 1_000):
+        clock.now += pause_ms / 1_000
+        rates.append(watch.tps())
+        watch.on_report(1, {}, [interval_event(pause_ms)], 0)
+    assert set(rates[2:]) == {watch.tps(2.0, 1.0)} == {1_000}
+    clock.now += 2.1
+    assert watch.tps() == 0, "the node has fallen silent"
 
 
 def test_commits_count_towards_throughput_even_without_latency_samples() -> None:
