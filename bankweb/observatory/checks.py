@@ -22,6 +22,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from math import inf
 from typing import Any, Final
 
 from bankweb.orchestration import cuts, disks
@@ -64,12 +65,27 @@ class Replicas:
     """Compares the replicas' state hashes.
 
     The hashes come from two sources. A node's periodic reports contain at most one new hash per 1,000 slots.
-    In addition, each check asks every node for its current hash.
+    Where no two nodes have newly reported one for the same slot, the check asks for the current hashes. Under
+    load those are expensive, and seldom of the same slot.
     """
 
     def __init__(self) -> None:
         self._previous_mismatches: set[int] = set()
         """The clusters in which the previous check found a mismatch."""
+        self._reported_slots: dict[NodeId, int] = {}
+        """The slot of each node's reported hash at the previous check."""
+
+    def _nodes_to_ask(self) -> list[NodeId]:
+        before = self._reported_slots
+        slots = self._reported_slots = {
+            node: (view.status.get("hash") or {}).get("slot", 0) for node, view in connections().nodes.items()
+        }
+        nodes: list[NodeId] = []
+        for cluster in topology().clusters:
+            new_slots = [slots[node] for node in cluster.members if slots[node] > before.get(node, inf)]
+            if len(set(new_slots)) == len(new_slots):
+                nodes += cluster.members
+        return nodes
 
     async def run_check(self) -> dict[str, Any] | None:
         """Run the check and return its event; None if no cluster has two hashes for the same slot.
@@ -77,8 +93,9 @@ class Replicas:
         A reset of the bank does not reach all nodes at the same time, so their hashes can differ briefly. A
         mismatch therefore counts only if two checks in a row find it.
         """
-        replies = await asyncio.gather(*(connections().ask(node, "hash") for node in topology().nodes))
-        current_hashes = dict(zip(topology().nodes, replies, strict=True))
+        asked = self._nodes_to_ask()
+        replies = await asyncio.gather(*(connections().ask(node, "hash") for node in asked))
+        current_hashes = dict(zip(asked, replies, strict=True))
         compared_clusters: set[int] = set()
         mismatches: dict[int, str] = {}
         for cluster in topology().clusters:
@@ -87,7 +104,7 @@ class Replicas:
             for node in cluster.members:
                 status = connections().nodes[node].status
                 incarnation = int(status.get("incarnation") or 0)
-                for hash_entry in (status.get("hash") or {}, current_hashes[node] or {}):
+                for hash_entry in (status.get("hash") or {}, current_hashes.get(node) or {}):
                     if hash_entry.get("hash"):
                         key = (incarnation, int(hash_entry["slot"]))
                         hashes_by_slot.setdefault(key, {}).setdefault(hash_entry["hash"], []).append(node)

@@ -13,6 +13,7 @@ import asyncio
 import json
 from collections import Counter
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from channels.testing import WebsocketCommunicator
@@ -355,6 +356,25 @@ async def test_checks_ask_the_nodes_for_their_current_hashes(
     workers[3].answers["hash"] = {"slot": 71, "hash": "00"}
     await check.run_check()
     assert (await check.run_check())["detail"] == "nodes 1 and nodes 3 differ at slot 71"
+
+
+async def test_busy_cluster_is_compared_by_the_hashes_that_it_reports(
+    site: Site, workers: dict[int, FakeWorker], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.observatory import checks
+    from bankweb.orchestration.node_connections import connections
+
+    await until(lambda: all(view.reports for view in connections().nodes.values()))
+    monkeypatch.setattr(connections(), "ask", ask := AsyncMock(return_value=None))
+    check, asked, details = checks.Replicas(), [], []
+    for slot, third_hash in ((1_000, "ab"), (2_000, "cd"), (3_000, "cd"), (3_000, "cd")):
+        for node, digest in enumerate(("ab", "ab", third_hash), 1):
+            connections().nodes[node].status["hash"] = {"slot": slot, "hash": digest}
+        ask.reset_mock()
+        details.append((await check.run_check())["detail"])
+        asked.append({call.args[0] for call in ask.call_args_list if call.args[1] == "hash"})
+    assert asked == [set(workers), {4, 5, 6}, {4, 5, 6}, set(workers)]
+    assert details[2] == "nodes 1, 2 and nodes 3 differ at slot 3000"
 
 
 async def test_checks_notice_missing_money(site: Site, workers: dict[int, FakeWorker]) -> None:
