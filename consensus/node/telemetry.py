@@ -44,6 +44,8 @@ MESSAGE_EVENTS_MAX: Final = 200
 """Maximum number of events in one telemetry message; about 40 KB."""
 BUSY_PERIOD_S: Final = 0.2
 """Minimum time between two messages to a watcher while traffic is too heavy to trace everything."""
+ROUTINE_PERIOD_S: Final = 0.5
+"""The same while there are only counts and a thin sample to report, which pages draw about once a second."""
 WINDOW_MS: Final = 100
 """Length of a *window*: the period whose traffic counts are reported together in one event."""
 IDLE_WINDOWS: Final = 5
@@ -52,6 +54,8 @@ _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applie
 _TRANSACTION_EVENTS: Final = frozenset(
     ("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply")
 )
+_SAMPLE_NAMES: Final = _SLOT_EVENTS | _TRANSACTION_EVENTS | {"accept", "accepted", "commit", "heartbeat"}
+"""The events and messages that a sampled transaction causes."""
 
 
 class Watcher:
@@ -68,6 +72,8 @@ class Watcher:
         """Number of events dropped since the last message."""
         self.seq = 0
         self.timer: asyncio.TimerHandle | None = None
+        self.is_put_off = False
+        """Whether the next message waits for ``ROUTINE_PERIOD_S``."""
 
 
 class Telemetry:
@@ -206,7 +212,9 @@ class Telemetry:
     def _send_report(self, watcher: Watcher) -> None:
         loop = asyncio.get_running_loop()
         period_s = watcher.period_s if self._sampler.includes_all() else max(watcher.period_s, BUSY_PERIOD_S)
-        watcher.timer = loop.call_later(_aligned_delay_s(period_s), self._send_report, watcher)
+        watcher.is_put_off = self._sampler.is_thin and period_s < ROUTINE_PERIOD_S
+        delay_s = _aligned_delay_s(ROUTINE_PERIOD_S if watcher.is_put_off else period_s)
+        watcher.timer = loop.call_later(delay_s, self._send_report, watcher)
         if self.level >= 0 and self._window_timer is None:
             self._catch_up_window()
         events, watcher.events = watcher.events, []
@@ -218,6 +226,14 @@ class Telemetry:
             chunk = events[start : start + MESSAGE_EVENTS_MAX]
             watcher.wire.send(codec.encode(TelemetryMessage(watcher.seq, status, chunk, dropped)))
             dropped = 0
+
+    def _report_on_time(self, watcher: Watcher) -> None:
+        assert watcher.timer is not None
+        watcher.timer.cancel()
+        watcher.is_put_off = False
+        period_s = max(watcher.period_s, BUSY_PERIOD_S)
+        delay_s = period_s - time.time() % period_s
+        watcher.timer = asyncio.get_running_loop().call_later(delay_s, self._send_report, watcher)
 
     # --- events ----------------------------------------------------------------------
 
@@ -308,6 +324,8 @@ class Telemetry:
         for watcher in self._watchers.values():
             if watcher.level < min_level:
                 continue
+            if watcher.is_put_off and not _is_routine(fields.get("m", kind), min_level):
+                self._report_on_time(watcher)
             if len(watcher.events) < BUFFER_EVENTS_MAX:
                 watcher.events.append(event)
             else:
@@ -385,6 +403,11 @@ class Telemetry:
         self._record_event(
             "agg", 0, {"window": window_ms, "links": link_counts or None, "tx": tx_counts, "hist": histogram}
         )
+
+
+def _is_routine(name: str, min_level: int) -> bool:
+    """Whether nobody waits for this event or message, as one does for a kept transaction or an election."""
+    return name == "agg" or (min_level == SAMPLE_LEVEL and name in _SAMPLE_NAMES)
 
 
 def _aligned_delay_s(period_s: float) -> float:

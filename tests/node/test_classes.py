@@ -99,6 +99,31 @@ async def test_smaller_sample_applies_at_once_only_under_load_and_unless_another
     node.close()
 
 
+@pytest.mark.parametrize(
+    ("sample", "event", "due_s"),
+    [
+        (20, Event("agg", {}), 0.2),
+        (2, Event("agg", {}), 0.5),
+        (2, Event("tx.apply", {"tx": str(TxId(SESSION, 1)), "s": 1}), 0.5),
+        (2, Event("tx.apply", {"tx": str(TxId(b"keep" * 4, 1)), "s": 1}), 0.2),
+        (0, Event("mig.flip", {}), 0.2),
+    ],
+)
+async def test_report_is_put_off_only_while_it_holds_counts_and_a_thin_sample(
+    node: WatchedNode, monkeypatch: pytest.MonkeyPatch, sample: int, event: Event, due_s: float
+) -> None:
+    loop = Mock(call_later=lambda delay_s, *_: Mock(delay_s=delay_s))
+    monkeypatch.setattr("consensus.node.telemetry.asyncio", Mock(get_running_loop=lambda: loop))
+    monkeypatch.setattr("time.time", lambda: 0.0)
+    node.telemetry.watch(node, 10.0, 1, sample)
+    watcher = node.telemetry._watchers[node]
+    first_timer = watcher.timer
+    node.telemetry.record([event])
+    assert (len(watcher.events), watcher.timer.delay_s) == (1, due_s)
+    assert first_timer.cancel.called == (watcher.timer is not first_timer)
+    node.close()
+
+
 async def test_aborts_and_timeouts_have_separate_limits(node: WatchedNode) -> None:
     for number in range(3 * CLASS_PER_S):
         fields = {"tx": str(TxId(SESSION, number)), "s": number, "outcome": "aborted"}
