@@ -6,6 +6,7 @@ import asyncio
 import datetime
 import zlib
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -98,11 +99,18 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
 
 
 def _history_context(account: int, current_state: dict[str, Any], history: History) -> dict[str, Any]:
-    chart = chart_of(_evenly_spaced(history.changes), current_state["balance"], current_state["version"])
+    draw = partial(
+        chart_of, _evenly_spaced(history.changes), current_state["balance"], current_state["version"]
+    )
+    chart = draw()
+    # The changes fill at least half of the height, however large the balance is.
+    if floor := max(0, chart.lowest - max(1, chart.highest - chart.lowest)) if chart else 0:
+        chart = draw(floor)
     return {
         "history": history,
         "rows": history.rows[:ROWS_SHOWN],
         "chart": chart,
+        "floor": floor,
         # Each change is two lines, and ends where the second does. The chart is 1000 by 100.
         "levels": [
             (line.x2 / 10, round((line.y2 + 4) / 1.08), change.balance)

@@ -135,12 +135,15 @@ class Chart(NamedTuple):
     last: datetime.datetime
 
 
-def chart_of(changes: Sequence[Change], balance: int | None, version: int | None) -> Chart | None:
+def chart_of(
+    changes: Sequence[Change], balance: int | None, version: int | None, floor: int = 0
+) -> Chart | None:
     """A step chart of an account's balance up to now; None if no change is known.
 
     Args:
         changes: the known changes of the account, oldest first. Each change increases the version by one.
         balance, version: the current values; None if no node reports them.
+        floor: the balance at the foot of the chart.
     """
     if not changes:
         return None
@@ -158,7 +161,7 @@ def chart_of(changes: Sequence[Change], balance: int | None, version: int | None
         return round(WIDTH * ((at - first_change_at).total_seconds() + margin_s) / (span_s + margin_s), 1)
 
     def balance_to_y(value: int) -> float:
-        return round(HEIGHT * (1 - value / max(1, highest_balance)), 1)
+        return round(HEIGHT * (1 - (value - floor) / max(1, highest_balance - floor)), 1)
 
     lines: list[Line] = []
     previous_x, previous_y = 0.0, balance_to_y(changes[0].balance - changes[0].delta)

@@ -195,6 +195,13 @@ async def test_balance_after_an_unknown_outcome_is_shown_as_not_known(site: Site
         assert f'<span class="muted">{balance_text}</span>' in row
 
 
+async def test_small_change_of_a_large_balance_is_visible(site: Site, nodes: Workers, bank: FakeBank) -> None:
+    bank.balances[1] = 1_000_000
+    await send_transfer(site, 1, 2, 3)
+    page = (await site.get("/accounts/1/")).text
+    assert 'y2="50.0"' in page and '<span aria-hidden="true">999994</span>' in page
+
+
 async def test_chart_omits_balances_from_before_a_reset(site: Site, nodes: Workers, bank: FakeBank) -> None:
     from bankweb.ledger.account_history import history_of
     from bankweb.orchestration.node_connections import connections
