@@ -38,6 +38,13 @@ test("an entry of two-phase commit names its transfer only if the slot has just 
   );
 });
 
+test("a chosen transfer that was aborted says so", () => {
+  const tx = ["aborted", "committed"].map((outcome) => ({ id: outcome, from: 7, to: 12, outcome }));
+  const slots = tx.map(({ id }, index) => ({ s: index + 1, tx: [id] }));
+  const [{ cells }] = withTransfers({ id: 1, nodes: [nodeOf(["7→12", "7→12"], 2)] }, { paxos: { 1: { slots } }, tx }).nodes;
+  assert.deepEqual([cells[1].label, cells[2].label], ["7→12 fails", "7→12"]);
+});
+
 test("a phone's log leaves out upkeep and free slots, unless the log has nothing else", () => {
   const slotsOf = (values) => withoutUpkeep({ slots: [1, 2, 3, 4, 5], nodes: [{ cells: {} }, nodeOf(values, 3)] }).slots;
   assert.deepEqual(slotsOf(["commit", "finish", "audit", "prepare"]), [1, 4]);

@@ -78,13 +78,15 @@ export function withoutUpkeep(cluster) {
   return cluster.slots.some(isWork) ? { ...cluster, slots: cluster.slots.filter(isWork) } : cluster;
 }
 
-/** Write on the entries of two-phase commit whose transfer they are, where a `state` of reducer.js knows that. */
+/** Write on the entries of two-phase commit whose transfer they are, and on a transfer that it fails, where `state` knows that. */
 export function withTransfers(cluster, state) {
   for (const { s, tx } of state.paxos[cluster.id].slots) {
     const transfer = tx.length === 1 && state.tx.find(({ id, from }) => id === tx[0] && from);
     const cells = transfer ? cluster.nodes.map((node) => node.cells[s]) : [];
     for (const cell of cells.filter((one) => TWO_PHASE_VALUES.has(one?.value)))
       cell.label += ` ${transfer.from}→${transfer.to}`;
+    if (transfer?.outcome !== "aborted") continue;
+    for (const cell of cells.filter((one) => one?.value === `${transfer.from}→${transfer.to}`)) cell.label += " fails";
   }
   return cluster;
 }
