@@ -137,6 +137,7 @@ def _layout(
             for index, count in enumerate(counts)
             if count and (height := math.ceil(100 * count / max(counts)))
         ],
+        "commit_count": sum(counts),
         "stall": _middle_of_stall(counts, span),
         "faults_end": round(100 * max((bar.end for bar in bars), default=0.0) / end_s, 2),
         "ticks": [(round(100 * at_s / end_s, 2), f"{at_s:g}") for at_s in _tick_times_s(end_s) if bars],

@@ -68,6 +68,7 @@ async def test_simulation_shows_that_nothing_commits_while_every_node_is_down() 
     schedule = [Fault(300_000, "crash", node, for_us=1_000_000) for node in nodes]
     layout = fault_layout({"kind": "simulation", "result": report([run_seed(7, 3_000, schedule)])})
     (down,) = lanes_of(layout)["n1"]
+    assert layout["commit_count"] == sum(count for *_, count in layout["commits"])
     starts = [x for x, *_ in layout["commits"]]
     assert min(starts) < down["x"] < down["x"] + down["width"] < max(starts)
     assert not [x for x in starts if down["x"] + down["width"] / 4 < x < down["x"] + down["width"] * 3 / 4]
