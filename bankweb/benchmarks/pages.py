@@ -388,7 +388,7 @@ def _load_of(result: dict[str, Any]) -> str:
     """What most decides a run's rate: its clients, and the share of its transfers that crossed clusters."""
     clients, share = Figures(result).clients, result.get("cross_shard_pct")
     parts = [f"{clients:,} client{'s' * (clients != 1)}"] if clients else []
-    return ", ".join(parts if share is None else [*parts, f"{share:.0f} % across clusters"])
+    return ", ".join(parts if share is None else [*parts, f"{share:.0f} % of transfers cross"])
 
 
 def pace_sentence(row: dict[str, Any]) -> str:
@@ -396,7 +396,7 @@ def pace_sentence(row: dict[str, Any]) -> str:
     run = Figures(row["result"])
     rate = number(run.requested_rate)
     if run.fell_behind:
-        return f"Run {row['id']} was asked for {rate}, so its operations queued."
+        return f"Run {row['id']} fell behind its {rate} a second, so its waits include the time queued."
     return f"Run {row['id']} was limited to {rate}." if run.requested_rate else ""
 
 

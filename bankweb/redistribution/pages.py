@@ -49,7 +49,7 @@ BUTTON_LABELS: Final = {
 START_LABELS: Final = {
     "plan": "Plan only",
     "few": "Bring my accounts together",
-    "own": "Try the bank's own traffic",
+    "own": "Send trial transfers",
     "redistribute": "Redistribute",
 }
 MAIN_BUTTONS: Final = ("resume", "apply", "own", "redistribute")

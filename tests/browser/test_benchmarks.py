@@ -152,7 +152,9 @@ def test_ticked_runs_are_compared(visit: Visit, tmp_path: Path) -> None:
     expect(page).to_have_url(last_run_url)
     rate = page.locator(".answer dd").first.inner_text()
     page.get_by_role("link", name="Compare").click()
-    expect(page.locator("#ticks small").first).to_have_text(re.compile(r"\d+ clients?, 0 % across clusters"))
+    expect(page.locator("#ticks small").first).to_have_text(
+        re.compile(r"\d+ clients?, 0 % of transfers cross")
+    )
     page.get_by_role("link", name="New run").click()
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_in_viewport()
     expect(page.locator("#ticks li", has_text="a short one").locator("strong")).to_have_text(rate)

@@ -290,7 +290,7 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
     page.goto("/shards/")
     expect(page.locator(".map-facts")).to_contain_text("change balances")
     page.goto(f"/redistributions/{api_post(visitor, '/api/redistributions/')['id']}/")  # too few, so it asks
-    click(page, "Try the bank's own traffic")
+    click(page, "Send trial transfers")
     page.wait_for_selector(".map-picture[data-state=move]", timeout=WAIT_MS)
     expect_state(page, "result")
     assert [api_get(visitor, f"/api/accounts/{account}/")["balance"] for account in (1, 241)] == [999, 1_001]

@@ -216,7 +216,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.goto("/report/")
-    page.get_by_role("link", name="The last one: cancelled").click()
+    page.get_by_role("link", name="Last report: cancelled").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled")
     case = {
         "case": 1, "title": "Within a shard", "ok": True, "wrong": [], "inputs": [], "sets": [],
@@ -241,7 +241,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
         assert download.value.suggested_filename == f"report-{verdict_id}.json"
     page.goto("/report/")
     upload = {"name": "own.csv", "mimeType": "text/csv", "buffer": TEST_SETS_CSV}
-    page.get_by_text("From other sets").click()
+    page.get_by_text("Use my own file").click()
     page.get_by_label("Test sets, if").set_input_files(upload)
     page.locator("#report").get_by_label("Accounts").fill("90")
     page.get_by_role("button", name="Run all cases again").click()

@@ -70,7 +70,7 @@ function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
 function trafficCaption({ picture, run, now }) {
   const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
   if (run?.own_traffic && run.step === "observing") {
-    return "The bank brings its own traffic. That changes balances, except those you have just used.";
+    return "The bank sends trial transfers. That changes balances, except those you have just used.";
   }
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
