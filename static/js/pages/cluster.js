@@ -7,10 +7,8 @@ import { showAmbient } from "../panels/ambient.js";
 import { BankStage } from "../panels/bankstage.js";
 import { Feed } from "../panels/eventlist.js";
 import { startHosts } from "../panels/hosts.js";
-import { LinkPicker } from "../panels/linkpicker.js";
 import { startNodes } from "../panels/nodetable.js";
 import { startRecordedViews } from "../panels/recordedviews.js";
-import { startStageActions } from "../panels/stageactions.js";
 import { CAPTIONS, startStageViews } from "../panels/stageviews.js";
 import { startDrawers } from "../shell/drawer.js";
 import { toast } from "../shell/toasts.js";
@@ -18,19 +16,24 @@ import { toast } from "../shell/toasts.js";
 /** The nodes' figures change at most this often, so that they can be read. */
 const NODES_MS = 200;
 
+// What changes the bank is loaded only where its controls are, and so never in a recording.
+const dialog = find("#link-picker");
+const [links, actions] = await Promise.all([
+  dialog && import("bank/panels/linkpicker.js"),
+  find("#transfer") && import("bank/panels/stageactions.js"),
+]);
+
 /** @param {object} shell what main.js passes to a page's `start` */
 export function start(shell) {
   const { store, narrate, onTheme, onLevel } = shell;
-  // The page has no dialog if links cannot be changed: in a recording, or for a read-only user.
-  const dialog = find("#link-picker");
-  const picker = dialog && new LinkPicker(dialog);
+  const picker = links && new links.LinkPicker(dialog);
   const stage = new BankStage(shell, { onLink: picker && ((a, b) => picker.open(a, b)) });
   let shown = "";
   startStageViews(stage, (name) => {
     shown = name;
     store.wake();
   });
-  if (find("#transfer")) startStageActions(shell, stage);
+  if (actions) actions.startStageActions(shell, stage);
   else startRecordedViews(shell, stage.root, () => shown);
   const charts = startCharts(shell.moves.marks, (error) => toast(`No charts: ${error.message}`, "bad"));
   const feed = new Feed(narrate);
