@@ -31,6 +31,8 @@ OWN: Final = "own"
 
 DRIFT_PERIODS: Final = 8
 """A window in which the traffic has changed is cut into so many periods. Any other is one period."""
+PERIOD_MIN: Final = 1_000
+"""The figures of a shorter period are mostly chance, or the order in which a bulk's transfers ended."""
 MISSES_MAX: Final = 10
 AUTO_WAIT_S: Final = 300.0
 THROUGHPUT_SPAN_S: Final = 5.0
@@ -190,7 +192,9 @@ class Planning:
         may_be_unsteady = sample.count > FEW_MAX and "period" not in options
         if may_be_unsteady and not await asyncio.to_thread(is_steady, sample, placement.blocks):
             is_drifting = await asyncio.to_thread(has_drifted, sample, placement.blocks)
-            options["period"] = sample.count // DRIFT_PERIODS if is_drifting else sample.count
+            options["period"] = (
+                max(sample.count // DRIFT_PERIODS, PERIOD_MIN) if is_drifting else sample.count
+            )
         if "period" in options:
             options["misses"] = await _misses()
         plan, self._events = await make_plan(sample, placement, options, self._on_search_event)

@@ -371,6 +371,11 @@ async def test_plans_follow_a_drift_that_old_traffic_would_hide(
     assert gatherer().figures(5.0)["cross_shard_pct"] < 10
 
 
+async def test_a_small_window_is_not_judged_by_its_last_few_transfers(site: Site, nodes: Nodes) -> None:
+    nodes.record([[1, 2]] * 48 + [[3, 33]] * 72)  # of a bulk, the transfers across clusters end last
+    assert (await site.post(URL, {})).json["before"]["cross_shard_pct"] == 60
+
+
 async def test_few_transfers_are_brought_together_exactly(site: Site, nodes: Nodes) -> None:
     assert (await site.post(URL, {"traffic": "few"})).json["cause"] == "too_little"
     transfers = [[1, 31], [2, 32], [3, 4]]
