@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -116,6 +117,10 @@ def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
     for key, owners in (("End", sorted_owners), ("Home", BY_NUMBER)):
         moment.press(key)
         expect_dots(page, owners)
+    show_state(page, "plan")
+    flows = page.locator(".map-picture").evaluate("(root) => root.map.scene.flows")
+    routes = Counter((was, now) for was, now in zip(BY_NUMBER, sorted_owners, strict=True) if was != now)
+    assert {(flow["from"], flow["to"]): flow["count"] for flow in flows} == routes
     show_state(page, "groups")
     page.reload()
     expect_state(page, "groups")

@@ -1,4 +1,4 @@
-/** What is written on the map of a replay: labels on its flowers, and arrows for the accounts that a plan moves. */
+/** What is written on a map: labels on the flowers of a replay, and arrows for the accounts that a plan moves. */
 
 import { count } from "../base/format.js";
 import { shortName } from "./dots.js";
@@ -15,15 +15,18 @@ function wayOf({ lands, bend, flows }, flow) {
   const hasOpposite = flows.some((other) => other.from === flow.to && other.to === flow.from);
   const side = (hasOpposite * LANE * from.r) / Math.hypot(to.x - from.x, to.y - from.y);
   const shifted = ({ x, y }) => ({ x: x - side * (to.y - from.y), y: y + side * (to.x - from.x) });
-  const [a, via, b] = [from, bend(flow.from, flow.to, from, to), to].map(shifted);
+  const turn = bend(flow.from, flow.to, from, to);
+  // Around a third territory there is less room for two lanes.
+  const isDetour = Math.hypot(from.x + to.x - 2 * turn.x, from.y + to.y - 2 * turn.y) > 1;
+  const [a, via, b] = [shifted(from), isDetour ? turn : shifted(turn), shifted(to)];
   const at = (share) => ({ x: along(a.x, via.x, b.x, share), y: along(a.y, via.y, b.y, share) });
   const isOutside = (land) => (share) => Math.hypot(at(share).x - land.x, at(share).y - land.y) > RIM * land.r;
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
-/** The largest flower says what a flower is. With `showsNames`, the largest of each cluster is named. */
+/** The flower with most lit dots says what a flower is. With `showsNames`, the largest of each cluster is named. */
 function labelFlowers(paint, { discs }, { dots, names, showsNames }, { unit, width }) {
-  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
+  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.lit - a.lit || b.r - a.r);
   const isWide = width >= 600;
   const isNamed = isWide && showsNames;
   const labelled = bySize.filter((disc) => disc === bySize.find(({ cluster }) => !isNamed || cluster === disc.cluster));
@@ -34,13 +37,17 @@ function labelFlowers(paint, { discs }, { dots, names, showsNames }, { unit, wid
   }
 }
 
+export function annotate(paint, layout, picture, box) {
+  labelFlowers(paint, layout, picture, box);
+  drawFlows(paint, layout, picture, box);
+}
+
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */
-export function annotate(paint, layout, picture, { unit, width: room }) {
+export function drawFlows(paint, layout, picture, { unit, width: room }) {
   const { air } = paint;
-  labelFlowers(paint, layout, picture, { unit, width: room });
   const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
   for (const { a, via, b, at, start, end, from, count: moved } of ways) {
-    const width = unit * (0.15 + 0.75 * Math.sqrt(moved / ways[0].count));
+    const width = unit * (0.15 + 0.6 * Math.sqrt(moved / ways[0].count));
     paint.way(a, via, b, { stroke: paint.hue(from), alpha: 1, width, start, end });
     const [neck, behind] = [at(end), at(end - 0.01)];
     const heading = Math.atan2(neck.y - behind.y, neck.x - behind.x);
@@ -53,9 +60,10 @@ export function annotate(paint, layout, picture, { unit, width: room }) {
     air.fill();
   }
   for (const { at, start, end, count: moved } of picture.dots.length === picture.accounts ? ways : []) {
-    const label = room < 600 ? count(moved) : `${count(moved)} account${moved === 1 ? "" : "s"}`;
+    const isShort = Math.hypot(at(end).x - at(start).x, at(end).y - at(start).y) < 11 * unit;
+    const label = room < 600 || isShort ? count(moved) : `${count(moved)} account${moved === 1 ? "" : "s"}`;
     // Short of the middle, where the label of the opposite arrow may be.
-    const { x, y } = at(start + 0.42 * (end - start));
+    const { x, y } = at(start + (isShort ? 0.4 : 0.3) * (end - start));
     paint.label(label, paint.labelBox(label, { x, y: y - unit, r: 0 }, unit));
   }
 }

@@ -104,3 +104,16 @@ export function frozenIn({ moves = [] }, picture) {
   const accounts = moves.filter(({ is }) => is === "moving").flatMap((move) => move.accounts);
   return accounts.map((account) => dotNear(picture, account)).filter((dot, index) => picture.dots[dot] === accounts[index]);
 }
+
+/** So many arrows fit on a map. */
+export const FLOWS_MAX = 6;
+
+/** How many dots go `from` one cluster `to` another between two lists of owners, most first. */
+export function flowsBetween(before, after) {
+  const routes = {};
+  before.forEach((from, dot) => {
+    const to = after[dot];
+    if (from && to && from !== to) (routes[`${from} ${to}`] ??= { from, to, count: 0 }).count += 1;
+  });
+  return Object.values(routes).sort((a, b) => b.count - a.count);
+}

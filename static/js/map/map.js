@@ -7,7 +7,7 @@ import { attribute, find, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { BeatPlayer } from "../stage/player.js";
 import { AccountCard } from "./card.js";
-import { crossing, flippedAt, flippedBy, ownersAfter, sizesAfter, tiesAfter } from "./dots.js";
+import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, ownersAfter, sizesAfter, tiesAfter } from "./dots.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./motion.js";
 import { beatsOf, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
@@ -200,7 +200,9 @@ export class BankMap {
     const sizes = (isPresent && now?.sizes) || sizesAfter(picture, flipped.batches);
     const { layout } = this.player.beats[this.player.index];
     const seating = layout === "plan" ? this.original ?? picture : picture;
-    this.view.show({ picture, seating, state, layout, owners, frozen, sizes, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
+    const routes = state === "plan" && picture.verdict !== "few" ? flowsBetween(picture.owners, picture.targets) : [];
+    const flows = routes.length > 0 && routes.length <= FLOWS_MAX ? routes : undefined;
+    this.view.show({ picture, flows, seating, state, layout, owners, frozen, sizes, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
     text(this.facts, factsOf(tale, state, flipped.batches.reduce((sum, batch) => sum + batch.count, 0)));
   }
 }

@@ -9,11 +9,13 @@
  * @property {number[]} owners
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
+ * @property {object[]} [flows] arrows between the clusters, in place of the ties
  * @property {object} [seating] the picture to lay out, if it is another: a take-back leaves the homes of its original
  */
 
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../base/dom.js";
+import { drawFlows } from "./annotations.js";
 import { dotNear, hubsOf, shortName } from "./dots.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
@@ -346,7 +348,7 @@ export class MapPicture extends EventTarget {
     const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
     if (focus) for (const partner of focus.tied) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
-    else if (visible > 0) {
+    else if (visible > 0 && !this.scene.flows) {
       // Wide lines are slow to paint, so red ones are wide only while they are few.
       const crosses = ({ ends: [payer, payee] }) => marks[payer].owner !== marks[payee].owner;
       const isWide = this.scene.state === "traffic" && box.width >= 600 && ties.filter(crosses).length <= WIDE_TIES_MAX;
@@ -365,6 +367,7 @@ export class MapPicture extends EventTarget {
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
+    if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
     if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
     else this.#drawNames();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
