@@ -15,13 +15,13 @@ const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.
 /** The first epoch had no plan before it, so it counts only if it is alone. */
 export const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
-function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
-  const opening = `${plural(newcomers, "new account")} open${newcomers === 1 ? "s" : ""}`;
+function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, hasOpenedBeside, hashed) {
   if (epoch === 1) {
     const where = hasOpenedBeside ? ", nearly all beside their first partners" : "";
     return `The first ${plural(transfers, "transfer")} open ${plural(newcomers, "account")}${where}.`;
   }
-  return `Epoch ${epoch} brings transfers that no plan has seen${newcomers ? `, and ${opening}` : ""}.`;
+  const against = hashed ? ` Placed by hash, ${percent(hashed.cross_shard_pct[epoch - 1])} would.` : "";
+  return `Epoch ${epoch} tests the plan on new transfers: ${percent(share)} cross clusters.${against}`;
 }
 
 function moveCaption({ epoch, moves }) {
@@ -65,7 +65,7 @@ export function beatsOf(replay) {
       figure: count(figures.moves), label: `${figures.moves === 1 ? "account moves" : "accounts move"} to another cluster.`,
     };
     const run = {
-      ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside),
+      ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside, baselines.find(({ name }) => name === "placed by hash")),
       figure: percent(figures.cross_shard_pct), label: "cross clusters: the red lines.",
     };
     if (index > 0) return [move, run];
@@ -78,9 +78,9 @@ export function beatsOf(replay) {
 
 /** The small print beside the phases. */
 export function factsOf({ epochs, cast }, { kind, epoch }) {
-  const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
+  const { move_s: seconds, moves, newcomers, throughput_tps: rate } = epochs[epoch - 1];
   const facts = {
-    run: ["each dot is an account", rate && `this epoch ran at ${count(rate)} transfers a second`],
+    run: [epoch === 1 ? "each dot is an account" : `pale accounts rest in this epoch · ${plural(newcomers, "new account")}`],
     move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
     result: [!rate && "counted, not run", "each dot is an account", epoch > 1 && `the bars are of epochs 2 to ${epoch}`],
   }[kind];

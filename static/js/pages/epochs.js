@@ -73,10 +73,11 @@ class EpochsMap {
     const picture = {
       ...cast, owners, clusters: frame.sizes.map((_, index) => index + 1), ties: kind === "result" ? frame.ties : [],
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
-      showsNames: kind !== "move" && epoch > 1,
+      showsNames: kind === "result",
       hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
-    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, showsMoves: kind === "move" });
+    const active = kind === "run" && epoch > 1 && frame.active ? new Set(frame.active) : undefined;
+    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, active, showsMoves: kind === "move" });
     // Plans even out the load, not the number of accounts.
     const counted = kind === "result" ? planned(frames) : [last];
     const loads = last.loads.map((_, index) => counted.reduce((sum, one) => sum + one.loads[index], 0));
