@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from django.template.defaultfilters import pluralize
 
@@ -11,6 +12,8 @@ from consensus.course.testset.commands import Command
 from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority
+
+NAMED_MAX: Final = 6
 
 
 def story(commands: Iterable[Command], report: SetReport, topology: Topology) -> Iterator[str]:
@@ -25,7 +28,10 @@ def story(commands: Iterable[Command], report: SetReport, topology: Topology) ->
         ]
 
     before = stalled()
-    absent = ", ".join(f"n{node}" for node in topology.nodes if node not in up)
+    names = [f"n{node}" for node in topology.nodes if node not in up]
+    absent = ", ".join(names) if len(names) <= NAMED_MAX else f"{len(names)} of {len(topology.nodes)} nodes"
+    if names and not before:
+        absent += "; each cluster still has a majority"
     yield absent + "".join(f"; cluster {cluster} has no majority" for cluster in before)
     for command, result in zip(commands, report.commands, strict=True):
         words = in_words(command)

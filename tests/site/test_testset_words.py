@@ -25,3 +25,10 @@ def test_a_set_says_where_a_majority_is_lost_and_regained_and_counts_unanswered_
         "n1 fails",
     ]
     assert tally(report) == "1 unknown, 1 read refused"
+
+
+def test_many_absent_nodes_are_counted() -> None:
+    report = SimpleNamespace(live=[node for node in range(1, 26) if node % 5 > 1], commands=[])
+    assert list(story([], report, generate(5, 5, 60))) == [
+        "10 of 25 nodes; each cluster still has a majority"
+    ]

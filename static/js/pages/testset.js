@@ -103,6 +103,7 @@ class TestSetPage {
   #markCommand() {
     const current = this.#commands()[this.shown.index];
     for (const button of findAll("[data-command]")) attribute(button, "aria-current", button === current ? "step" : null);
+    for (const mark of findAll(".set-marks a")) attribute(mark, "aria-current", mark.hash === `#${this.shown.id}` ? "true" : null);
     return current;
   }
 
@@ -123,13 +124,22 @@ class TestSetPage {
       }
       const { trace } = this.cached;
       if (index < 0) return [startBeat(trace, nameOf(section))];
-      if (!button) return [stillBeat(trace, `${nameOf(section)} ${find("[data-tally]", section).textContent}. A click on a command plays it.`, { note: trace.isTruncated ? "Only the start of this long set is read." : "" })];
+      if (!button) return [endBeat(trace, set, section)];
       const command = parseJson(button.dataset.command);
       const isBeside = (other) => other !== button && parseJson(other.dataset.command).from < command.to && parseJson(other.dataset.command).to > command.from;
       const note = findAll("[data-command]", section).some(isBeside) ? "Concurrent commands are not drawn." : "";
       return commandBeats(trace, set, command).map((beat, position) => ({ ...beat, note: beat.note || (position === 0 ? note : "") }));
     }, `${nameOf(section)} has run.`);
   }
+}
+
+/** The set's last transfer stays in sight. */
+function endBeat(trace, set, section) {
+  const last = findAll("[data-command]", section).map(({ dataset }) => parseJson(dataset.command)).findLast(({ tx }) => tx);
+  const isWhole = !trace.isTruncated && !find("[data-left-out]", section);
+  const after = last && isWhole ? commandBeats(trace, set, last).at(-1).scene : undefined;
+  const note = trace.isTruncated ? "Only the start of this long set is read." : "";
+  return stillBeat(trace, `${nameOf(section)} ${find("[data-tally]", section).textContent}. A click on a command plays it.`, { note, after });
 }
 
 function startBeat({ state }, name) {
