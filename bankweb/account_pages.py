@@ -103,8 +103,10 @@ def _history_context(account: int, current_state: dict[str, Any], history: Histo
         chart_of, _evenly_spaced(history.changes), current_state["balance"], current_state["version"]
     )
     chart = draw()
-    # The changes fill at least half of the height, however large the balance is.
-    if floor := max(0, chart.lowest - max(1, chart.highest - chart.lowest)) if chart else 0:
+    floor = 0
+    # Changes that would fill less than a fifth of the height get half of it.
+    if chart and chart.lowest > 4 * (span := max(1, chart.highest - chart.lowest)):
+        floor = chart.lowest - span
         chart = draw(floor)
     return {
         "history": history,
