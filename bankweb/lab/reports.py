@@ -26,7 +26,7 @@ from bankweb.testsets.files import COURSE_FILE, read_sets, read_shipped
 from consensus import project
 from consensus.course.report.cases import CASES, Case, Part
 from consensus.course.testset.banks import BankSize, bank_for
-from consensus.course.testset.parser import parse
+from consensus.course.testset.parser import Command, TestSet, parse
 from consensus.text_files.workbooks import from_base64
 
 ACCOUNTS_DEFAULT: Final = 9_000
@@ -63,6 +63,20 @@ SUBJECTS: Final = {
     15: "Five clusters of five",
 }
 """What each case tests. For test sets, that holds only of the built-in file."""
+POINTS: Final = {
+    1: (1, "One round of Paxos commits a transfer."),
+    2: (3, "One node of three must not commit alone."),
+    3: (6, "The leader is down. The others must elect one."),
+    4: (3, "The payer has only 6, so this must abort."),
+    5: (1, "Both sides must change, or neither."),
+    6: (7, "Followers fail one by one. A majority is enough."),
+    7: (3, "One side cannot vote, so neither may commit."),
+    8: (4, "One leader after the other fails, and is replaced."),
+    9: (1, "Those who pay each other then move together."),
+    10: (1, "Many like this one, to measure the speed."),
+    15: (1, "Three of five nodes are still a majority."),
+}
+"""For each built-in set: which of its transfers shows best what it tests, and a caption for that."""
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 
@@ -135,11 +149,21 @@ class Step(NamedTuple):
 
     kind: str
     words: str
-    node: int = 0
 
 
 PLANNED_TRANSFER: Final = Step("planned", "transfer")
 Bank = tuple[int, int, set[int]]
+
+
+class Still(NamedTuple):
+    """The transfer at ``position`` in a set, with its clusters and the nodes that are down then."""
+
+    caption: str
+    position: int
+    command: Command
+    clusters: list[tuple[int, list[range]]]
+    down: dict[int, str]
+    outcome: Step | None = None
 
 
 class CaseState(NamedTuple):
@@ -168,10 +192,7 @@ class CaseState(NamedTuple):
     found: str = ""
     steps: tuple[Step, ...] = ()
     subject: str = ""
-
-    @property
-    def notes(self) -> dict[int, str]:
-        return {step.node: "fails" for step in self.steps if step.kind == "fail"}
+    still: Still | None = None
 
 
 def cases(
@@ -195,7 +216,8 @@ def cases(
                     wrong=outcome.get("wrong", []),
                     bank=_bank_of(outcome) if result else waiting.bank,
                     found=_found(outcome),
-                    steps=_steps_of(outcome) if result else waiting.steps,
+                    steps=_counted(_singles_of(outcome)) if result else waiting.steps,
+                    still=_with_outcome(waiting.still, outcome) if result else waiting.still,
                 )
             )
         elif case.number in running_by_number and result is None:
@@ -213,12 +235,12 @@ def _planned(case: Case, is_built_in: bool) -> CaseState:
         return state._replace(shares=shares_of(case.load), subject=SUBJECTS[case.number])
     if not is_built_in:
         return state
-    bank, steps = _built_in_sets()[case.number]
-    return state._replace(bank=bank, steps=steps, subject=SUBJECTS[case.number])
+    bank, steps, still = _built_in_sets()[case.number]
+    return state._replace(bank=bank, steps=steps, still=still, subject=SUBJECTS[case.number])
 
 
 @cache
-def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...]]]:
+def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...], Still]]:
     file, data = read_shipped(COURSE_FILE)
     planned = {}
     for test_set in parse(data):
@@ -227,8 +249,31 @@ def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...]]]:
             PLANNED_TRANSFER if command.kind == "transfer" else _fault_step(command.kind, command.text)
             for command in test_set.commands
         )
-        planned[test_set.number] = _bank(*size, test_set.live), _counted(singles)
+        bank = _bank(*size, test_set.live)
+        planned[test_set.number] = bank, _counted(singles), _still_of(test_set, bank)
     return planned
+
+
+def _still_of(test_set: TestSet, bank: Bank) -> Still:
+    (cluster_count, size, down), commands = bank, test_set.commands
+    nth, caption = POINTS[test_set.number]
+    position = [index for index, command in enumerate(commands) if command.kind == "transfer"][nth - 1]
+    for command in commands[:position]:
+        if command.is_fault:
+            down = down | {command.node} if command.kind == "fail" else down - {command.node}
+    owners = ((account - 1) * cluster_count // ACCOUNTS_DEFAULT for account in commands[position].accounts)
+    clusters = [
+        (index + 1, [range(index * size + 1, (index + 1) * size + 1)]) for index in dict.fromkeys(owners)
+    ]
+    return Still(caption, position, commands[position], clusters, dict.fromkeys(down, "down"))
+
+
+def _with_outcome(still: Still | None, outcome: dict[str, Any]) -> Still | None:
+    """None unless the case went as planned."""
+    singles = _singles_of(outcome)
+    if still is None or not outcome["ok"] or still.position >= len(singles):
+        return None
+    return still._replace(outcome=singles[still.position])
 
 
 def _bank(clusters: int, nodes: int, live: Iterable[int]) -> Bank:
@@ -250,12 +295,12 @@ def _found(outcome: dict[str, Any]) -> str:
     return f"{benches[-1]['throughput_tps']:,.0f} a second" if benches and not outcome.get("levels") else ""
 
 
-def _steps_of(outcome: dict[str, Any]) -> tuple[Step, ...]:
+def _singles_of(outcome: dict[str, Any]) -> list[Step | None]:
     if not outcome.get("sets"):
-        return ()
+        return []
     commands = outcome["sets"][0]["commands"]
     reasons = (outcome.get("reasons") or {}).get("commands") or [""] * len(commands)
-    return _counted(_step_of(command, reason) for command, reason in zip(commands, reasons, strict=True))
+    return [_step_of(command, reason) for command, reason in zip(commands, reasons, strict=True)]
 
 
 def _counted(singles: Iterable[Step | None]) -> tuple[Step, ...]:
@@ -284,4 +329,4 @@ def _fault_step(kind: str, text: str) -> Step | None:
     nodes = re.findall(r"\d+", text)  # it is spelled as in the file
     if len(nodes) > 1:
         return Step(kind, text)
-    return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}", *map(int, nodes))
+    return Step(kind, f"{f'n{nodes[0]}' if nodes else 'the leader'} {FAULT_VERBS[kind]}")

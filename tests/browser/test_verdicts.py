@@ -211,6 +211,8 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     page = visitor.open_live_page("/testsets/")
     page.get_by_role("link", name="The course's report").click()
     expect(page.locator(".cases > li").nth(1)).to_be_in_viewport(ratio=1)
+    page.get_by_text("The whole case").nth(1).click()
+    expect(page.locator("#case-2").get_by_text("n6 fails")).to_be_visible()
     page.get_by_role("button", name="Run all cases").click()
     expect(page.locator(".page-head")).to_contain_text("report")
     page.get_by_role("button", name="Cancel").click()
@@ -232,6 +234,8 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     for path in ("/report/", f"/lab/{verdict_id}/"):
         page.goto(path)
         expect(page.get_by_text("1 of 1 cases")).to_be_visible()
+        page.get_by_text("The whole case").click()
+        expect(page.get_by_text("To hand in:")).to_be_visible()
         with page.expect_download() as download:
             page.get_by_role("link", name="The form (HTML)").click()
         assert download.value.suggested_filename == f"report-{verdict_id}.html"

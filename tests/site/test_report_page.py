@@ -149,7 +149,10 @@ def test_built_in_cases_are_drawn_from_their_file_before_they_run() -> None:
     cases = reports.cases({}, None, is_built_in=True)
     assert all(case.subject and (case.steps or case.shares) for case in cases)
     assert cases[1].bank == (3, 3, {2, 5, 8}) and cases[14].bank[:2] == (5, 5)
-    assert set(cases[1].notes) == {3, 6}
+    stills = {case.number: case.still for case in cases}
+    assert (stills[2].command.accounts, set(stills[2].down)) == ((4214, 4215), {2, 5, 6, 8})
+    assert set(stills[3].down) == {7}, "n8 is back by then"
+    assert stills[15].clusters == [(1, [range(1, 6)]), (2, [range(6, 11)])]
     words = ", ".join(step.words for step in cases[1].steps)
     assert words == "2 transfers, n6 fails, 2 transfers, n3 fails, 1 transfer"
 
@@ -171,6 +174,16 @@ def test_a_result_does_not_show_the_plan_of_a_case_that_never_ran() -> None:
     failed = {"case": 2, "ok": False, "seconds": 1.0, "wrong": ["no bank"], "sets": []}
     (case,) = reports.cases({}, {"cases": [failed]}, is_built_in=True)
     assert (case.bank, case.steps, case.wrong) == (None, (), ["no bank"])
+
+
+def test_a_still_gets_the_outcome_of_its_own_transfer_and_a_failed_case_has_none() -> None:
+    outcomes = ("committed", "committed", "aborted", "unknown")
+    rows = [CommandResult("", None, "transfer", outcome).to_json() for outcome in outcomes]
+    ran = {"case": 4, "seconds": 1.0, "sets": [{"commands": rows}]}
+    (good,), (bad,) = (
+        reports.cases({}, {"cases": [{**ran, "ok": ok}]}, is_built_in=True) for ok in (True, False)
+    )
+    assert (good.still.outcome.kind, bad.still) == ("aborted", None)
 
 
 def steps_of(*commands: tuple[str, str, str, str]) -> list[str]:

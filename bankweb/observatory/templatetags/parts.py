@@ -65,11 +65,13 @@ def miniature(
     nodes: int = 0,
     hit: Collection[int] = (),
     notes: Mapping[int, str] | None = None,
+    first: int = 1,
 ) -> dict[str, Any]:
     """A bank as the stage draws it, without logs and messages. The nodes in ``hit`` are drawn as down.
 
     ``clusters`` has the ids of each cluster's nodes, or is a number of clusters with ``nodes`` each. Without
-    it, the live bank's clusters are drawn. ``notes`` has a word to pin on some of the nodes.
+    it, the live bank's clusters are drawn. ``notes`` has a word to pin on some of the nodes. ``first`` is the
+    number of the first cluster.
     """
     if not clusters:
         clusters = [cluster.members for cluster in topology().clusters]
@@ -78,6 +80,7 @@ def miniature(
     drawn = clusters[:CLUSTERS_DRAWN_MAX]
     return {
         "width": GROUND_WIDTH * len(drawn),
+        "first": first,
         "grounds": [
             (GROUND_WIDTH * index, _ring(members, hit, notes or {})) for index, members in enumerate(drawn)
         ],
