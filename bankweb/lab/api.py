@@ -21,6 +21,7 @@ from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer, attachment
+from bankweb.runs.records import RUNNING
 from consensus.course.report import htmlfile
 from consensus.scenarios.checking import misfit
 from consensus.scenarios.scenario import scenarios
@@ -33,7 +34,8 @@ def summary(row: Verdict) -> dict[str, Any]:
     return {
         **row.to_json(),
         "kind": row.kind,
-        "verdict": row.verdict or None,
+        # It is known a little earlier than the result, which waits for the recording to be stored.
+        "verdict": None if row.status == RUNNING else row.verdict or None,
         "recording": row.recording or None,
     }
 

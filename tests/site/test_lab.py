@@ -112,6 +112,22 @@ async def test_simulation_of_a_single_seed_is_recorded(site: Site, trace: Path) 
     assert [row["id"] for row in listed_runs] == [run["id"]]
 
 
+async def test_no_verdict_is_told_before_its_result(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    from bankweb.lab.service import lab
+
+    failure_of, seen = lab().failure_of, []
+
+    async def look_meanwhile(row, *arguments):
+        error = await failure_of(row, *arguments)
+        seen.append((await site.get(f"/api/verdicts/{row.pk}/")).json["verdict"])
+        return error
+
+    monkeypatch.setattr(lab(), "failure_of", look_meanwhile)
+    answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 1, "last": 2})
+    assert (await wait_for_run(site, answer.json["id"]))["verdict"] == "ok"
+    assert seen == [None]
+
+
 async def test_violation_is_a_verdict_and_does_not_fail_the_run(site: Site) -> None:
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 13, "last": 15})
     run = await wait_for_run(site, answer.json["id"])
