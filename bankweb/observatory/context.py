@@ -60,7 +60,7 @@ NAVIGATION: Final = (
         (
             Link("Stories", "lab", below=("scenario",)),
             Link("Sandbox", "step", below=("step-record",)),
-            Link("Help", "help", "h"),
+            Link("Help", "help", "h", ("api-docs",)),
         ),
     ),
     Entry(

@@ -62,8 +62,11 @@ class Docs(SpectacularSwaggerSplitView):
     """
 
     url_name = "api-schema"
+    template_name = "api_docs.html"
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         response: HttpResponse = super().dispatch(request, *args, **kwargs)
         response.csp = {"style-src": "'self' 'unsafe-inline'"}
+        if getattr(response, "template_name", None) == self.template_name:
+            response.data["killed"] = {1: "killed"}
         return response

@@ -45,6 +45,7 @@ const PAGES = {
   scenario_run: "bank/pages/scenario.js",
   testset: "bank/pages/testset.js",
   "by-hand": "bank/pages/byhand.js",
+  "api-docs": "bank/pages/apidocs.js",
 };
 
 const themeListeners = [];

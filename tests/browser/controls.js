@@ -81,7 +81,7 @@
   }
 
   function placeOf(element) {
-    const place = element.matches(".term") ? null : element.parentElement?.closest(PLACES);
+    const place = element.matches(".term") ? null : element.closest("#swagger-ui") ?? element.parentElement?.closest(PLACES);
     const name = place && (place.id || place.getAttribute("aria-labelledby") || place.getAttribute("aria-label") || "");
     return normalize(name).replace(/-title$/, "");
   }
@@ -117,7 +117,7 @@
     window.reportControl(status, key);
   }
 
-  /** False for third-party pages, such as the REST docs, and for saved copies of pages. */
+  /** False for third-party pages, such as Django's admin, and for saved copies of pages. */
   const isSitePage = () => document.body?.dataset.page !== undefined && location.protocol !== "file:";
 
   function scan() {

@@ -41,6 +41,16 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
     assert schema_download.value.suggested_filename
 
 
+def test_a_route_is_tried_within_the_site_and_its_theme(visit: Visit) -> None:
+    page = visit().open_live_page("/api/docs/")
+    page.get_by_text("List accounts").click()
+    for name in ("Try it out", "Execute"):
+        page.get_by_role("button", name=name).click()
+    expect(page.locator(".live-responses-table")).to_contain_text('"balance"')
+    page.emulate_media(color_scheme="dark")
+    expect(page.locator("html.dark-mode")).to_have_count(1)
+
+
 def test_an_account_is_found_by_its_number(visit: Visit) -> None:
     page = visit().open_live_page()
     page.get_by_role("link", name="Accounts").click()

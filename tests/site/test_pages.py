@@ -247,7 +247,7 @@ async def test_api_docs_page_loads_nothing_from_other_hosts(browser: Site) -> No
     assert "/api/schema/" in await _get_page(browser, script_url)
     answer = await browser.get("/api/docs/", token=None)
     assert "style-src 'self' 'unsafe-inline'" in answer.headers["content-security-policy"]
-    assert "script-src 'self';" in answer.headers["content-security-policy"]
+    assert re.search(r"script-src 'self' 'nonce-[^']+';", answer.headers["content-security-policy"])
 
 
 def _transfer_form_values(page: str) -> dict[str, str]:
