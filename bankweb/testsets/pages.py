@@ -31,7 +31,7 @@ from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
-from bankweb.testsets.words import in_words, story, tally
+from bankweb.testsets.words import Outline, in_words, outline, story, tally
 from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
@@ -226,9 +226,18 @@ async def _context(run: Run) -> dict[str, Any]:
         "preview": [(in_words(command), command, _parties(run.topology, command)) for command in previewed],
         "percent": 100 * run.commands_finished // command_count if command_count else 0,
         "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],
+        "outlines": await asyncio.to_thread(_outlines, run) if run.is_whole and run.verdict else [],
         "earlier": visible_indexes.start,
         "questions": None if run.busy or upcoming_set is None else _prediction_form(run, upcoming_set),
     }
+
+
+def _outlines(run: Run) -> list[tuple[FinishedSet, str, Outline]]:
+    return [
+        (finished, state, outline(finished.report, finished.topology))
+        for finished, (_, state) in zip(run.finished_sets, run.marks, strict=False)
+        if finished.report
+    ]
 
 
 def _parties(topology: Topology, command: Command) -> list[tuple[int, int]]:

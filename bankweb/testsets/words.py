@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from django.template.defaultfilters import pluralize
 
@@ -16,18 +16,41 @@ from consensus.protocol.types import majority
 NAMED_MAX: Final = 6
 
 
+class Outline(NamedTuple):
+    """A set at its hardest moment: with most clusters stalled, and then with most nodes ``down``."""
+
+    clusters: list[tuple[int, ...]]
+    down: set[int]
+    hardship: str
+    tally: str
+
+
+def outline(report: SetReport, topology: Topology) -> Outline:
+    moments = [set(report.live)]
+    for result in report.commands:
+        if result.kind in ("fail", "recover") and result.outcome == "ok":
+            moments.append(
+                moments[-1] - {result.node} if result.kind == "fail" else moments[-1] | {result.node}
+            )
+    up = max(moments, key=lambda live: (len(_stalled(topology, live)), -len(live)))
+    down = set(topology.nodes) - up
+    hardship = f"{len(down)} node{pluralize(len(down))} down" if down else "all nodes up"
+    clusters = [cluster.members for cluster in topology.clusters]
+    return Outline(clusters, down, "a majority lost" if _stalled(topology, up) else hardship, tally(report))
+
+
+def _stalled(topology: Topology, up: set[int]) -> list[int]:
+    return [
+        cluster.id
+        for cluster in topology.clusters
+        if len(up.intersection(cluster.members)) < majority(len(cluster.members))
+    ]
+
+
 def story(commands: Iterable[Command], report: SetReport, topology: Topology) -> Iterator[str]:
     """The nodes absent at the start, then each command. Both say where a majority is lost or regained."""
     up = set(report.live)
-
-    def stalled() -> list[int]:
-        return [
-            cluster.id
-            for cluster in topology.clusters
-            if len(up.intersection(cluster.members)) < majority(len(cluster.members))
-        ]
-
-    before = stalled()
+    before = _stalled(topology, up)
     names = [f"n{node}" for node in topology.nodes if node not in up]
     absent = ", ".join(names) if len(names) <= NAMED_MAX else f"{len(names)} of {len(topology.nodes)} nodes"
     if names and not before:
@@ -37,7 +60,7 @@ def story(commands: Iterable[Command], report: SetReport, topology: Topology) ->
         words = in_words(command)
         if command.is_fault and result.outcome == "ok":
             (up.discard if command.kind == "fail" else up.add)(command.node or result.node)
-            now = stalled()
+            now = _stalled(topology, up)
             for cluster in set(before) ^ set(now):
                 words += f": cluster {cluster} has {'no majority' if cluster in now else 'a majority again'}"
             before = now

@@ -102,6 +102,8 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
     expect(page.locator("[data-verdict=incomplete]")).to_be_visible()
+    expect(page.locator("[data-caption]")).to_contain_text("went as expected")
+    expect(page.locator("[data-cell=chosen]").first).to_be_visible()
     # The shortcut "g s" opens the test sets page.
     page.keyboard.press("g")
     page.keyboard.press("s")
@@ -142,7 +144,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     expect(page.get_by_role("heading", level=1)).to_have_text("shown.csv")
 
     page.goto("/testsets/")
-    page.get_by_role("button", name=re.compile("^On this bank.*course-testcases")).click()
+    page.get_by_role("button", name=re.compile("^On the live bank.*course-testcases")).click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
     page.locator("#set-1 [data-command]").first.click()
@@ -174,9 +176,15 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     expect(page.locator("[data-picture] [data-account]").first).to_contain_text("is to pay")
     page.get_by_role("button", name="Run all").click()
     verdict = page.locator("[data-verdict=passed]")
-    expect(verdict).to_be_visible(timeout=60_000)
-    expect(page.locator("[data-caption]")).to_contain_text("went as expected")
-    expect(page.locator("[data-cell=chosen]").first).to_be_visible()
+    glance = page.get_by_role("region", name="The verdict")
+    expect(glance.get_by_role("link")).to_contain_text("passed", timeout=60_000)
+    assert serious_violations(page, axe) == []
+    glance.get_by_role("link").press("Enter")
+    expect(page.get_by_role("button", name="Set 1", exact=True)).to_be_focused()
+    expect(page.locator("#set-1 [data-command]").first).to_have_attribute("aria-current", "step")
+    page.get_by_role("link", name="All sets at a glance").click()
+    expect(verdict).to_be_hidden()
+    page.go_back()
     page.get_by_role("link", name="Set 1: right").click()
     expect(page.locator("#set-1-title")).to_be_in_viewport()
     assert serious_violations(page, axe) == []
@@ -195,4 +203,4 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     expect(latest.locator("[data-mark]")).to_have_attribute("data-mark", "right")
     assert problems_by_layout(page, axe) == {}
     latest.get_by_role("link").click()
-    expect(verdict).to_be_visible()
+    expect(glance).to_be_visible()

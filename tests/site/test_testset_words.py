@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from bankweb.testsets.words import story, tally
+from bankweb.testsets.words import outline, story, tally
 from consensus.course.testset.parser import parse
 from consensus.protocol.topology_file import generate
 
@@ -24,6 +24,7 @@ def test_a_set_says_where_a_majority_is_lost_and_regained_and_counts_unanswered_
         "n3 recovers: cluster 1 has a majority again",
         "n1 fails",
     ]
+    assert outline(report, generate(2, 3, 60))[1:3] == ({2, 3, 5, 6}, "a majority lost")
     assert tally(report) == "1 unknown, 1 read refused"
 
 

@@ -65,7 +65,25 @@ class TestSetPage {
     root.addEventListener("htmx:beforeSwap", () => (this.wasOnButtons = Boolean(find(".run-next .buttons:focus-within"))));
     root.addEventListener("htmx:afterSwap", ({ target }) => target === root && this.#onRun());
     this.newest = find("[data-set]")?.id;
+    addEventListener("hashchange", () => this.#onAddress());
     this.#onRun(0);
+    this.#onAddress();
+  }
+
+  #onAddress() {
+    const section = findAll("[data-set]").find(({ id }) => location.hash === `#${id}`);
+    const wasCovered = find("[data-glance]");
+    this.#showResult();
+    if (!section) return;
+    this.#play(section.id, -1, true, REPORTS_MS);
+    if (wasCovered) find("[data-play-set]", section)?.focus({ preventScroll: true });
+    find("#stage").scrollIntoView({ block: "nearest" });
+  }
+
+  /** After Run all, the verdict covers the stage until a set is chosen. */
+  #showResult() {
+    const isShown = find("#run-result li") && !location.hash.startsWith("#set-");
+    attribute(find(".story-screen"), "data-glance", isShown ? "" : null);
   }
 
   #commands() {
@@ -83,6 +101,7 @@ class TestSetPage {
     else if (!newest) this.stage.rest(FIRST_CAPTION, this.#lineUp());
     else if (!this.shown.id) this.#play(newest, findAll(`#${newest} [data-command]`).length, false, waitMs);
     this.newest = newest;
+    this.#showResult();
     // Skip and Stop take turns.
     if (this.wasOnButtons && !find(".run-next:focus-within")) find("#next-set")?.focus({ preventScroll: true });
     this.#markCommand();
