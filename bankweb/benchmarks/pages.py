@@ -43,12 +43,8 @@ TINTS: Final = 5
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
-SAMPLES: Final = (
-    ("high-throughput", "single transfers, as fast as they commit"),
-    ("stress", "some of each kind, at a fixed rate"),
-    ("read-only", "balances, without a transfer"),
-)
-"""The presets that the empty list offers."""
+FIRST_PAIR: Final = tuple({"duration": 5, "cross_shard": share, "bank": "private"} for share in (0, 100))
+"""The runs that the empty list offers."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 TIME_CHARTS: Final = (
@@ -80,6 +76,8 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     * The user chose a preset whose values the page had not shown yet.
     * The user uploaded a file that the benchmark cannot run without adjustments.
     """
+    if "pair" in request.POST:
+        return await _start_pair(request)
     form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
     plan = preview_run({"preset": DEFAULT_PRESET})
     file = None
@@ -157,7 +155,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
             | {name: row["result"].get(name) or [] for name in ("distribution", "sweep")}
             for row in compared
         ],
-        "samples": [(name, about, preview_run({"preset": name}).shares) for name, about in SAMPLES],
+        "awaited": [row["id"] for row in map(api.summary, found) if row["status"] not in FINAL_STATUSES],
         "left_out": max(0, len(ids) - COMPARED_MAX),
         "differing": [
             (words, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
@@ -200,6 +198,15 @@ async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | No
         await asyncio.to_thread(api.validate_request, body)  # validate all before queuing any
     rows = [await api.queue_benchmark(body, actor_of(request)) for body in bodies]
     return redirect("benchmark", rows[-1].pk)
+
+
+async def _start_pair(request: HttpRequest) -> HttpResponse:
+    try:
+        first, second = [await api.queue_benchmark(dict(body), actor_of(request)) for body in FIRST_PAIR]
+    except Problem as problem:
+        messages.error(request, problem.detail)
+        return redirect("benchmarks")
+    return redirect(f"{reverse('benchmarks')}?run={first.pk}&run={second.pk}")
 
 
 async def _counterpart_id(row: dict[str, Any]) -> int | None:

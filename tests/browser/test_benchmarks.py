@@ -14,6 +14,7 @@ from playwright.sync_api import Locator, Page, expect
 from consensus.benchmark.engines import ETCD, POSTGRES
 from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.epochs.generated import generate
+from tests.browser.bank import running_bank
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import api_get
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, check_legend_toggles, read_clipboard
@@ -289,3 +290,19 @@ def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
         check_legend_toggles(chart, lines)
     page.get_by_role("link", name="On the map").click()
     expect(page).to_have_url(re.compile(r"/shards/epochs/\d+/"))
+
+
+@pytest.mark.alone
+def test_one_click_on_the_empty_list_ends_in_a_comparison(browser, tmp_path) -> None:
+    with running_bank(tmp_path / "bank", "--clusters", "1", "--nodes", "1") as url:
+        visitor = Visitor(browser, url)
+        visitor.sign_in_without_page()
+        page = visitor.open_live_page("/benchmarks/")
+        page.get_by_role("button", name="Measure both").click()
+        comparison = page.get_by_role("region", name="Comparison")
+        expect(comparison.get_by_role("row", name="Across clusters, % 100 0")).to_be_visible(
+            timeout=RUN_TIMEOUT_MS
+        )
+        expect(comparison.locator("[data-plot=distribution] .scatterlayer .trace")).to_have_count(2)
+        visitor.close()
+        assert visitor.page_problems == []

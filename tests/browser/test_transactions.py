@@ -113,10 +113,5 @@ def test_transfer_sent_by_hand_plays_whole_after_a_restart_without_its_recording
             page.goto("/recordings/")
             page.locator("main").get_by_role("link", name=link, exact=True).click()
             expect(page.locator("h1")).to_have_text(heading)
-        # This bank is also the only one without a benchmark.
-        page.goto("/benchmarks/")
-        page.get_by_role("button", name="Try read-only").click()
-        page.get_by_role("button", name="Cancel").click()
-        page.get_by_role("button", name="Run it again").wait_for()
         visitor.close()
         assert visitor.page_problems == []
