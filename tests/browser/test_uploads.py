@@ -86,7 +86,7 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
     preview(page, file)
     expect(page.locator(".answer dd")).to_have_text(["1,000,001", "2", "2", "2"])
     expect(page.locator(".bulk-payers > [data-kind=bad]")).to_have_text(
-        re.compile("852.*but it has only", re.DOTALL)
+        re.compile("852.*has only", re.DOTALL)
     )
     page.get_by_role("button", name="Pay up to 1,000,001").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])

@@ -325,8 +325,8 @@ async def test_a_preview_counts_the_short_payers_beyond_those_that_it_shows(cler
     page = await clerk.read(
         await clerk.preview("".join(f"{payer},40,{5 + payer}\n" for payer in range(1, 13)))
     )
-    assert "7 of the payers lack the money" in page and "5 of the 12 payers are shown" in page
-    assert page.count("but it has only 10") == 5
+    assert ">7 payers lack the money" in page and "and others" in page
+    assert page.count("has only 10") == 5
     widths = [int(width) for width in re.findall(r'<rect[^>]*width="(\d+)%"', page)]
     assert widths == [100, 59, 94, 59, 88, 59, 82, 59, 76, 59], "17 to 13, and each one's 10, on one scale"
 
@@ -334,9 +334,9 @@ async def test_a_preview_counts_the_short_payers_beyond_those_that_it_shows(cler
 async def test_a_preview_names_a_short_payer_and_guesses_no_balance(clerk: Clerk, bank: FakeBank):
     url = await clerk.preview("1,2,7\n1,3,7\n4,5,1\n")
     page = await clerk.read(url)
-    assert ("but it has only 10" in page, "of its 10" in page) == (True, True)
+    assert ("has only 10" in page, "has 10" in page) == (True, True)
     bank.read_refusal = "no_majority"
-    assert (await clerk.read(url)).count("of an unknown balance") == 2
+    assert (await clerk.read(url)).count("has an unknown balance") == 2
 
 
 @pytest.mark.parametrize("again", ["1,2,1\n1,3,99\n", "1,3,2\n1,2,1\n"], ids=["same", "mended and sorted"])
