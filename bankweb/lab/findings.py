@@ -27,9 +27,9 @@ UNCHECKED = (
 FAULT_SKETCHES: tuple[tuple[str, str, tuple[int, ...], dict[int, str]], ...] = (
     ("down", "Nodes are killed or paused", (1,), {1: "killed"}),
     ("link", "Messages are lost or late", (), {}),
-    ("other", "Disks and clocks go wrong", (), {3: "bad disk"}),
+    ("other", "Disks, clocks or the website fail", (), {3: "bad disk"}),
 )
-"""Its faults, for a page without a run: their look, words, nodes that are down, and notes on nodes."""
+"""Its faults, by family: their look, words, nodes that are down, and notes on nodes."""
 
 
 def findings(run: dict[str, Any]) -> list[Finding]:

@@ -99,7 +99,10 @@ async def _verify_page(
     if latest := next((row for row in context["rows"] if row["verdict"]), None):
         context |= await _checked(api.detail(await records.find(latest["id"])))
     else:
-        context |= {"findings": findings.UNCHECKED, "sketches": findings.FAULT_SKETCHES}
+        context |= {
+            "findings": findings.UNCHECKED,
+            "sketches": [(*one, 0) for one in findings.FAULT_SKETCHES],
+        }
     return render(request, "verify.html", context, status=422 if request.method == "POST" else 200)
 
 
@@ -158,10 +161,15 @@ def _percent_done(run_json: dict[str, Any]) -> int | None:
 async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
     """What was checked, and under which faults."""
     layout = findings.fault_layout(run_json)
+    counts = {family.look: count for family, count in layout["legend"]} if layout else {}
+    hits = findings.fault_count(run_json)
+    if sum(counts.values()) != hits:  # the layout has only the first of several seeds
+        counts = {}
     return {
         "row": run_json,
+        "sketches": [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts],
         "findings": findings.findings(run_json),
-        "hits": findings.fault_count(run_json),
+        "hits": hits,
         "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
     }
 

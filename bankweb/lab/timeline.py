@@ -45,7 +45,7 @@ class Family(NamedTuple):
 FAMILIES: Final = (
     Family("a node is down", "down", (PROCESS, NODE)),
     Family("messages are lost or late", "link", (LINK, NETWORK)),
-    Family("disk, clock or site", "other", (DISK, CLOCK, SITE)),
+    Family("disk, clock or website", "other", (DISK, CLOCK, SITE)),
 )
 
 
