@@ -71,7 +71,8 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="One beat forward").click()
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
-    expect(page.locator("[data-caption]")).to_contain_text("Placed by hash,")
+    hashed = page.locator(".epochs-bars li", has_text="placed by hash").locator("strong")
+    assert float(hashed.inner_text().split()[0]) == pytest.approx(lines["placed by hash"][1], abs=0.5)
     expect_places(page, frames[1]["owners"])
 
     page.goto(f"{url}?epoch=10")

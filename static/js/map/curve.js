@@ -5,8 +5,7 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const TITLE = "Transfers that cross clusters";
-const RESULT_TITLE = "The same, epoch by epoch";
+const TITLE = "The share that crosses, epoch by epoch";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -56,7 +55,10 @@ const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: 
   svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
 );
 
-const forecastOf = ({ predicted_low_pct: low, predicted_high_pct: high }) => `forecast: ${Math.round(low)} to ${percent(high)}`;
+function forecastOf({ predicted_low_pct: low, predicted_high_pct: high, cross_shard_pct: share }, kind) {
+  if (kind === "move") return `forecast: ${Math.round(low)} to ${percent(high)}`;
+  return `${share < low ? "below" : share > high ? "above" : "within"} the forecast`;
+}
 
 const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
 
@@ -119,16 +121,16 @@ export function drawCurve(drawing, whole, { kind, epoch }, grows) {
   const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
   const ranges = replay.epochs.filter((one) => one.epoch === current && Number.isFinite(one.predicted_low_pct));
   const head = ranges.length > 0
-    ? { name: forecastOf(ranges[0]), epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
+    ? { name: forecastOf(ranges[0], kind), epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
     : { name: OURS, epoch: shares.length, share: shares.at(-1) };
   drawing.replaceChildren(
-    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, kind === "result" ? RESULT_TITLE : TITLE),
+    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, TITLE),
     ...axes(scales, current),
     ...ranges.map((one) => rangeOf(scales, one)),
     ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
     ...lineOf(scales, shares, grows),
     ...(scales.isNarrow
-      ? legendOf(scales, replay.baselines, ranges.length > 0 && forecastOf(ranges[0]))
+      ? legendOf(scales, replay.baselines, ranges.length > 0 && head.name)
       : namesOf(scales, replay.baselines, head, grows)),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");

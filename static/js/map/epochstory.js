@@ -15,13 +15,12 @@ const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.
 /** The first epoch had no plan before it, so it counts only if it is alone. */
 export const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
-function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, hasOpenedBeside, hashed) {
+function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
   if (epoch === 1) {
     const where = hasOpenedBeside ? ", nearly all beside their first partners" : "";
     return `The first ${plural(transfers, "transfer")} open ${plural(newcomers, "account")}${where}.`;
   }
-  const against = hashed ? ` Placed by hash, ${percent(hashed.cross_shard_pct[epoch - 1])} would.` : "";
-  return `Epoch ${epoch} tests the plan on new transfers: ${percent(share)} cross clusters.${against}`;
+  return `Epoch ${epoch} tests the plan on new transfers. Red ones cross clusters; pale accounts have none.`;
 }
 
 function moveCaption({ epoch, moves }) {
@@ -65,12 +64,12 @@ export function beatsOf(replay) {
       figure: count(figures.moves), label: `${figures.moves === 1 ? "account moves" : "accounts move"} to another cluster.`,
     };
     const run = {
-      ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside, baselines.find(({ name }) => name === "placed by hash")),
+      ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside),
       figure: percent(figures.cross_shard_pct), label: "cross clusters: the red lines.",
     };
-    if (index > 0) return [move, run];
-    const rivals = baselines.slice(0, 1).map(({ name, cross_shard_pct: [share] }) => ({ name, share }));
-    return [{ ...run, bars: [{ share: figures.cross_shard_pct }, ...rivals] }];
+    const rivals = baselines.slice(0, 1).map(({ name, cross_shard_pct: line }) => ({ name, share: line[index] }));
+    run.bars = [{ share: figures.cross_shard_pct }, ...rivals];
+    return index > 0 ? [move, run] : [run];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));
@@ -80,7 +79,7 @@ export function beatsOf(replay) {
 export function factsOf({ epochs, cast }, { kind, epoch }) {
   const { move_s: seconds, moves, newcomers, throughput_tps: rate } = epochs[epoch - 1];
   const facts = {
-    run: [epoch === 1 ? "each dot is an account" : `pale accounts rest in this epoch · ${plural(newcomers, "new account")}`],
+    run: ["each dot is an account", epoch > 1 && `${count(newcomers)} new`],
     move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
     result: [!rate && "counted, not run", "each dot is an account", epoch > 1 && `the bars are of epochs 2 to ${epoch}`],
   }[kind];

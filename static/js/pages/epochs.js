@@ -51,7 +51,7 @@ class EpochsMap {
   #open(epoch) {
     const { replay } = this;
     const { transfers, accounts } = replay.cast;
-    text(find("[data-size]", this.root), `${count(transfers)} transfers in ${replay.epoch_count} parts (epochs) · ${count(accounts)} accounts`);
+    text(find("[data-size]", this.root), `· ${count(transfers)} transfers in ${replay.epoch_count} parts (epochs) · ${count(accounts)} accounts`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -98,7 +98,7 @@ class EpochsMap {
     drawBars(find(".epochs-bars", this.root), beat.bars ?? []);
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
-    attribute(find(".epochs", this.root), "data-shows", kind);
+    attribute(find(".epochs", this.root), "data-shows", kind === "run" && epoch === 1 ? "opening" : kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
