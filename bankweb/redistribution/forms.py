@@ -19,7 +19,7 @@ class PlanForm(forms.Form):
     """The limits on a plan that moves accounts. For an empty field, the planner uses its default."""
 
     traffic = forms.ChoiceField(
-        label="Plan for",
+        label="Learn who belongs together from",
         choices=[
             ("auto", "my transfers, or else trial ones"),
             ("recorded", "my transfers only"),
@@ -28,14 +28,14 @@ class PlanForm(forms.Form):
         required=False,
     )
     max_moves = forms.IntegerField(
-        label="Accounts moved, at most",
+        label="Move at most so many accounts",
         min_value=0,
         max_value=10_000_000,
         required=False,
         widget=forms.NumberInput({"placeholder": "no limit"}),
     )
     price = forms.FloatField(
-        label="Price of a move: the crossings it must save",
+        label="Move one only if it saves so many crossings",
         min_value=0,
         max_value=1_000,
         required=False,
