@@ -102,3 +102,6 @@ def test_a_run_with_many_faults_shows_its_clusters_and_then_each_node(visit: Vis
     page.get_by_text("Each fault, node by node").click()
     expect(page.locator(".is-crowded")).to_be_visible()
     assert serious_violations(page, axe) == []
+    page.goto("/lab/verify/")
+    page.get_by_text("Each fault, node by node").click()
+    expect(page.locator(".is-crowded")).to_be_visible()
