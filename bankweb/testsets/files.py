@@ -78,6 +78,7 @@ class ShippedFile(msgspec.Struct, frozen=True):
     sizes: Sizes
     title: str = ""
     about: str = ""
+    down: frozenset[int] = frozenset()
 
 
 # The built-in files that do not use the default sizes.
@@ -87,7 +88,7 @@ _SIZES_BY_FILE: Final = {
     "one-node.csv": Sizes(clusters=1, nodes=1),
 }
 _WORDS_BY_FILE: Final = {
-    COURSE_FILE: ("The course's sets", "Transfers and reads, while nodes fail and recover."),
+    COURSE_FILE: ("The course's sets", "From a university's assignment to build such a bank."),
     "four-clusters-120-accounts.csv": ("Four small clusters", "A majority is lost, and a leader fails."),
     "five-clusters-of-five.csv": ("Five clusters of five", "Two nodes of five may fail, but not three."),
     "one-node.csv": ("A single node", "Without replicas, its failure stops the bank."),
@@ -106,8 +107,21 @@ def shipped() -> list[ShippedFile]:
         command_count = sum(len(test_set.commands) for test_set in sets)
         sizes = _SIZES_BY_FILE.get(path.name, Sizes())
         title, about = _WORDS_BY_FILE.get(path.name, (path.name, ""))
-        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about))
+        down = _first_failure(sets, sizes)
+        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about, down))
     return files
+
+
+def _first_failure(sets: list[TestSet], sizes: Sizes) -> frozenset[int]:
+    """The nodes that are down just after the file's first command that fails one."""
+    for test_set in sets:
+        down = frozenset(sizes.topology().nodes) - set(test_set.live)
+        for command in test_set.commands:
+            if command.kind == "fail":
+                return down | {command.node}
+            if command.kind == "recover":
+                down -= {command.node}
+    return frozenset()
 
 
 def read_shipped(name: str) -> tuple[ShippedFile, bytes]:

@@ -144,7 +144,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     expect(page.get_by_role("heading", level=1)).to_have_text("shown.csv")
 
     page.goto("/testsets/")
-    page.get_by_role("button", name=re.compile("^On the live bank.*course-testcases")).click()
+    page.get_by_role("button", name=re.compile("^Use the live bank.*course-testcases")).click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
     page.locator("#set-1 [data-command]").first.click()
@@ -204,3 +204,21 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     assert problems_by_layout(page, axe) == {}
     latest.get_by_role("link").click()
     expect(glance).to_be_visible()
+
+
+def test_after_a_whole_run_only_the_chosen_set_is_listed(visit: Visit) -> None:
+    page = visit().open_live_page("/testsets/")
+    content = b'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,"(4, 5, 6)",[n1]\n'
+    page.get_by_label("File", exact=True).set_input_files(
+        {"name": "two.csv", "mimeType": "text/csv", "buffer": content}
+    )
+    page.get_by_text("Size of the bank").click()
+    page.get_by_label("Clusters", exact=True).fill("1")
+    page.get_by_label("Nodes in each").fill("1")
+    page.get_by_role("button", name="Upload").click()
+    page.get_by_role("button", name="Run all").click()
+    page.get_by_role("region", name="The verdict").get_by_role("link").first.click(timeout=60_000)
+    listed = page.locator("#run h2:visible")
+    expect(listed).to_have_text(["Set 1"])
+    page.get_by_role("link", name="Set 2: right").click()
+    expect(listed).to_have_text(["Set 2", "Print"])

@@ -3,7 +3,7 @@
  * command. Their `data-set` and `data-command` come from bankweb/testsets/pages.py.
  */
 
-import { attribute, find, findAll } from "../base/dom.js";
+import { attribute, find, findAll, show } from "../base/dom.js";
 import { parseJson } from "../base/json.js";
 import { StoryStage } from "../panels/storystage.js";
 import { Recorded } from "../feed/recorded.js";
@@ -123,6 +123,10 @@ class TestSetPage {
     const current = this.#commands()[this.shown.index];
     for (const button of findAll("[data-command]")) attribute(button, "aria-current", button === current ? "step" : null);
     for (const mark of findAll(".set-marks a")) attribute(mark, "aria-current", mark.hash === `#${this.shown.id}` ? "true" : null);
+    // After Run all, only the chosen set is listed. What Print shows belongs to the last one.
+    const isListed = (id) => !find("#run-result li") || id === this.shown.id;
+    for (const section of findAll("[data-set]")) show(section, isListed(section.id));
+    for (const section of findAll("[aria-labelledby=print-title].panel")) show(section, isListed(this.newest));
     return current;
   }
 
