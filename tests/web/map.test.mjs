@@ -165,3 +165,13 @@ test("the search that is drawn goes down its levels and up again, each cut under
   assert.equal(bestSearch({}), null);
   assert.deepEqual(columnsOf(own).map(({ vertices, cuts }) => [vertices, cuts]), [[90, []], [5, [12, 10]], [90, [9]]]);
 });
+
+test("a lens magnifies a group beside it, unless the groups are large already", () => {
+  const picture = pictureOf(6_000, 3, 599);
+  for (const box of BOXES) {
+    const { lens, discs } = layoutOf("groups", picture, box);
+    assert.ok(discs.includes(lens.disc) && distance(lens, lens.disc) > lens.r + lens.disc.r);
+    assert.ok(lens.x + lens.r < box.width && lens.y + lens.r < box.height);
+    assert.equal(layoutOf("groups", pictureOf(600, 5, 7), box).lens, undefined);
+  }
+});

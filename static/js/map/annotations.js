@@ -1,8 +1,9 @@
-/** What is written on a map: labels on the flowers of a replay, and arrows for the accounts that a plan moves. */
+/** What is written on a map: the names of a replay's hubs, a lens on one group, and what a plan moves. */
 
 import { count } from "../base/format.js";
 import { shortName } from "./dots.js";
 import { along } from "./paint.js";
+import { polar } from "./territories.js";
 
 /** An arrow begins and ends at this share of a territory's radius. */
 const RIM = 0.75;
@@ -24,21 +25,34 @@ function wayOf({ lands, bend, flows }, flow) {
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
-/** The flower with most lit dots says what a flower is. With `showsNames`, the largest of each cluster is named. */
-function labelFlowers(paint, { discs }, { dots, names, showsNames }, { unit, width }) {
-  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.lit - a.lit || b.r - a.r);
-  const isWide = width >= 600;
-  const isNamed = isWide && showsNames;
-  const labelled = bySize.filter((disc) => disc === bySize.find(({ cluster }) => !isNamed || cluster === disc.cluster));
-  for (const disc of labelled.slice(0, width / (20 * unit) + 1)) {
-    const hub = isNamed ? `busy account ${shortName(names[dots[disc.dots[0]]])}` : "a busy account, and its partners";
-    const label = isWide ? hub : "a busy account";
-    paint.label(label, paint.labelBox(label, { ...disc, r: 1.4 * unit }, 0.85 * unit));
+/** The hub of each cluster's largest flower. */
+function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
+  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
+  const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
+  for (const disc of named.slice(0, width / (20 * unit) + 1)) {
+    const label = shortName(names[dots[disc.dots[0]]]);
+    paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
   }
 }
 
+export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
+  const { air, colours } = paint;
+  const scale = lens.r / disc.r;
+  const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
+  paint.way(rim, rim, lens, { stroke: colours.text, alpha: 1, width: 2 });
+  paint.circle(air, disc, { stroke: colours.text, width: 2 });
+  paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });
+  for (const { seat, owner } of disc.dots.map((dot) => marks[dot])) {
+    const at = { x: lens.x + scale * (seat.x - disc.x), y: lens.y + scale * (seat.y - disc.y), r: 0.9 * scale * seat.r };
+    paint.circle(air, at, { fill: paint.hue(owner) });
+  }
+  const clusters = new Set(disc.dots.map((dot) => marks[dot].owner)).size;
+  const label = `one group, in ${clusters} cluster${clusters === 1 ? "" : "s"}`;
+  paint.label(label, paint.labelBox(label, lens, unit));
+}
+
 export function annotate(paint, layout, picture, box) {
-  labelFlowers(paint, layout, picture, box);
+  if (picture.showsNames && box.width >= 600) nameHubs(paint, layout, picture, box);
   drawFlows(paint, layout, picture, box);
 }
 

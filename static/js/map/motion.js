@@ -15,7 +15,7 @@
 
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../base/dom.js";
-import { drawFlows } from "./annotations.js";
+import { drawFlows, drawLens } from "./annotations.js";
 import { dotNear, hubsOf, shortName } from "./dots.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
@@ -110,6 +110,11 @@ export class MapPicture extends EventTarget {
 
   /** The visible dot that is nearest to a point of the picture; -1 if none is near. */
   dotAt(x, y) {
+    const lens = !this.focus && this.layout?.lens;
+    if (lens && Math.hypot(x - lens.x, y - lens.y) < lens.r) {
+      const { disc } = lens;
+      [x, y] = [disc.x + ((x - lens.x) * disc.r) / lens.r, disc.y + ((y - lens.y) * disc.r) / lens.r];
+    }
     let [nearest, least] = [-1, 1.5 * this.box.unit];
     this.marks.forEach((mark, dot) => {
       const at = this.onScreen(mark);
@@ -367,6 +372,7 @@ export class MapPicture extends EventTarget {
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
+    if (this.layout.lens && changed === 1 && !focus) drawLens(paint, this.layout.lens, marks, box);
     if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
     if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
     else this.#drawNames();

@@ -6,6 +6,7 @@
  * @typedef {object} Layout
  * @property {Map<number, Circle>} lands the territory of each cluster; none in the layout "groups"
  * @property {(Circle & {dots: number[], cluster?: number})[]} discs one around each group, or its part in one cluster
+ * @property {Circle & {disc: Circle}} [lens] where one of the discs is shown magnified
  * @property {(dot: number, owner: number) => Seat} seat
  * @property {(from: number, to: number, a: Circle, b: Circle) => {x: number, y: number}} bend the control point of a way
  *   from `a` in one cluster to `b` in another
@@ -217,6 +218,16 @@ function packWide(discs, aspect) {
   }
 }
 
+/** If most groups are too small to see into, a lens in the lower right corner magnifies one near it. */
+function lensOn(discs, { width, height, unit }) {
+  const r = Math.min(0.17 * height, 0.19 * width);
+  const lens = { x: width - r - 0.5 * unit, y: height - r - 2 * unit, r };
+  const small = discs.filter((disc) => disc.r < r / 3);
+  if (small.length <= 0.9 * discs.length) return undefined;
+  const distance = ({ x, y }) => Math.hypot(x - lens.x + 1.2 * r, y - lens.y + 1.2 * r);
+  return { ...lens, disc: small.reduce((best, disc) => (distance(disc) < distance(best) ? disc : best)) };
+}
+
 /** Dots stand with those that they trade with, whoever owns them. Accounts without traffic fade away. */
 function groupsLayout(picture, box, hubs) {
   const { width, height, unit } = box;
@@ -235,7 +246,7 @@ function groupsLayout(picture, box, hubs) {
   const pitch = Math.min(SPREAD_MAX * pitchMaxOf(box), (2 * room.x) / (right - left), (2 * room.y) / (lower - upper));
   const centre = { x: room.x - (pitch * (left + right)) / 2, y: top + room.y - (pitch * (upper + lower)) / 2 };
   layout.discs = seatInDiscs(discs, centre, pitch, { seats, hubs, box });
-  if (layout.discs.length > 0) return layout;
+  if (layout.discs.length > 0) return { ...layout, lens: lensOn(layout.discs, box) };
   // Without groups there is one crowd, which fills the picture.
   const stretch = { x: room.x / (pitch * discs[0].r), y: room.y / (pitch * discs[0].r) };
   for (const dot of trading) {
