@@ -292,7 +292,6 @@ class EpochFrame(Body):
     owners: Annotated[list[int], about("The cluster of each dot during the epoch; 0 if it is not open yet.")]
     sizes: Annotated[list[int], about("The number of names in each cluster.")]
     loads: Annotated[list[int], about("The accesses to each cluster in the epoch, two for a transfer.")]
-    active: Annotated[list[int], about("The dots with a transfer in the epoch.")]
     hub_loads: Annotated[list[int], about("The transfers of each hub so far.")]
     ties: Annotated[list[list[int]], about("Random transfers of the epoch, in order, as two dots.")]
 

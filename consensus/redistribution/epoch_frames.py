@@ -73,7 +73,6 @@ class EpochFrames:
             "owners": owners[self._dots].tolist(),
             "sizes": np.bincount(owners, minlength=clusters + 1)[1:].tolist(),
             "loads": np.bincount(owners[accesses], minlength=clusters + 1)[1:].tolist(),
-            "active": np.flatnonzero(np.isin(self._dots, accesses)).tolist(),
             "hub_loads": np.bincount(so_far.ravel(), minlength=len(owners))[self._hubs].tolist(),
             "ties": self._dot_of[self._rows[self._ties[epoch - 1]]].tolist(),
         }

@@ -57,7 +57,6 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     )
     figure = page.locator(".epochs-figure strong")
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
-    expect(page.locator(".epochs-curve")).to_contain_text("placed by hash")
     expect_places(page, frames[9]["owners"])
     assert problems_by_layout(page, axe) == {}
 
@@ -71,8 +70,9 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="One beat forward").click()
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
-    hashed = page.locator(".epochs-bars li", has_text="placed by hash").locator("strong")
-    assert float(hashed.inner_text().split()[0]) == pytest.approx(lines["placed by hash"][1], abs=0.5)
+    for name, line in lines.items():
+        end = page.locator(".epochs-curve text", has_text=f"{name}:")
+        assert float(end.text_content().split()[-2]) == pytest.approx(line[1], abs=0.5)
     expect_places(page, frames[1]["owners"])
 
     page.goto(f"{url}?epoch=10")

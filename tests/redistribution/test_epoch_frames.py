@@ -30,7 +30,6 @@ def test_partners_and_loads_are_exact_up_to_the_epoch() -> None:
     assert [len(drawn.partners(0, epoch)) for epoch in (1, 2)] == [100, 200]
     assert drawn.partners(0, 2)[0] == (7, 200)
     assert [drawn.frame(epoch, OWNERS, 3)["hub_loads"][0] for epoch in (1, 2)] == [100, 399]
-    assert drawn.frame(2, OWNERS, 3)["active"] == sorted(set(ROWS[100:].ravel()))
     assert [drawn.frame(epoch, OWNERS, 3)["loads"] for epoch in (1, 2)] == [[200, 0, 0], [598, 2, 0]]
 
 

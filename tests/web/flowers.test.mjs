@@ -58,10 +58,3 @@ test("an epoch's moves are counted by their route, and the accounts that stay ar
   assert.deepEqual(dots.filter((dot) => layout.seat(dot, is[dot]).alpha === 1), movers);
   assert.deepEqual(layouts(box)[1].flows, []);
 });
-
-test("accounts without a transfer in the epoch are pale", () => {
-  const { owners } = FRAMES[1];
-  const box = { width: 1240, height: 400, unit: 15 };
-  const layout = new Seating(cast, FRAMES[1]).layout({ clusters: [1, 2, 3] }, box, owners, { spanMs: 0, active: new Set([3, 9, 10]) });
-  assert.deepEqual(dots.filter((dot) => layout.seat(dot, owners[dot]).alpha === 1), [3, 9, 10]);
-});

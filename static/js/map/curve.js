@@ -5,7 +5,7 @@ import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
 const OURS = "this bank";
-const TITLE = "The share that crosses, epoch by epoch";
+const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -17,15 +17,15 @@ function spread(labels, gap, top, bottom) {
 }
 
 /** Where it is narrow, the names of the lines stand in a legend above them, and not to their right. */
-function scalesOf(drawing, { epoch_count: total, epochs, baselines }, shownCount) {
+function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const { clientWidth: width, clientHeight: height } = drawing;
   const unit = parseFloat(getComputedStyle(drawing).fontSize);
   const isNarrow = width < 45 * unit;
   const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
-  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
-  const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 1.5 + 0.52 * letters) * unit];
-  const [top, bottom] = [(isNarrow ? 1 + LINE * (shownCount + 2) : 2.7) * unit, height - 1.7 * unit];
+  const letters = Math.max(OURS.length + 14, ...baselines.map(({ name }) => name.length));
+  const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 3.8 + 0.5 * letters) * unit];
+  const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 2) : 2.2) * unit, height - 1.7 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
   const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
   const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
@@ -39,7 +39,7 @@ function axes({ total, x, y, most, left, right, bottom, unit }, current) {
   const epochs = Array.from({ length: Math.ceil(total / every) }, (_, index) => 1 + index * every);
   return [
     ...shares.flatMap((share) => [
-      svg("line", { class: "curve-grid", x1: left, x2: right, y1: y(share), y2: y(share) }),
+      svg("line", { class: "curve-grid", x1: left, x2: share ? x(current) : right, y1: y(share), y2: y(share) }),
       svg("text", { x: left - 0.7 * unit, y: y(share), "text-anchor": "end" }, `${share} %`),
     ]),
     ...epochs.map((epoch) => svg("text", {
@@ -49,16 +49,9 @@ function axes({ total, x, y, most, left, right, bottom, unit }, current) {
   ];
 }
 
-const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }) => svg(
-  "path",
-  { class: "curve-range", d: `M${x(epoch)} ${y(low)}m-6 0h12m-6 0V${y(high)}m-6 0h12` },
-  svg("title", {}, `predicted: ${percent(low)} to ${percent(high)}`),
+const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }, last) => (
+  svg("path", { class: "curve-range", d: `M${x(epoch - 1)} ${y(last)}L${x(epoch)} ${y(low)}V${y(high)}Z` })
 );
-
-function forecastOf({ predicted_low_pct: low, predicted_high_pct: high, cross_shard_pct: share }, kind) {
-  if (kind === "move") return `forecast: ${Math.round(low)} to ${percent(high)}`;
-  return `${share < low ? "below" : share > high ? "above" : "within"} the forecast`;
-}
 
 const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
 
@@ -73,30 +66,18 @@ function lineOf({ x, y, unit, path }, shares, grows) {
   ];
 }
 
-/** @param {{name: string, epoch: number, share: number, first?: number}} head the newest thing on the bank's line */
-function namesOf({ x, y, unit, right, bottom }, baselines, head, grows) {
-  const labels = baselines.map(({ name, cross_shard_pct: line }) => ({ name, y: y(line.at(-1)) }));
-  const own = { name: head.name, y: y(head.share), class: `curve-name${grows ? " is-growing" : ""}` };
-  const hasRoom = x(head.epoch) + 10 * unit < right;
-  if (!hasRoom) labels.push(own);
-  spread(labels, LINE * unit, 1.6 * unit, bottom);
-  if (hasRoom) labels.push({ ...own, x: x(head.epoch) + 0.8 * unit });
-  // Where the prediction has taken the place of its name, the line is named at its start.
-  if (head.name !== OURS) labels.push({ name: OURS, class: "curve-name", x: x(1) + 0.3 * unit, y: y(head.first) - unit });
-  return labels.map(({ name, ...label }) => svg("text", { x: right + unit, ...label }, name));
+/** @param {{name: string, share: number, look: object}[]} ends of the lines, with the bank's last */
+function namesOf({ x, y, unit, bottom }, ends, epoch, grows) {
+  const labels = ends.map(({ name, share }) => ({ name, y: y(share) }));
+  labels.at(-1).class = `curve-name${grows ? " is-growing" : ""}`;
+  spread(labels, LINE * unit, 2.2 * unit, bottom);
+  return labels.map(({ name, ...label }) => svg("text", { x: x(epoch) + unit, ...label }, name));
 }
 
-function legendOf({ unit, left }, baselines, forecast) {
-  const entry = (row, name, look, x = left) => [
-    svg("path", { ...look, d: `M${x} ${(0.5 + LINE * row) * unit}h${1.8 * unit}` }),
-    svg("text", { x: x + 2.3 * unit, y: (0.5 + LINE * row) * unit }, name),
-  ];
-  return [
-    ...baselines.flatMap(({ name }, index) => entry(index + 1, name, baselineLook(index))),
-    ...entry(baselines.length + 1, OURS, { class: "curve-line" }),
-    ...(forecast ? entry(baselines.length + 1, forecast, { class: "curve-range" }, left + 7.6 * unit) : []),
-  ];
-}
+const legendOf = ({ unit, left }, ends) => ends.flatMap(({ name, look }, index) => {
+  const y = (0.5 + LINE * (index + 1)) * unit;
+  return [svg("path", { ...look, d: `M${left} ${y}h${1.8 * unit}` }), svg("text", { x: left + 2.3 * unit, y }, name)];
+});
 
 /** @param {{name?: string, share: number}[]} bars the bank's has no name */
 export function drawBars(list, bars) {
@@ -112,27 +93,24 @@ export function drawBars(list, bars) {
 }
 
 /** @param {{kind: string, epoch: number}} beat during its moves, an epoch has only its prediction */
-export function drawCurve(drawing, whole, { kind, epoch }, grows) {
-  // While the epochs play, one baseline is enough.
-  const replay = kind === "result" ? whole : { ...whole, baselines: whole.baselines.slice(0, 1) };
+export function drawCurve(drawing, replay, { kind, epoch }, grows) {
   if (drawing.clientWidth === 0) return;
-  const scales = scalesOf(drawing, whole, replay.baselines.length);
-  const current = kind === "result" ? 0 : epoch;
-  const shares = replay.epochs.slice(0, kind === "move" ? epoch - 1 : epoch).map((one) => one.cross_shard_pct);
-  const ranges = replay.epochs.filter((one) => one.epoch === current && Number.isFinite(one.predicted_low_pct));
-  const head = ranges.length > 0
-    ? { name: forecastOf(ranges[0], kind), epoch, share: ranges.at(-1).predicted_pct, first: Math.max(...shares.slice(0, 2)) }
-    : { name: OURS, epoch: shares.length, share: shares.at(-1) };
+  const scales = scalesOf(drawing, replay);
+  const isAhead = kind === "move";
+  const shares = replay.epochs.slice(0, epoch - isAhead).map((one) => one.cross_shard_pct);
+  const now = replay.epochs[epoch - 1];
+  const expected = isAhead && Number.isFinite(now.predicted_low_pct) && `${Math.round(now.predicted_low_pct)} to ${percent(now.predicted_high_pct)}`;
+  const endOf = (name, line, look) => ({ name: isAhead ? name : `${name}: ${percent(line.at(-1))}`, share: line.at(-1), line, look });
+  const others = replay.baselines.map((one, index) => endOf(one.name, one.cross_shard_pct.slice(0, epoch), baselineLook(index)));
+  const own = endOf(expected ? `${OURS} expects ${expected}` : OURS, shares, { class: "curve-line" });
   drawing.replaceChildren(
-    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.8) * scales.unit }, TITLE),
-    ...axes(scales, current),
-    ...ranges.map((one) => rangeOf(scales, one)),
-    ...replay.baselines.map((line, index) => svg("path", { ...baselineLook(index), d: scales.path(line.cross_shard_pct) })),
+    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.2) * scales.unit }, TITLE),
+    ...axes(scales, epoch),
+    expected ? rangeOf(scales, now, shares.at(-1)) : "",
+    ...others.map(({ line, look }) => svg("path", { ...look, d: scales.path(line) })),
     ...lineOf(scales, shares, grows),
-    ...(scales.isNarrow
-      ? legendOf(scales, replay.baselines, ranges.length > 0 && head.name)
-      : namesOf(scales, replay.baselines, head, grows)),
+    ...(scales.isNarrow ? legendOf : namesOf)(scales, [...others, own], epoch, grows),
   );
   const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");
-  attribute(drawing, "aria-label", `Transfers across clusters in ${told}${head.name === OURS ? "" : `; ${head.name}`}`);
+  attribute(drawing, "aria-label", `Transfers across clusters in ${told}; ${[...others, own].map(({ name }) => name).join("; ")}`);
 }

@@ -10,17 +10,15 @@ export const RUN_MS = 2_300;
 export const DEPARTURES_MS = 900;
 const LASTS_MS = { run: RUN_MS + 1_100, move: DEPARTURES_MS + 1_800, result: 3_000 };
 
-const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
 /** The first epoch had no plan before it, so it counts only if it is alone. */
 export const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
-function runCaption({ epoch, transfers, newcomers }, hasOpenedBeside) {
-  if (epoch === 1) {
-    const where = hasOpenedBeside ? ", nearly all beside their first partners" : "";
-    return `The first ${plural(transfers, "transfer")} open ${plural(newcomers, "account")}${where}.`;
-  }
-  return `Epoch ${epoch} tests the plan on new transfers. Red ones cross clusters; pale accounts have none.`;
+function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, hasOpenedBeside) {
+  if (epoch > 1) return `Epoch ${epoch} runs the next ${plural(transfers, "transfer")}, which no plan has seen: ${percent(share)} cross clusters.`;
+  const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
+  return `Epoch 1 runs the first ${plural(transfers, "transfer")}. ${opening}.`;
 }
 
 function moveCaption({ epoch, moves }) {
@@ -38,7 +36,7 @@ function resultBeat({ epochs, baselines, status, error }) {
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
     kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars: [{ share }, ...rivals],
-    label: `crossed clusters ${span}.`,
+    label: `crossed clusters ${span}`,
     caption: status === "done" ? `With ${moves}, ${percent(share)} of the transfers crossed.${against}` : stopped,
   };
 }
@@ -61,27 +59,28 @@ export function beatsOf(replay) {
     const common = { epoch: index + 1, phase: String(index + 1) };
     const move = {
       ...common, kind: "move", caption: moveCaption(figures),
-      figure: count(figures.moves), label: `${figures.moves === 1 ? "account moves" : "accounts move"} to another cluster.`,
+      figure: count(figures.moves), label: `${figures.moves === 1 ? "account moves" : "accounts move"} to another cluster`,
     };
     const run = {
       ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside),
-      figure: percent(figures.cross_shard_pct), label: "cross clusters: the red lines.",
+      figure: percent(figures.cross_shard_pct), label: "of this epoch's transfers cross clusters",
     };
-    const rivals = baselines.slice(0, 1).map(({ name, cross_shard_pct: line }) => ({ name, share: line[index] }));
-    run.bars = [{ share: figures.cross_shard_pct }, ...rivals];
-    return index > 0 ? [move, run] : [run];
+    if (index > 0) return [move, run];
+    const rivals = baselines.slice(0, 1).map(({ name, cross_shard_pct: [share] }) => ({ name, share }));
+    return [{ ...run, bars: [{ share: figures.cross_shard_pct }, ...rivals] }];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));
 }
 
 /** The small print beside the phases. */
-export function factsOf({ epochs, cast }, { kind, epoch }) {
-  const { move_s: seconds, moves, newcomers, throughput_tps: rate } = epochs[epoch - 1];
+export function factsOf({ epochs, frames, cast }, { kind, epoch }) {
+  const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
+  const { loads } = frames[epoch - 1];
   const facts = {
-    run: ["each dot is an account", epoch > 1 && `${count(newcomers)} new`],
+    run: [`the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`],
     move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
-    result: [!rate && "counted, not run", "each dot is an account", epoch > 1 && `the bars are of epochs 2 to ${epoch}`],
+    result: [!rate && "counted, not run", plural(cast.accounts, "account")],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
   return [...facts, sampled].filter(Boolean).join(" · ");

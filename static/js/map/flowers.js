@@ -16,7 +16,7 @@ const LOOSE = 1.35;
 /** Where they are small, they are also pale, so that the flowers stand out. */
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
-/** So pale are the accounts that stay while others move, or rest while others pay. */
+/** So pale are the accounts that stay while others move. */
 const STAYING = 0.3;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
@@ -126,13 +126,12 @@ export class Seating {
   /**
    * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
    * Within `spanMs` all newcomers open, and all moves begin. With `showsMoves`, the dots that have come from another
-   * cluster are counted in `flows`, largest first, and the others are pale. So are those outside the set `active`.
+   * cluster are counted in `flows`, largest first, and the others are pale.
    */
-  layout(picture, box, owners, { spanMs, showsMoves, active }) {
+  layout(picture, box, owners, { spanMs, showsMoves }) {
     const { cast, spots, before } = this;
     const hasMoved = (dot) => Boolean(showsMoves && before.owners[dot] && before.owners[dot] !== owners[dot]);
     const flows = showsMoves ? flowsBetween(before.owners, owners).slice(0, FLOWS_MAX) : [];
-    const isLit = flows.length > 0 ? hasMoved : active && ((dot) => active.has(dot));
     const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
     const pitch = Math.min(pitchMaxOf(box), (0.98 * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
@@ -142,13 +141,13 @@ export class Seating {
       const { core, place } = spots[dot];
       const r = core ? pitch * (core - 0.7) : radiusAt(pitch);
       const usual = place === undefined || r > PALE_MAX_PX ? 1 : PALE;
-      return { ...inLand(spots[dot], owner), r, alpha: !isLit ? usual : isLit(dot) ? 1 : STAYING };
+      return { ...inLand(spots[dot], owner), r, alpha: flows.length === 0 ? usual : hasMoved(dot) ? 1 : STAYING };
     };
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;
       const seated = owners[hub] ? members.findLastIndex((dot) => owners[dot]) + 1 : 0;
       const r = seated && pitch * (Math.sqrt(core ** 2 + seated) + 0.7);
-      return { ...inLand(flower, cluster || 1), r, cluster, dots: [hub, ...members], lit: members.filter((dot) => active?.has(dot)).length };
+      return { ...inLand(flower, cluster || 1), r, cluster, dots: [hub, ...members] };
     });
     const tripOf = (dot, mark, to) => {
       if (!owners[dot]) return { from: to };

@@ -6,7 +6,7 @@ import { count } from "../base/format.js";
 import { annotate } from "../map/annotations.js";
 import { drawBars, drawCurve } from "../map/curve.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { read, repeat } from "../base/rest.js";
@@ -50,8 +50,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
-    const { transfers, accounts } = replay.cast;
-    text(find("[data-size]", this.root), `· ${count(transfers)} transfers in ${replay.epoch_count} parts (epochs) · ${count(accounts)} accounts`);
+    text(find("[data-size]", this.root), `${count(replay.cast.transfers)} transfers, in ${replay.epoch_count} parts (epochs)`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -76,13 +75,13 @@ class EpochsMap {
       showsNames: kind === "result",
       hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
-    const active = kind === "run" && epoch > 1 && frame.active ? new Set(frame.active) : undefined;
-    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, active, showsMoves: kind === "move" });
+    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, showsMoves: kind === "move" });
     // Plans even out the load, not the number of accounts.
-    const counted = kind === "result" ? planned(frames) : [last];
-    const loads = last.loads.map((_, index) => counted.reduce((sum, one) => sum + one.loads[index], 0));
+    const loads = last.loads.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
-    const labels = loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`);
+    const labels = kind === "result"
+      ? loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`)
+      : last.sizes.map((size) => `${kind === "move" ? "had" : "has"} ${plural(size, "account")}`);
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
@@ -94,11 +93,11 @@ class EpochsMap {
     view.show(this.#sceneOf(beat, spanMs));
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs);
-    drawCurve(this.curve, replay, beat, isNext && kind === "run");
     drawBars(find(".epochs-bars", this.root), beat.bars ?? []);
+    drawCurve(this.curve, replay, beat, isNext && kind === "run");
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
-    attribute(find(".epochs", this.root), "data-shows", kind === "run" && epoch === 1 ? "opening" : kind);
+    attribute(find(".epochs", this.root), "data-shows", kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
