@@ -28,14 +28,14 @@ class PlanForm(forms.Form):
         required=False,
     )
     max_moves = forms.IntegerField(
-        label="Move at most so many accounts",
+        label="Most accounts to move",
         min_value=0,
         max_value=10_000_000,
         required=False,
         widget=forms.NumberInput({"placeholder": "no limit"}),
     )
     price = forms.FloatField(
-        label="Move one only if it saves so many crossings",
+        label="Crossings that a move must save",
         min_value=0,
         max_value=1_000,
         required=False,

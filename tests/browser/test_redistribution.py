@@ -324,7 +324,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     page.get_by_role("link", name="A load is running").click()
     page.goto("/redistributions/")
     click(page, "Options")
-    page.get_by_label("Move at most").fill("120")
+    page.get_by_label("Most accounts to move").fill("120")
     page.get_by_label("Move one only if").fill("0.5")
     page.get_by_label("Learn who belongs").select_option("recorded")
     click(page, "Plan only")
