@@ -21,25 +21,27 @@ class PlanForm(forms.Form):
     traffic = forms.ChoiceField(
         label="Learn who belongs together from",
         choices=[
-            ("auto", "my transfers, or else trial ones"),
+            ("auto", "my transfers (trial ones if too few)"),
             ("recorded", "my transfers only"),
             ("own", "trial transfers, which change balances"),
         ],
         required=False,
     )
     max_moves = forms.IntegerField(
-        label="Most accounts to move",
+        label="Move at most",
+        help_text="accounts",
         min_value=0,
         max_value=10_000_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "no limit"}),
+        widget=forms.NumberInput({"placeholder": "all"}),
     )
     price = forms.FloatField(
-        label="Crossings that a move must save",
+        label="Move an account only if that saves",
+        help_text="crossing transfers",
         min_value=0,
         max_value=1_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "the planner chooses"}),
+        widget=forms.NumberInput({"placeholder": "automatic"}),
     )
 
     def options(self) -> dict[str, float | str]:
