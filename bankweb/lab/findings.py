@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from bankweb.lab import timeline
 from bankweb.lab.models import SIMULATION, VERIFY
+from consensus.protocol.faults import BY_NAME
 
 
 class Finding(NamedTuple):
@@ -83,8 +84,7 @@ def _of_simulation(result: dict[str, Any]) -> list[Finding]:
         ),
         Finding(
             "Replicas end up identical",
-            f"after {total('coverage', 'crashes', 'crash', 'crashes')}, "
-            f"{total('seen', 'messages_lost', 'lost message', 'lost messages')}",
+            "once the faults have ended",
         ),
     ]
 
@@ -98,8 +98,16 @@ def fault_count(run: dict[str, Any]) -> int:
                 one["kind"] for one in run["progress"].get("faults", ()) if one["phase"] == "begin"
             )
         return sum(count for kind, count in counts.items() if kind not in timeline.NO_FAULTS)
-    seeds = (run["result"] or {}).get("runs", ())
-    return sum(sum(seed["coverage"]["faults"].values()) for seed in seeds)
+    return simulated_faults(run).total()
+
+
+def simulated_faults(run: dict[str, Any]) -> Counter[str]:
+    """The faults of all seeds, by the look of their family."""
+    counts: Counter[str] = Counter()
+    for seed in (run["result"] or {}).get("runs", ()):
+        for kind, count in seed["coverage"]["faults"].items():
+            counts[timeline.look_of_target(BY_NAME[kind].target_kind)] += count
+    return counts
 
 
 def fault_layout(run: dict[str, Any]) -> dict[str, Any] | None:

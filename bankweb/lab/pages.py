@@ -161,15 +161,15 @@ def _percent_done(run_json: dict[str, Any]) -> int | None:
 async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
     """What was checked, and under which faults."""
     layout = findings.fault_layout(run_json)
-    counts = {family.look: count for family, count in layout["legend"]} if layout else {}
-    hits = findings.fault_count(run_json)
-    if sum(counts.values()) != hits:  # the layout has only the first of several seeds
-        counts = {}
+    if layout and run_json["kind"] == VERIFY:
+        counts = {family.look: count for family, count in layout["legend"]}
+    else:
+        counts = findings.simulated_faults(run_json)
     return {
         "row": run_json,
         "sketches": [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts],
         "findings": findings.findings(run_json),
-        "hits": hits,
+        "hits": findings.fault_count(run_json),
         "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
     }
 

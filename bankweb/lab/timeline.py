@@ -175,7 +175,10 @@ def _middle_of_stall(counts: Sequence[int], span: float) -> float | None:
 
 
 def _look_of(bar: Bar) -> str:
-    target = SITE if bar.lane == "site" else BY_NAME[bar.kind].target_kind
+    return look_of_target(SITE if bar.lane == "site" else BY_NAME[bar.kind].target_kind)
+
+
+def look_of_target(target: str) -> str:
     return next(family.look for family in FAMILIES if target in family.hits)
 
 

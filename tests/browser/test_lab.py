@@ -98,6 +98,8 @@ def test_a_run_with_many_faults_shows_its_clusters_and_then_each_node(visit: Vis
     page.get_by_role("button", name="Simulate", exact=True).click()
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)
     expect(page.locator(".by-cluster rect[data-look=majority]").first).to_be_attached()
+    counts = [int(words.split()[0]) for words in page.locator(".fault-kinds strong").all_inner_texts()]
+    expect(page.locator("h1")).to_contain_text(f"under {sum(counts)} simulated faults")
     expect(page.locator(".is-crowded")).to_be_hidden()
     page.get_by_text("Each fault, node by node").click()
     expect(page.locator(".is-crowded")).to_be_visible()
