@@ -66,7 +66,6 @@ async def people_page(request: HttpRequest) -> HttpResponse:
         "form": form,
         "roles": _ROLE_CHOICES,
         "rights": RIGHTS,
-        "struck": (2, 6),  # the nodes that are down in the picture of an operator
         "bank_actor": settings.BANK_ACTOR,
         "people": await sync_to_async(_rows)(),
         "actions": [

@@ -90,7 +90,10 @@ _SIZES_BY_FILE: Final = {
 _WORDS_BY_FILE: Final = {
     COURSE_FILE: ("The course's sets", "From a university's assignment to build such a bank."),
     "four-clusters-120-accounts.csv": ("Four small clusters", "A majority is lost, and a leader fails."),
-    "five-clusters-of-five.csv": ("Five clusters of five", "Two nodes of five may fail, but not three."),
+    "five-clusters-of-five.csv": (
+        "Five clusters of five",
+        "With two nodes down a cluster works; with three it waits.",
+    ),
     "one-node.csv": ("A single node", "Without replicas, its failure stops the bank."),
 }
 
