@@ -358,7 +358,9 @@ export class MapPicture extends EventTarget {
       const crosses = ({ ends: [payer, payee] }) => marks[payer].owner !== marks[payee].owner;
       const isWide = this.scene.state === "traffic" && box.width >= 600 && ties.filter(crosses).length <= WIDE_TIES_MAX;
       const red = isWide ? { alpha: Math.max(style.alpha, 0.5 * visible), width: Math.max(style.width, 1.5) } : style;
-      for (const tie of ties) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: easeCubicOut(clamp((now - tie.born) / GROW_MS)) });
+      // While accounts move, half of the ties leave them room and time.
+      const drawn = this.scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties;
+      for (const tie of drawn) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: easeCubicOut(clamp((now - tie.born) / GROW_MS)) });
     }
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
