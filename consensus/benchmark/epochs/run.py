@@ -32,7 +32,7 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints
 BASELINES: Final = (
     ("placed by hash", "hash", "anywhere"),
     ("hash, and METIS each epoch", "metis", "anywhere"),
-    ("beside a partner, never moved", "hash", "beside"),
+    ("placed by partner, no moves", "hash", "beside"),
 )
 METIS_ROWS_MAX: Final = 500_000
 """For longer files, the baseline with METIS would take longer than the run."""

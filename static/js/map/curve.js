@@ -23,7 +23,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const isNarrow = width < 45 * unit;
   const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
-  const letters = Math.max(OURS.length + 18, ...baselines.map(({ name }) => name.length));
+  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
   const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 3.8 + 0.5 * letters) * unit];
   const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 2) : 2.2) * unit, height - 1.7 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
@@ -48,10 +48,6 @@ function axes({ total, x, y, most, left, right, bottom, unit }, current) {
     }, epoch === 1 ? "epoch 1" : String(epoch))),
   ];
 }
-
-const rangeOf = ({ x, y }, { epoch, predicted_low_pct: low, predicted_high_pct: high }, last) => (
-  svg("path", { class: "curve-range", d: `M${x(epoch - 1)} ${y(last)}L${x(epoch)} ${y(low)}V${y(high)}Z` }, svg("title", {}, `forecast: ${percent(low)} to ${percent(high)}`))
-);
 
 const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
 
@@ -92,21 +88,17 @@ export function drawBars(list, bars) {
   )));
 }
 
-/** @param {{kind: string, epoch: number}} beat during its moves, an epoch has only its prediction */
-export function drawCurve(drawing, replay, { kind, epoch }, grows) {
+/** The lines end at `epoch`. */
+export function drawCurve(drawing, replay, epoch, grows) {
   if (drawing.clientWidth === 0) return;
   const scales = scalesOf(drawing, replay);
-  const isAhead = kind === "move";
-  const shares = replay.epochs.slice(0, epoch - isAhead).map((one) => one.cross_shard_pct);
-  const now = replay.epochs[epoch - 1];
-  const expected = isAhead && Number.isFinite(now.predicted_low_pct);
-  const endOf = (name, line, look) => ({ name: isAhead ? name : `${name}: ${percent(line.at(-1))}`, share: line.at(-1), line, look });
+  const shares = replay.epochs.slice(0, epoch).map((one) => one.cross_shard_pct);
+  const endOf = (name, line, look) => ({ name: `${name}: ${percent(line.at(-1))}`, share: line.at(-1), line, look });
   const others = replay.baselines.map((one, index) => endOf(one.name, one.cross_shard_pct.slice(0, epoch), baselineLook(index)));
-  const own = endOf(expected ? `${OURS}, and its forecast` : OURS, shares, { class: "curve-line" });
+  const own = endOf(OURS, shares, { class: "curve-line" });
   drawing.replaceChildren(
     svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.2) * scales.unit }, TITLE),
     ...axes(scales, epoch),
-    expected ? rangeOf(scales, now, shares.at(-1)) : "",
     ...others.map(({ line, look }) => svg("path", { ...look, d: scales.path(line) })),
     ...lineOf(scales, shares, grows),
     ...(scales.isNarrow ? legendOf : namesOf)(scales, [...others, own], epoch, grows),

@@ -23,7 +23,7 @@ function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, has
 
 function moveCaption({ epoch, moves }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `Before epoch ${epoch}, a plan learns from the transfers so far, and moves ${plural(moves, "account")}.`;
+  return `Before epoch ${epoch}, the bank moves ${plural(moves, "account")}, by who has paid whom so far.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -75,11 +75,11 @@ export function beatsOf(replay) {
 
 /** The small print beside the phases. */
 export function factsOf({ epochs, frames, cast }, { kind, epoch }) {
-  const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
+  const { move_s: seconds, moves, throughput_tps: rate, predicted_low_pct: low, predicted_high_pct: high } = epochs[epoch - 1];
   const { loads } = frames[epoch - 1];
   const facts = {
     run: [`the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`],
-    move: [moves && `accounts that stay are faded${rate ? ` · moving took ${seconds.toFixed(1)} s` : ""}`],
+    move: [moves && rate && `took ${seconds.toFixed(1)} s`, Number.isFinite(low) && `${Math.round(low)} to ${percent(high)} are expected to cross next`],
     result: [!rate && "counted, not run", plural(cast.accounts, "account")],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;

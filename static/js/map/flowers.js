@@ -17,7 +17,7 @@ const LOOSE = 1.35;
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
 /** So pale are the accounts that stay while others move. */
-const STAYING = 0.3;
+const STAYING = 0.6;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;

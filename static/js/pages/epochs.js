@@ -30,7 +30,7 @@ class EpochsMap {
     this.player = new BeatPlayer(root, (beat, isNext) => this.#draw(beat, isNext));
     this.facts = make("span", { class: "map-facts" });
     this.player.parts.controls.append(this.facts);
-    new ResizeObserver(() => this.beat && drawCurve(this.curve, this.replay, this.beat, false)).observe(this.curve);
+    new ResizeObserver(() => this.beat && drawCurve(this.curve, this.replay, this.epochsRun, false)).observe(this.curve);
   }
 
   async poll() {
@@ -50,7 +50,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
-    text(find("[data-size]", this.root), `${count(replay.cast.transfers)} transfers, in ${replay.epoch_count} parts (epochs)`);
+    text(find("[data-size]", this.root), `${count(replay.cast.transfers)} transfers in ${replay.epoch_count} epochs`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -94,7 +94,7 @@ class EpochsMap {
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs);
     drawBars(find(".epochs-bars", this.root), beat.bars ?? []);
-    drawCurve(this.curve, replay, beat, isNext && kind === "run");
+    drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
     attribute(find(".epochs", this.root), "data-shows", kind);
