@@ -170,6 +170,7 @@ async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
         "sketches": [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts],
         "findings": findings.findings(run_json),
         "hits": findings.fault_count(run_json),
+        "stall": layout and layout["stall"],
         "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
     }
 

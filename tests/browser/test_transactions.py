@@ -109,7 +109,10 @@ def test_transfer_sent_by_hand_plays_whole_after_a_restart_without_its_recording
         page.get_by_role("button", name="Unlock").wait_for()
         page.get_by_role("button", name="Lock", exact=True).click()
         expect(page.locator(".pill[data-message=accept]")).to_have_count(2)
-        for link, heading in (("21", "Statement of account 21"), ("All", "Play any transfer again.")):
+        for link, heading in (
+            ("21", "Statement of account 21"),
+            ("Show all transfers", "Play any transfer again."),
+        ):
             page.goto("/recordings/")
             page.locator("main").get_by_role("link", name=link, exact=True).click()
             expect(page.locator("h1")).to_have_text(heading)
