@@ -229,3 +229,9 @@ def test_replay_on_the_cluster_page_can_be_copied_as_a_test_set(visit: Visit) ->
     page.get_by_role("button", name="Copy").click()
     expect(page.locator("[data-export-said]")).to_contain_text("Copied")
     assert "(717, 718, 1)" in read_clipboard(page)
+
+
+def test_a_recordings_time_line_fits_a_phone(visit: Visit) -> None:
+    page = visit().open_live_page("/recordings/")
+    page.set_viewport_size({"width": 390, "height": 844})
+    expect(page.locator(".reel").first).to_be_in_viewport(ratio=1)
