@@ -328,7 +328,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     expect(page.get_by_label("Move at most")).to_be_hidden()
     page.get_by_role("button", name="Options", exact=True).click()
     page.get_by_label("Move at most").fill("120")
-    page.get_by_label("Move one only if").fill("0.5")
+    page.get_by_label("Move an account only if").fill("0.5")
     page.get_by_label("Learn who belongs").select_option("recorded")
     click(page, "Plan only")
     expect_state(page, "plan")
