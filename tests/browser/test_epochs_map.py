@@ -47,6 +47,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     told = api_get(visitor, f"/api/map/epochs/{url.split('/')[-2]}/")
     shares, frames = [epoch["cross_shard_pct"] for epoch in told["epochs"]], told["frames"]
     lines = {"this bank": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
+    lines["if nothing moved"] = lines.pop("placed by partner, no moves")
     assert len(lines) >= 3
     for name, line in lines.items():
         bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
@@ -70,6 +71,10 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="One beat forward").click()
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
+    for name, line in lines.items():
+        bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
+        assert float(bar.inner_text().split()[0]) == pytest.approx(line[1], abs=0.5)
+    page.get_by_label("Curve").check()
     for name, line in lines.items():
         end = page.locator(".epochs-curve text", has_text=f"{name}:")
         assert float(end.text_content().split()[-2]) == pytest.approx(line[1], abs=0.5)

@@ -30,7 +30,7 @@ function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
   const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
   for (const disc of named.slice(0, width / (20 * unit) + 1)) {
-    const label = shortName(names[dots[disc.dots[0]]]);
+    const label = `account ${shortName(names[dots[disc.dots[0]]])}`;
     paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
   }
 }

@@ -1,6 +1,6 @@
-/** The share across clusters. Epoch by epoch, the bank's is a line that grows, and the baselines are dashed. In sum, each is a bar. */
+/** The share across clusters. Epoch by epoch, the bank's is a line that grows, and the baselines are dashed. For one beat, each is a bar. */
 
-import { attribute, make, show, svg } from "../base/dom.js";
+import { attribute, make, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
 const DASHES = ["6 5", "2 4", "10 4 2 4"];
@@ -24,7 +24,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
   const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
   const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
   const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
-  const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 3.8 + 0.5 * letters) * unit];
+  const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 4.4 + 0.5 * letters) * unit];
   const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 2) : 2.2) * unit, height - 1.7 * unit];
   const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
   const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
@@ -33,7 +33,7 @@ function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
 }
 
 function axes({ total, x, y, most, left, right, bottom, unit }, current) {
-  const step = most > 60 ? 30 : most > 30 ? 20 : 10;
+  const step = most > 30 ? 20 : 10;
   const shares = Array.from({ length: Math.floor(most / step) + 1 }, (_, index) => index * step);
   const every = Math.ceil((2.2 * unit * total) / (right - left));
   const epochs = Array.from({ length: Math.ceil(total / every) }, (_, index) => 1 + index * every);
@@ -75,15 +75,14 @@ const legendOf = ({ unit, left }, ends) => ends.flatMap(({ name, look }, index) 
   return [svg("path", { ...look, d: `M${left} ${y}h${1.8 * unit}` }), svg("text", { x: left + 2.3 * unit, y }, name)];
 });
 
-/** @param {{name?: string, share: number}[]} bars the bank's has no name */
-export function drawBars(list, bars) {
-  show(list, bars.length > 0);
-  const most = Math.max(1, ...bars.map(({ share }) => share));
+/** @param {{bars: {name?: string, share: number}[], span: string}} beat the bank's bar has no name */
+export function drawBars(list, { bars, span }) {
+  attribute(list, "aria-label", `Transfers that crossed clusters ${span}`);
   list.replaceChildren(...bars.map(({ name, share }) => make(
     "li",
     name ? {} : { class: "is-ours" },
     make("span", {}, name ?? OURS),
-    svg("svg", { "aria-hidden": "true" }, svg("rect", { width: `${(100 * share) / most}%`, height: "100%", rx: 4 })),
+    svg("svg", { "aria-hidden": "true" }, svg("rect", { width: `${share}%`, height: "100%", rx: 4 })),
     make("strong", {}, percent(share)),
   )));
 }
@@ -94,7 +93,7 @@ export function drawCurve(drawing, replay, epoch, grows) {
   const scales = scalesOf(drawing, replay);
   const shares = replay.epochs.slice(0, epoch).map((one) => one.cross_shard_pct);
   const endOf = (name, line, look) => ({ name: `${name}: ${percent(line.at(-1))}`, share: line.at(-1), line, look });
-  const others = replay.baselines.map((one, index) => endOf(one.name, one.cross_shard_pct.slice(0, epoch), baselineLook(index)));
+  const others = replay.baselines.toReversed().map((one, index) => endOf(one.name, one.cross_shard_pct.slice(0, epoch), baselineLook(index)));
   const own = endOf(OURS, shares, { class: "curve-line" });
   drawing.replaceChildren(
     svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.2) * scales.unit }, TITLE),

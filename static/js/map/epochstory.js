@@ -15,28 +15,43 @@ const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.
 /** The first epoch had no plan before it, so it counts only if it is alone. */
 export const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
+const UNMOVED = "if nothing moved";
+
+/** The baselines, with the best first. One that begins as the bank does, and never moves an account, is named for that. */
+export function rivalsOf({ epochs: [first], baselines }) {
+  const isUnmoved = ({ name, cross_shard_pct: [share] }) => name.endsWith("no moves") && Math.abs(share - first.cross_shard_pct) < 0.05;
+  return baselines
+    .map((one) => (isUnmoved(one) ? { ...one, name: UNMOVED } : one))
+    .sort((a, b) => mean(planned(a.cross_shard_pct)) - mean(planned(b.cross_shard_pct)));
+}
+
+/** A bar for the bank and for each baseline. `shareOf` makes one share of those of all epochs. */
+const barsOf = ({ epochs, baselines }, shareOf) => [
+  { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)) },
+  ...baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: shareOf(line.slice(0, epochs.length)) })),
+];
+
 function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, hasOpenedBeside) {
-  if (epoch > 1) return `Epoch ${epoch} runs the next ${plural(transfers, "transfer")}, which no plan has seen: ${percent(share)} cross clusters.`;
+  if (epoch > 1) return `Epoch ${epoch} runs the next ${plural(transfers, "transfer")}. The red ones cross clusters: ${percent(share)}.`;
   const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
-  return `Epoch 1 runs the first ${plural(transfers, "transfer")}. ${opening}.`;
+  return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
 }
 
 function moveCaption({ epoch, moves }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `Before epoch ${epoch}, the bank moves ${plural(moves, "account")}, by who has paid whom so far.`;
+  return `Before epoch ${epoch}, the bank moves ${plural(moves, "account")}, to keep partners together and the work even.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
-  const share = mean(planned(epochs.map((epoch) => epoch.cross_shard_pct)));
+  const bars = barsOf({ epochs, baselines }, (line) => mean(planned(line)));
+  const [{ share }, best] = bars;
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  const rivals = baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: mean(planned(line)) }));
-  rivals.sort((a, b) => a.share - b.share);
-  const against = rivals.length ? ` The best of the other placements has ${percent(rivals[0].share)}.` : "";
+  const against = best ? ` ${best.name === UNMOVED ? "Without moves" : "In the best other placement"}, ${percent(best.share)} would have.` : "";
   const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars: [{ share }, ...rivals],
-    label: `crossed clusters ${span}`,
+    kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars, span,
+    label: "of transfers crossed clusters",
     caption: status === "done" ? `With ${moves}, ${percent(share)} of the transfers crossed.${against}` : stopped,
   };
 }
@@ -53,21 +68,20 @@ function opensBeside({ cast, frames: [{ owners }] }) {
 
 /** The beats of stage/player.js: for each epoch the moves before it and its transfers, and then the result. */
 export function beatsOf(replay) {
-  const { epochs, frames, baselines } = replay;
+  const { epochs, frames } = replay;
   const hasOpenedBeside = opensBeside(replay);
+  const chartOf = (epoch) => ({ bars: barsOf(replay, (line) => line[epoch - 1]), span: `in epoch ${epoch}` });
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
     const move = {
       ...common, kind: "move", caption: moveCaption(figures),
-      figure: count(figures.moves), label: `${figures.moves === 1 ? "account moves" : "accounts move"} to another cluster`,
+      figure: count(figures.moves), label: figures.moves === 1 ? "account moves" : "accounts move",
     };
     const run = {
-      ...common, kind: "run", caption: runCaption(figures, hasOpenedBeside),
-      figure: percent(figures.cross_shard_pct), label: "of this epoch's transfers cross clusters",
+      ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),
+      figure: percent(figures.cross_shard_pct), label: "of transfers cross clusters",
     };
-    if (index > 0) return [move, run];
-    const rivals = baselines.slice(0, 1).map(({ name, cross_shard_pct: [share] }) => ({ name, share }));
-    return [{ ...run, bars: [{ share: figures.cross_shard_pct }, ...rivals] }];
+    return index > 0 ? [{ ...move, ...chartOf(index) }, run] : [run];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));
@@ -75,11 +89,11 @@ export function beatsOf(replay) {
 
 /** The small print beside the phases. */
 export function factsOf({ epochs, frames, cast }, { kind, epoch }) {
-  const { move_s: seconds, moves, throughput_tps: rate, predicted_low_pct: low, predicted_high_pct: high } = epochs[epoch - 1];
+  const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
   const { loads } = frames[epoch - 1];
   const facts = {
     run: [`the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`],
-    move: [moves && rate && `took ${seconds.toFixed(1)} s`, Number.isFinite(low) && `${Math.round(low)} to ${percent(high)} are expected to cross next`],
+    move: [moves && rate && `the moves took ${seconds.toFixed(1)} s`],
     result: [!rate && "counted, not run", plural(cast.accounts, "account")],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;

@@ -6,7 +6,7 @@ import { count } from "../base/format.js";
 import { annotate } from "../map/annotations.js";
 import { drawBars, drawCurve } from "../map/curve.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { read, repeat } from "../base/rest.js";
@@ -37,6 +37,7 @@ class EpochsMap {
     const { player, replay: { cast, frames } } = this;
     const news = await read(`${this.path}?after=${frames.length}`);
     const replay = { ...news, cast: cast ?? news.cast, frames: [...frames, ...news.frames] };
+    if (news.epochs.length > 0) replay.baselines = rivalsOf(news);
     this.replay = replay;
     const isWaiting = replay.frames.length === 0;
     attribute(this.root, "data-waiting", isWaiting && !isOver(replay) ? "" : null);
@@ -93,7 +94,7 @@ class EpochsMap {
     view.show(this.#sceneOf(beat, spanMs));
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs);
-    drawBars(find(".epochs-bars", this.root), beat.bars ?? []);
+    drawBars(find(".epochs-bars", this.root), beat);
     drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
