@@ -23,7 +23,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, accounts_of, misfit
+from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, misfit
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.recording import lines_so_far
 from consensus.scenarios.scenario import LESSON, scenarios
@@ -52,9 +52,11 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     context = {
         "name": name,
         "scenario": definition,
-        "steps": _rounds(definition, bank),
-        "cluster_count": _clusters_needed(definition, bank),
-        "hit": _first_victims(definition),
+        "steps": [
+            " ".join(without_placeholders(definition.steps[index].caption) for index in indexes)
+            for indexes in definition.rounds()
+        ],
+        **_still(definition, bank),
         "questions": sum(step.ask is not None for step in definition.steps),
         "misfit": misfit(definition, topology()),
         "own": name not in scenarios(),
@@ -62,29 +64,17 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     return render(request, "scenario.html", context)
 
 
-def _clusters_needed(definition: Scenario, bank: Topology) -> int:
-    """How many clusters to draw: all, unless the scenario only pays and reads within the first."""
-    homes = [bank.initial_owner(account) for step in definition.steps for account in accounts_of(step)]
-    is_plain = all(step.transfer or step.read or step.replicas for step in definition.steps)
-    return 1 if is_plain and all(home == bank.clusters[0] for home in homes) else CLUSTERS
-
-
-def _rounds(definition: Scenario, bank: Topology) -> list[dict[str, Any]]:
-    """For each round its caption and its first payment, while the accounts' clusters are known."""
-    rounds, have_moved = [], False
-    for indexes in definition.rounds():
-        steps = [definition.steps[index] for index in indexes]
-        have_moved |= any(step.move or step.reshard for step in steps)
-        transfer = next((step.transfer for step in steps if step.transfer and not have_moved), None)
-        homes = [bank.initial_owner(account) for account in (transfer.from_, transfer.to)] if transfer else []
-        rounds.append(
-            {
-                "caption": " ".join(without_placeholders(step.caption) for step in steps),
-                "transfer": transfer,
-                "clusters": [home.id for home in homes if home],
-            }
-        )
-    return rounds
+def _still(definition: Scenario, bank: Topology) -> dict[str, Any]:
+    """The first victims, and the first transfer if they are in its clusters and no account moves."""
+    down = dict.fromkeys(_first_victims(definition), "will fail")
+    transfer = next((step.transfer for step in definition.steps if step.transfer), None)
+    if not transfer or any(step.move or step.reshard for step in definition.steps):
+        return {"down": down}
+    homes = [home for account in (transfer.from_, transfer.to) if (home := bank.initial_owner(account))]
+    if len(homes) < 2 or down.keys() - {node for home in homes for node in home.members}:
+        return {"down": down}
+    clusters = {home.id: [home.members] for home in homes}
+    return {"down": down, "transfer": transfer, "clusters": list(clusters.items())}
 
 
 def _first_victims(definition: Scenario) -> list[int]:

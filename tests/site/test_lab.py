@@ -311,7 +311,7 @@ async def test_click_runs_the_next_step_and_the_visitors_answer_is_graded(site: 
 
 @pytest.mark.parametrize(
     ("name", "down", "leaders"),
-    [("kill-the-leader", 1, 2), ("first-transfer", 0, 1), ("across-clusters", 0, 3)],
+    [("kill-the-leader", 1, 0), ("first-transfer", 0, 1), ("across-clusters", 0, 2)],
 )
 async def test_scenario_page_draws_the_nodes_that_its_first_fault_hits(
     site: Site, name: str, down: int, leaders: int
@@ -322,9 +322,9 @@ async def test_scenario_page_draws_the_nodes_that_its_first_fault_hits(
 
 @pytest.mark.parametrize(
     ("name", "clusters"),
-    [("first-transfer", "1111"), ("across-clusters", "1212"), ("leader-dies-in-a-move", "")],
+    [("first-transfer", "11"), ("across-clusters", "12"), ("leader-dies-in-a-move", "")],
 )
-async def test_scenario_page_draws_payments_in_their_clusters_until_accounts_move(
+async def test_scenario_page_draws_the_first_payment_in_its_clusters_unless_accounts_move(
     site: Site, name: str, clusters: str
 ) -> None:
     page = (await site.get(f"/lab/scenarios/{name}/")).text

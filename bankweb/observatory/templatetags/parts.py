@@ -63,7 +63,7 @@ def post(context: template.Context, words: str, route: str, *args: Any, **button
 def miniature(
     clusters: Sequence[Sequence[int]] | int = 0,
     nodes: int = 0,
-    hit: Collection[int] = (),
+    hit: Collection[int] | None = None,
     notes: Mapping[int, str] | None = None,
     first: int = 1,
 ) -> dict[str, Any]:
@@ -82,9 +82,16 @@ def miniature(
         "width": GROUND_WIDTH * len(drawn),
         "first": first,
         "grounds": [
-            (GROUND_WIDTH * index, _ring(members, hit, notes or {})) for index, members in enumerate(drawn)
+            (GROUND_WIDTH * index, _ring(members, hit or (), notes or {}))
+            for index, members in enumerate(drawn)
         ],
     }
+
+
+@register.filter
+def example_clusters(count: int) -> list[tuple[int, list[range]]]:
+    """So many clusters of three, as ``partials/still.html`` takes them."""
+    return [(index + 1, [range(3 * index + 1, 3 * index + 4)]) for index in range(count)]
 
 
 def _ring(members: Sequence[int], hit: Collection[int], notes: Mapping[int, str]) -> list[dict[str, Any]]:
