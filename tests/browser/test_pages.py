@@ -23,6 +23,7 @@ PATH_BY_PAGE = {
     "benchmarks": "/benchmarks/",
     "testsets": "/testsets/",
     "help": "/help/",
+    "api": "/api/docs/",
     "reset": "/reset/",
     "lab": "/lab/",
     "verify": "/lab/verify/",

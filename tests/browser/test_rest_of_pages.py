@@ -8,6 +8,7 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import api_get, api_post
 
@@ -41,14 +42,21 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
     assert schema_download.value.suggested_filename
 
 
-def test_a_route_is_tried_within_the_site_and_its_theme(visit: Visit) -> None:
+def test_a_route_is_tried_within_the_site_and_its_theme(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/api/docs/")
+    for words in ("All routes", "Read balances"):
+        page.get_by_text(words).click()
+    assert problems_by_layout(page, axe) == {}
     page.get_by_text("List accounts").click()
     for name in ("Try it out", "Execute"):
         page.get_by_role("button", name=name).click()
     expect(page.locator(".live-responses-table")).to_contain_text('"balance"')
     page.emulate_media(color_scheme="dark")
     expect(page.locator("html.dark-mode")).to_have_count(1)
+    page.reload()
+    expect(page.get_by_role("button", name="Try it out")).to_be_visible()
+    page.get_by_role("link", name="token", exact=True).click()
+    expect(page).to_have_url(re.compile("/tokens/"))
 
 
 def test_an_account_is_found_by_its_number(visit: Visit) -> None:

@@ -50,3 +50,7 @@ def test_the_live_stage_and_its_recording(visit) -> None:
     row.get_by_role("button", name="Play").click()
     loaded = ("/beats.js", "/drawings.js", "/causes.js", "/map.js", "/waterfall.js")
     assert sent_bytes(page, *loaded) <= SCRIPT_BYTES_MAX
+
+
+def test_the_rest_api_until_its_routes_are_opened(visit) -> None:
+    assert sent_bytes(visit().open_live_page("/api/docs/"), "/apidocs.js") <= SCRIPT_BYTES_MAX

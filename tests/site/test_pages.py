@@ -242,8 +242,8 @@ async def test_action_urls_refuse_get(browser: Site, path: str) -> None:
 
 async def test_api_docs_page_loads_nothing_from_other_hosts(browser: Site) -> None:
     page = await _get_page(browser, "/api/docs/")
-    assert not re.findall(r'(?:src|href)="https?://', page)
-    [script_url] = re.findall(r'<script src="(/api/docs/[^"]*)"', page)
+    assert not re.findall(r'(?:src|href|data-bundle)="https?://', page)
+    [script_url] = re.findall(r'data-setup="(/api/docs/[^"]*)"', page)
     assert "/api/schema/" in await _get_page(browser, script_url)
     answer = await browser.get("/api/docs/", token=None)
     assert "style-src 'self' 'unsafe-inline'" in answer.headers["content-security-policy"]

@@ -186,7 +186,7 @@ test("a quiet bank's charts begin just before its first transfer, and its captio
   });
   assert.equal(series({ 31: 5 }, { 30: 1 }).time[0], 27);
   assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["5", "at the peak, none now"]);
-  assert.equal(quietCaption(series({ 31: 5, 33: 1 }, { 30: 1 }), false), "6 committed and 1 aborted. Now the bank is quiet, and every node is up to date.");
+  assert.equal(quietCaption(series({ 31: 5, 33: 1 }, { 30: 1 }), false), "6 committed and 1 aborted. Now the bank is quiet, and every node keeps up.");
   assert.equal(quietCaption(series({}, {}), true), "The bank is quiet, but a node lags.");
   assert.equal(quietCaption(series({ 38: 1 }, {}), false), "");
   assert.deepEqual(headline(series({ 31: 500, 39: 200 }, {})), ["200", "now, 500 at the peak"]);

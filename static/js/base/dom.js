@@ -59,3 +59,11 @@ export function colour(name, root = document.body) {
   probe.remove();
   return value;
 }
+
+/** Run a classic script: a library that only some visitors need. */
+export const loadScript = (src, name) => new Promise((resolve, reject) => {
+  const script = make("script", { src });
+  script.addEventListener("load", resolve);
+  script.addEventListener("error", () => reject(new Error(`${name} could not be loaded`)));
+  document.head.append(script);
+});

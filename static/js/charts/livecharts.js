@@ -1,6 +1,6 @@
 /** Throughput and latency over the last minutes, drawn with uPlot once a second. */
 
-import { attribute, colour, find, findAll, make, text } from "../base/dom.js";
+import { attribute, colour, find, findAll, loadScript, text } from "../base/dom.js";
 import { count, millis, rate } from "../base/format.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 import { chartSeries, lagOf } from "../feed/select.js";
@@ -59,7 +59,7 @@ export function quietCaption({ committed, aborted }, isLagging) {
   const [paid, failed] = [sum(committed), sum(aborted)];
   if (paid + failed > FEW_MAX || sum([...committed.slice(-QUIET_SECONDS_MAX), ...aborted.slice(-QUIET_SECONDS_MAX)]) > 0) return "";
   const past = paid + failed ? `${paid} committed and ${failed || "none"} aborted. Now the` : "The";
-  return `${past} bank is quiet, ${isLagging ? "but a node lags" : "and every node is up to date"}.`;
+  return `${past} bank is quiet, ${isLagging ? "but a node lags" : "and every node keeps up"}.`;
 }
 
 /** Where a line begins or ends. A lone value has no line, and would not show otherwise. */
@@ -168,15 +168,6 @@ class Chart {
   }
 }
 
-function loadLibrary() {
-  const script = make("script", { src: new URL("../../vendor/uplot/uPlot.iife.min.js", import.meta.url) });
-  document.head.append(script);
-  return new Promise((resolve, reject) => {
-    script.addEventListener("load", resolve);
-    script.addEventListener("error", () => reject(new Error("their script did not load")));
-  });
-}
-
 /** uPlot is loaded at the first `update`. */
 export function startCharts(marks, onError) {
   const charts = findAll("[data-chart]").map((root) => new Chart(root, CHARTS[root.dataset.chart], marks));
@@ -184,7 +175,7 @@ export function startCharts(marks, onError) {
   return {
     async update(view) {
       if (charts.length === 0) return;
-      library ??= loadLibrary().catch(onError);
+      library ??= loadScript(new URL("../../vendor/uplot/uPlot.iife.min.js", import.meta.url), "their script").catch(onError);
       await library;
       if (globalThis.uPlot) for (const chart of charts) chart.update(view);
     },

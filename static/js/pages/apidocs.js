@@ -1,4 +1,16 @@
-/** Swagger UI follows the site's theme. */
+/** Swagger UI is twice a page's budget of script, so it loads when its list is opened. It follows the site's theme. */
+
+import { find, loadScript, text } from "../base/dom.js";
+
+async function listRoutes({ target }) {
+  const note = find("#swagger-ui p");
+  text(note, "Loading the routes…");
+  try {
+    for (const address of [target.dataset.bundle, target.dataset.setup]) await loadScript(address, "The routes");
+  } catch (error) {
+    text(note, `${error.message}. Reload the page to try again.`);
+  }
+}
 
 export function start({ onTheme }) {
   const { classList, dataset } = document.documentElement;
@@ -6,4 +18,8 @@ export function start({ onTheme }) {
   const follow = () => classList.toggle("dark-mode", dataset.theme ? dataset.theme === "dark" : system.matches);
   onTheme(follow);
   follow();
+  const routes = find("#routes");
+  routes.open ||= location.hash.startsWith("#/");
+  if (routes.open) listRoutes({ target: routes });
+  else routes.addEventListener("toggle", listRoutes, { once: true });
 }

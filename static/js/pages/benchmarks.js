@@ -1,18 +1,13 @@
 /** The list of benchmarks. It draws the latency curves of the ticked runs with Plotly, which is loaded only then. */
 
-import { colour, find, make, show } from "../base/dom.js";
+import { colour, find, loadScript, show } from "../base/dom.js";
 
 const DASHES = ["solid", "dash", "dot", "dashdot"];
 const SETTINGS = { responsive: true, displaylogo: false, showSendToCloud: false };
 let loading = null;
 
 function loadPlotly(address) {
-  loading ??= new Promise((resolve, reject) => {
-    const script = make("script", { src: address });
-    script.addEventListener("load", () => resolve(globalThis.Plotly));
-    script.addEventListener("error", () => reject(new Error("Plotly could not be loaded")));
-    document.head.append(script);
-  });
+  loading ??= loadScript(address, "Plotly").then(() => globalThis.Plotly);
   return loading;
 }
 
