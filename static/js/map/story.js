@@ -106,7 +106,7 @@ function moveCaption({ run }) {
   if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch has arrived. The bank measures what it has gained.";
-  return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "The accounts at the rim move in batches, while the bank keeps serving. Outlined ones are leaving now.";
+  return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "The accounts at the rim move in batches, while the bank keeps serving.";
 }
 
 function resultCaption({ picture, run, batches }) {

@@ -1,10 +1,13 @@
 /** Swagger UI is twice a page's budget of script, so it loads when its list is opened. It follows the site's theme. */
 
-import { find, loadScript, text } from "../base/dom.js";
+import { find, findAll, loadScript, text } from "../base/dom.js";
 
 async function listRoutes({ target }) {
   const note = find("#swagger-ui p");
   text(note, "Loading the routes…");
+  // Each route's button holds a link, which a screen reader cannot reach. The button sets the address too.
+  const unlink = () => findAll("button a[href]", target).forEach((link) => link.removeAttribute("href"));
+  new MutationObserver(unlink).observe(target, { childList: true, subtree: true });
   try {
     for (const address of [target.dataset.bundle, target.dataset.setup]) await loadScript(address, "The routes");
   } catch (error) {
