@@ -19,29 +19,27 @@ class PlanForm(forms.Form):
     """The limits on a plan that moves accounts. For an empty field, the planner uses its default."""
 
     traffic = forms.ChoiceField(
-        label="Learn who belongs together from",
+        label="Which transfers does it learn from?",
         choices=[
-            ("auto", "my transfers (trial ones if too few)"),
-            ("recorded", "my transfers only"),
+            ("auto", "mine, or trial ones if I sent too few"),
+            ("recorded", "only mine"),
             ("own", "trial transfers, which change balances"),
         ],
         required=False,
     )
     max_moves = forms.IntegerField(
-        label="Move at most",
-        help_text="accounts",
+        label="How many accounts may move?",
         min_value=0,
         max_value=10_000_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "all"}),
+        widget=forms.NumberInput({"placeholder": "no limit"}),
     )
     price = forms.FloatField(
-        label="Move an account only if that saves",
-        help_text="crossing transfers",
+        label="How many crossings must a move save?",
         min_value=0,
         max_value=1_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "automatic"}),
+        widget=forms.NumberInput({"placeholder": "the bank decides"}),
     )
 
     def options(self) -> dict[str, float | str]:

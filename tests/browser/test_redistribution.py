@@ -117,6 +117,13 @@ def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
     for key, owners in (("End", sorted_owners), ("Home", BY_NUMBER)):
         moment.press(key)
         expect_dots(page, owners)
+    for _ in range(5):
+        moment.press("PageUp")
+    owners, flows = page.locator(".map-picture").evaluate(
+        "({ map: { scene } }) => [[...scene.owners], scene.flows ?? []]"
+    )
+    to_go = Counter((now, end) for now, end in zip(owners, sorted_owners, strict=True) if now != end)
+    assert {(flow["from"], flow["to"]): flow["count"] for flow in flows} == to_go
     show_state(page, "plan")
     flows = page.locator(".map-picture").evaluate("(root) => root.map.scene.flows")
     routes = Counter((was, now) for was, now in zip(BY_NUMBER, sorted_owners, strict=True) if was != now)
@@ -325,11 +332,11 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     page.goto("/redistributions/")
     click(page, "Options")
     page.get_by_role("button", name="Close the options").click()
-    expect(page.get_by_label("Move at most")).to_be_hidden()
+    expect(page.get_by_label("How many accounts")).to_be_hidden()
     page.get_by_role("button", name="Options", exact=True).click()
-    page.get_by_label("Move at most").fill("120")
-    page.get_by_label("Move an account only if").fill("0.5")
-    page.get_by_label("Learn who belongs").select_option("recorded")
+    page.get_by_label("How many accounts").fill("120")
+    page.get_by_label("must a move save").fill("0.5")
+    page.get_by_label("does it learn from").select_option("recorded")
     click(page, "Plan only")
     expect_state(page, "plan")
     assert 0 < shown_run(visitor)["progress"]["total"] <= 120

@@ -1,7 +1,6 @@
-/** What is written on a map: the names of a replay's hubs, a lens on one group, and what a plan moves. */
+/** What is written on a map: a lens on one group, and what a plan moves. */
 
 import { count } from "../base/format.js";
-import { shortName } from "./dots.js";
 import { along } from "./paint.js";
 import { polar } from "./territories.js";
 
@@ -25,16 +24,6 @@ function wayOf({ lands, bend, flows }, flow) {
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
-/** The hub of each cluster's largest flower. */
-function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
-  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
-  const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
-  for (const disc of named.slice(0, width / (20 * unit) + 1)) {
-    const label = `account ${shortName(names[dots[disc.dots[0]]])}`;
-    paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
-  }
-}
-
 export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
   const { air, colours } = paint;
   const scale = lens.r / disc.r;
@@ -51,17 +40,12 @@ export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
   paint.label(label, paint.labelBox(label, lens, unit));
 }
 
-export function annotate(paint, layout, picture, box) {
-  if (picture.showsNames && box.width >= 600) nameHubs(paint, layout, picture, box);
-  drawFlows(paint, layout, picture, box);
-}
-
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */
 export function drawFlows(paint, layout, picture, { unit, width: room }) {
   const { air } = paint;
   const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
-  for (const { a, via, b, at, start, end, from, count: moved } of ways) {
-    const width = unit * (0.15 + 0.6 * Math.sqrt(moved / ways[0].count));
+  for (const { a, via, b, at, start, end, from, count: moved, most = ways[0].count } of ways) {
+    const width = unit * (0.15 + 0.6 * Math.sqrt(moved / most));
     paint.way(a, via, b, { stroke: paint.hue(from), alpha: 1, width, start, end });
     const [neck, behind] = [at(end), at(end - 0.01)];
     const heading = Math.atan2(neck.y - behind.y, neck.x - behind.x);
@@ -73,9 +57,10 @@ export function drawFlows(paint, layout, picture, { unit, width: room }) {
     }
     air.fill();
   }
-  for (const { at, start, end, count: moved } of picture.dots.length === picture.accounts ? ways : []) {
+  for (const { at, start, end, count: moved, isUnderWay } of picture.dots.length === picture.accounts ? ways : []) {
     const isShort = Math.hypot(at(end).x - at(start).x, at(end).y - at(start).y) < 11 * unit;
-    const label = room < 600 || isShort ? count(moved) : `${count(moved)} account${moved === 1 ? "" : "s"}`;
+    const noun = isUnderWay ? " to go" : isShort ? "" : ` account${moved === 1 ? "" : "s"}`;
+    const label = count(moved) + (room < 600 ? "" : noun);
     // Short of the middle, where the label of the opposite arrow may be.
     const { x, y } = at(start + (isShort ? 0.4 : 0.3) * (end - start));
     paint.label(label, paint.labelBox(label, { x, y: y - unit, r: 0 }, unit));

@@ -3,7 +3,7 @@
 import { attribute, make, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
-const DASHES = ["6 5", "2 4", "10 4 2 4"];
+const DASHES = ["2 4", "7 4", "10 4 2 4"];
 const OURS = "this bank";
 const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */

@@ -200,8 +200,10 @@ export class BankMap {
     const sizes = (isPresent && now?.sizes) || sizesAfter(picture, flipped.batches);
     const { layout } = this.player.beats[this.player.index];
     const seating = layout === "plan" ? this.original ?? picture : picture;
-    const routes = state === "plan" && picture.verdict !== "few" ? flowsBetween(picture.owners, picture.targets) : [];
-    const flows = routes.length > 0 && routes.length <= FLOWS_MAX ? routes : undefined;
+    const hasArrows = (state === "plan" || state === "move") && picture.verdict !== "few";
+    const planned = hasArrows ? flowsBetween(picture.owners, picture.targets) : [];
+    const left = planned.length <= FLOWS_MAX && planned.length > 0 ? flowsBetween(state === "move" ? owners : picture.owners, picture.targets) : [];
+    const flows = left.length > 0 ? left.map((flow) => ({ ...flow, most: planned[0].count, isUnderWay: state === "move" })) : undefined;
     this.view.show({ picture, flows, seating, state, layout, owners, frozen, sizes, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
     text(this.facts, factsOf(tale, state, flipped.batches.reduce((sum, batch) => sum + batch.count, 0)));
   }

@@ -3,8 +3,9 @@
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { annotate } from "../map/annotations.js";
+import { drawFlows } from "../map/annotations.js";
 import { drawBars, drawCurve } from "../map/curve.js";
+import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
@@ -15,6 +16,21 @@ import { BeatPlayer } from "../stage/player.js";
 const POLL_MS = 600;
 /** Whoever steps through the beats waits only so long for the dots. */
 const STEPPED_MS = 250;
+
+/** The hub of each cluster's largest flower. */
+function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
+  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
+  const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
+  for (const disc of named.slice(0, width / (20 * unit) + 1)) {
+    const label = `account ${shortName(names[dots[disc.dots[0]]])}`;
+    paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
+  }
+}
+
+function annotate(paint, layout, picture, box) {
+  if (picture.showsNames && box.width >= 600) nameHubs(paint, layout, picture, box);
+  drawFlows(paint, layout, picture, box);
+}
 
 class EpochsMap {
   constructor(root) {
