@@ -165,13 +165,14 @@ async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
         counts = {family.look: count for family, count in layout["legend"]}
     else:
         counts = findings.simulated_faults(run_json)
+    sketches = [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts]
     return {
         "row": run_json,
-        "sketches": [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts],
+        "sketches": sketches,
         "findings": findings.findings(run_json),
         "hits": findings.fault_count(run_json),
         "stall": layout and layout["stall"],
-        "lanes": layout and await asyncio.to_thread(_render_timeline, layout),
+        "lanes": layout and await asyncio.to_thread(_render_timeline, layout | {"sketches": sketches}),
     }
 
 

@@ -131,12 +131,15 @@ def _layout(
             for number, lanes in groups
         ],
         "bars": bars,
-        "clusters": [(number, _nodes_hit(bars, lanes, end_s)) for number, lanes in groups if number],
+        "strikes": [
+            (_look_of(bar), round(100 * bar.begin / end_s, 2), f"{bar.lane}: {_name_of(bar)}") for bar in bars
+        ],
         "commits": [
             (round(index * span, 2), 100 - height, round(0.85 * span, 2), height, count)
             for index, count in enumerate(counts)
             if count and (height := math.ceil(100 * count / max(counts)))
         ],
+        "commits_max": max(counts, default=0),
         "commit_count": sum(counts),
         "stall": _middle_of_stall(counts, span),
         "faults_end": round(100 * max((bar.end for bar in bars), default=0.0) / end_s, 2),
@@ -144,21 +147,6 @@ def _layout(
         "is_crowded": is_crowded,
         "legend": [(family, looks[family.look]) for family in FAMILIES if family.look in looks],
     }
-
-
-def _nodes_hit(bars: list[Bar], lanes: list[str], end_s: float) -> list[dict[str, Any]]:
-    """The periods in which faults hit a minority of a cluster's nodes, and those in which they hit more."""
-    own = [bar for bar in bars if bar.lane in lanes]
-    steps: list[tuple[float, float, str]] = []
-    for begin, end in pairwise(sorted({time for bar in own for time in (bar.begin, bar.end)})):
-        count = len({bar.lane for bar in own if bar.begin <= begin < bar.end})
-        look = "majority" if 2 * count >= len(lanes) else "minority" if count else ""
-        steps.append((steps.pop()[0] if steps and steps[-1][2] == look else begin, end, look))
-    return [
-        {"x": round(100 * begin / end_s, 2), "width": round(100 * (end - begin) / end_s, 2), "look": look}
-        for begin, end, look in steps
-        if look
-    ]
 
 
 def _name_of(bar: Bar) -> str:

@@ -92,13 +92,15 @@ def test_real_bank_under_injected_faults_gets_the_verdict_ok(visit: Visit, axe: 
     assert serious_violations(page, axe) == []
 
 
-def test_a_run_with_many_faults_shows_its_clusters_and_then_each_node(visit: Visit, axe: str) -> None:
+def test_a_run_with_many_faults_shows_their_kinds_and_then_each_node(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/verify/")
     page.get_by_role("radio", name="Simulated").check()
     page.get_by_role("button", name="Simulate", exact=True).click()
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=60_000)
-    expect(page.locator(".by-cluster rect[data-look=majority]").first).to_be_attached()
-    counts = [int(words.split()[0]) for words in page.locator(".fault-kinds strong").all_inner_texts()]
+    expect(page.locator(".by-kind rect[data-look=down]").first).to_be_visible()
+    counts = [
+        int(words.split()[0]) for words in page.locator(".by-kind > [data-look] strong").all_inner_texts()
+    ]
     expect(page.locator("h1")).to_contain_text(f"under {sum(counts)} simulated faults")
     expect(page.locator(".is-crowded")).to_be_hidden()
     page.get_by_text("Each fault, node by node").click()

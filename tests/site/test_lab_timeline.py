@@ -97,14 +97,15 @@ async def test_each_way_to_fail_a_verification_turns_its_check_red(changes, viol
     assert [index for index, finding in enumerate(found) if not finding.holds] == violated
 
 
-def test_a_clusters_lane_shows_when_faults_leave_it_no_majority() -> None:
+def test_each_fault_is_marked_where_it_begins_and_a_long_stall_in_its_middle() -> None:
     faults = ((0, 1, "crash"), (500_000, 1, "cut"), (1_000_000, 2, "crash"), (3_000_000, 4, "crash"))
     schedule = [{"at_us": at_us, "kind": kind, "node": n, "for_us": 1_000_000} for at_us, n, kind in faults]
     layout = layout_of_schedule(schedule, [(1, 2, 3), (4, 5, 6)], commits=([1, 0, 0, 2], 4.0))
-    steps = [[(s["x"], s["width"], s["look"]) for s in lane] for _, lane in layout["clusters"]]
-    assert steps == [
-        [(0, 25, "minority"), (25, 12.5, "majority"), (37.5, 12.5, "minority")],
-        [(75, 25, "minority")],
+    assert layout["strikes"] == [
+        ("down", 0, "n1: crash"),
+        ("link", 12.5, "n1: link cut"),
+        ("down", 25, "n2: crash"),
+        ("down", 75, "n4: crash"),
     ]
     assert layout["stall"] == 50
     assert layout_of_schedule(schedule, commits=([1, 0, 1, 2], 4.0))["stall"] is None

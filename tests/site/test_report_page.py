@@ -110,7 +110,7 @@ async def test_page_locates_the_error_in_a_faulty_file_and_accepts_a_valid_one(s
     verdict = await wait_for_verdict(site, verdict_id)
     assert verdict["parameters"]["name"] == "own.csv" and verdict["parameters"]["accounts"] == 90
     page = await site.get(f"/lab/{verdict_id}/", token=None)
-    assert "1 of 1 cases meet the form's requirements" in page.text
+    assert "1 of 1 cases end as the course requires" in page.text
     download = await site.get(f"/api/verdicts/{verdict_id}/report.json")
     assert download.json == verdict["result"]
     assert f"report-{verdict_id}.json" in download.headers["content-disposition"]
