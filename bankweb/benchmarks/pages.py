@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
@@ -57,8 +56,6 @@ EPOCH_CHARTS: Final = (
     ("imbalance", "Busiest cluster above the mean, %", "Load imbalance"),
 )
 """Each chart has a name in ``benchmark.js``, a heading and a label."""
-_REPEATED_FIGURES = re.compile(r": \S+ succeeded each second, p50 .*")
-"""The page has them in large type above the sentence."""
 PERCENTILES: Final = (("p50", "Median wait, p50"), ("p99", "Long wait, p99"))
 KINDS: Final = (
     ("all", "all"),
@@ -275,7 +272,7 @@ def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]
 def _explain_outcome(row: dict[str, Any]) -> list[str]:
     """Sentences that explain a run's result, or why it has none. The list is empty until the run is over."""
     if row["result"]:
-        return [_REPEATED_FIGURES.sub(".", sentence) for sentence in explain_result(row["result"])]
+        return explain_result(row["result"])
     return [explain_unfinished_run(row["status"], row["progress"])] if row["status"] in FINAL_STATUSES else []
 
 

@@ -20,8 +20,8 @@ const CHARTS = {
   throughput: {
     label: "Throughput", unit: "per second", format: rate,
     lines: [
-      { key: "committed", label: "committed", colour: "--good", fill: "--good-soft", bar: 0.9 },
-      { key: "aborted", label: "aborted", colour: "--bad", fill: "--bad", bar: 0.45 },
+      { key: "committed", label: "committed", colour: "--good", fill: "--good-soft" },
+      { key: "aborted", label: "aborted", colour: "--bad", fill: "--bad-soft", dash: [5, 4] },
     ],
   },
   latency: {
@@ -83,9 +83,9 @@ class Chart {
     if (second === this.shownSecond || second === 0) return;
     this.shownSecond = second;
     this.series = lastStretch(chartSeries(view, CHART_SECONDS));
-    // The last bar lasts until its second ends.
+    // The last step lasts until its second ends.
     const { time } = this.series;
-    this.data = [[...time, time.at(-1) + 1], ...this.spec.lines.map(({ key }) => [...this.series[key], null])];
+    this.data = [[...time, time.at(-1) + 1], ...this.spec.lines.map(({ key, fill }) => [...this.series[key], fill ? this.series[key].at(-1) : null])];
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
     this.#describe();
@@ -124,8 +124,8 @@ class Chart {
         { label: "time", value: "{HH}:{mm}:{ss}" },
         ...this.spec.lines.map((line) => ({
           label: line.label, stroke: colour(line.colour), width: 2.2, dash: line.dash, spanGaps: false,
-          ...(line.bar && { width: 1, fill: colour(line.fill), paths: globalThis.uPlot.paths.bars({ align: 1, size: [line.bar] }) }),
-          points: { show: false, filter: line.bar ? null : lineEnds, size: line.dash ? 5 : 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
+          ...(line.fill && { fill: colour(line.fill), paths: globalThis.uPlot.paths.stepped({ align: 1 }) }),
+          points: { show: false, filter: line.fill ? null : lineEnds, size: line.dash ? 5 : 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
         })),
       ],
     }, this.data, this.root);
