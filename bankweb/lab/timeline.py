@@ -139,7 +139,6 @@ def _layout(
             for index, count in enumerate(counts)
             if count and (height := math.ceil(100 * count / max(counts)))
         ],
-        "commits_max": max(counts, default=0),
         "commit_count": sum(counts),
         "stall": _middle_of_stall(counts, span),
         "faults_end": round(100 * max((bar.end for bar in bars), default=0.0) / end_s, 2),
