@@ -162,7 +162,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
             for name, words in PERCENTILES
         ]
         + differing_parameters(compared),
-        "finding": comparison_sentence(compared).partition(":")[0],
+        "finding": comparison_sentence(compared).rsplit(":", 1)[0],
         "paced": " ".join(filter(None, map(pace_sentence, compared))),
     }
 
