@@ -166,6 +166,7 @@ class Recorder:
     def _write_keyframe(self) -> None:
         state = self.state
         self._write_line({"q": state["q"], "ts": state["ts"], "state": state})
+        self._flush()
         self._events_since_keyframe = 0
 
     def _open_segment(self) -> None:

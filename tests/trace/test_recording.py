@@ -68,6 +68,16 @@ def test_recorder_accepts_states_that_the_caller_has_already_folded(tmp_path: Pa
         assert recording.state_at(q) == fold_all(begin(trace_header), events[:q])
 
 
+def test_a_recording_is_readable_before_its_first_event(tmp_path: Path) -> None:
+    trace_header, events = load_trace("faults")
+    recorder = Recorder(tmp_path / "r", trace_header)
+    assert Recording(tmp_path / "r").header == trace_header
+    state = fold_all(begin(trace_header), events[:5])
+    recorder.resync(state)
+    assert Recording(tmp_path / "r").state_at(5) == state
+    recorder.close()
+
+
 def test_events_are_readable_while_the_recorder_is_open(tmp_path: Path) -> None:
     trace_header, events = load_trace("faults")
     recorder = Recorder(tmp_path / "r", trace_header)
