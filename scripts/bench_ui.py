@@ -50,6 +50,7 @@ FRAME_GAP_P95_MS_MAX = 34.0
 SCRIPT_MS_PER_FRAME_MAX = 4.0
 HEAP_GROWTH_PCT_MAX = 20.0
 
+HEAP_READINGS = 10
 PAGE_TIMEOUT_MS = 60_000
 RECORD_FRAME_GAPS_JS = """() => {
   window.__gaps = [];
@@ -130,9 +131,16 @@ def read_metrics(session: CDPSession) -> dict[str, float]:
 
 
 def heap_bytes(session: CDPSession) -> float:
-    """The size of the JavaScript heap in bytes, after a garbage collection."""
-    session.send("HeapProfiler.collectGarbage")
-    return read_metrics(session)["JSHeapUsedSize"]
+    """The bytes that the page's scripts hold on to.
+
+    The page runs on between a garbage collection and the reading, and may make megabytes of garbage
+    meanwhile. That can only add, so the smallest of several readings counts.
+    """
+    readings = []
+    for _ in range(HEAP_READINGS):
+        session.send("HeapProfiler.collectGarbage")
+        readings.append(read_metrics(session)["JSHeapUsedSize"])
+    return min(readings)
 
 
 def measure(
