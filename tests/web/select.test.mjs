@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { headline, lastStretch, lineEnds, quietCaption } from "../../static/js/charts/livecharts.js";
+import { headline, heights, lastStretch, quietCaption, shownSeconds } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -184,7 +184,10 @@ test("a quiet bank's charts begin just before its first transfer, and its captio
   const series = (committed, aborted) => lastStretch({
     time, committed: time.map((second) => committed[second] ?? 0), aborted: time.map((second) => aborted[second] ?? 0),
   });
-  assert.equal(series({ 31: 5 }, { 30: 1 }).time[0], 27);
+  assert.equal(series({ 31: 5 }, { 30: 1 }).time[0], 29);
+  assert.deepEqual(shownSeconds(series({ 5: 1 }, { 20: 1 })), [4, 21]);
+  assert.deepEqual(shownSeconds(series({ 5: 500 }, {})), [4, 40], "a stall stays in sight");
+  assert.deepEqual(shownSeconds(series({}, {})), [0, 40]);
   assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["5", "at the peak, none now"]);
   assert.equal(quietCaption(series({ 31: 5, 33: 1 }, { 30: 1 }), false), "6 committed and 1 aborted. Now the bank is quiet, and every node keeps up.");
   assert.equal(quietCaption(series({}, {}), true), "The bank is quiet, but a node lags.");
@@ -193,6 +196,8 @@ test("a quiet bank's charts begin just before its first transfer, and its captio
   assert.deepEqual(headline(series({}, {})), ["0", "now"]);
 });
 
-test("a lone value and the ends of a line get a dot", () => {
-  assert.deepEqual(lineEnds({ data: [[], [0, null, 2, 3, 4, null]] }, 1), [0, 2, 4]);
+test("aborts are stacked upon commits, and nothing is drawn for none", () => {
+  const series = { committed: [3, 3, 0, null], aborted: [1, 0, 2, null] };
+  assert.deepEqual(heights(series, { key: "aborted", upon: "committed" }), [4, null, 2, null]);
+  assert.deepEqual(heights(series, { key: "committed" }), [3, 3, null, null]);
 });

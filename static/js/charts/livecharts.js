@@ -6,30 +6,25 @@ import { MARK_WORDS } from "../feed/landmarks.js";
 import { chartSeries, lagOf } from "../feed/select.js";
 
 export const CHART_SECONDS = 180;
-const CHART_SECONDS_MIN = 20;
+const CHART_SECONDS_MIN = 10;
 const GAP_SECONDS_MAX = 10;
 const QUIET_SECONDS_MAX = 3;
 const FEW_MAX = 20;
 /** In slots. Upkeep goes on in a quiet bank, and its followers learn of it a moment later. */
 const LAG_MAX = 2;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
-const Y_AXIS_MIN = 4;
+const Y_AXIS_MIN = 2;
 const ANNOTATED = ["epoch", "fault", "election"];
 
+/** The second bar stands in front of the first. */
 const CHARTS = {
   throughput: {
     label: "Throughput", unit: "per second", format: rate,
-    lines: [
-      { key: "committed", label: "committed", colour: "--good", fill: "--good-soft" },
-      { key: "aborted", label: "aborted", colour: "--bad", fill: "--bad-soft", dash: [5, 4] },
-    ],
+    bars: [{ key: "aborted", label: "aborted", colour: "--bad", upon: "committed" }, { key: "committed", label: "committed", colour: "--good" }],
   },
   latency: {
     label: "Latency", unit: "ms", format: millis,
-    lines: [
-      { key: "p50", label: "median", colour: "--accent" },
-      { key: "p99", label: "p99", colour: "--muted", dash: [5, 4] },
-    ],
+    bars: [{ key: "p99", label: "p99", colour: "--line-strong" }, { key: "p50", label: "median", colour: "--accent" }],
   },
 };
 
@@ -41,7 +36,7 @@ export function lastStretch(series) {
   const start = measured.findLast((second, index) => !(second - measured[index - 1] <= GAP_SECONDS_MAX));
   const opened = series.time.indexOf(start);
   const busy = series.time.findIndex((_, index) => index >= opened && (series.committed[index] || series.aborted[index]));
-  const first = Math.max(opened, busy - QUIET_SECONDS_MAX);
+  const first = Math.max(opened, busy - 1);
   return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
 }
 
@@ -62,11 +57,14 @@ export function quietCaption({ committed, aborted }, isLagging) {
   return `${past} bank is quiet, ${isLagging ? "but a node lags" : "and every node keeps up"}.`;
 }
 
-/** Where a line begins or ends. A lone value has no line, and would not show otherwise. */
-export function lineEnds({ data }, line) {
-  const isMeasured = (index) => (data[line][index] ?? null) !== null;
-  return [...data[line].keys()].filter((index) => isMeasured(index) && !(isMeasured(index - 1) && isMeasured(index + 1)));
+/** The seconds to show. The silence after a few transfers is left out, but not that after a load, which may be a stall. */
+export function shownSeconds(series) {
+  const { time, committed, aborted } = series;
+  const last = quietCaption(series) && time.findLast((_, index) => committed[index] || aborted[index]);
+  return [time[0], Math.max((last || time.at(-1)) + 1, time[0] + CHART_SECONDS_MIN)];
 }
+
+export const heights = (series, { key, upon }) => series[key].map((value, index) => (value ? value + (series[upon]?.[index] ?? 0) : null));
 
 class Chart {
   constructor(root, spec, marks) {
@@ -83,13 +81,11 @@ class Chart {
     if (second === this.shownSecond || second === 0) return;
     this.shownSecond = second;
     this.series = lastStretch(chartSeries(view, CHART_SECONDS));
-    // The last step lasts until its second ends.
-    const { time } = this.series;
-    this.data = [[...time, time.at(-1) + 1], ...this.spec.lines.map(({ key, fill }) => [...this.series[key], fill ? this.series[key].at(-1) : null])];
+    this.data = [this.series.time, ...this.spec.bars.map((bar) => heights(this.series, bar))];
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
     this.#describe();
-    const [{ key }] = this.spec.lines;
+    const [, { key }] = this.spec.bars;
     const values = this.series[key];
     // A second without transfers has a rate, but no latency.
     const [figure, words] = key === "p50" ? [millis(values.findLast((value) => value !== null) ?? null)] : headline(this.series);
@@ -113,19 +109,18 @@ class Chart {
       ...this.#size(),
       padding: [1.3 * em, 2.2 * em, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      legend: { live: true, markers: { dash: (_, index) => (this.spec.lines[index - 1]?.dash ? "dashed" : "solid") } },
       hooks: { draw: [(plot) => this.#annotate(plot)] },
-      scales: { x: { range: (_, from, to) => [from, Math.max(to, from + CHART_SECONDS_MIN)] }, y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
+      scales: { x: { range: () => shownSeconds(this.series) }, y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
-        { ...axis, space: 6 * em, values: "{HH}:{mm}:{ss}", size: 2 * em, gap: 9 },
-        { ...axis, size: 3.2 * em, space: 1.5 * em, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
+        { ...axis, grid: { show: false }, space: 6 * em, values: "{HH}:{mm}:{ss}", size: 2 * em, gap: 9 },
+        { ...axis, size: 3.2 * em, space: 1.8 * em, values: (_, ticks) => ticks.map((tick) => (tick % 1 ? "" : compactNumber.format(tick))) },
       ],
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
-        ...this.spec.lines.map((line) => ({
-          label: line.label, stroke: colour(line.colour), width: 2.2, dash: line.dash, spanGaps: false,
-          ...(line.fill && { fill: colour(line.fill), paths: globalThis.uPlot.paths.stepped({ align: 1 }) }),
-          points: { show: false, filter: line.fill ? null : lineEnds, size: line.dash ? 5 : 9, fill: colour(line.colour) }, value: (_, value) => (value === null ? "–" : format(value)),
+        ...this.spec.bars.map((bar) => ({
+          label: bar.label, width: 0, fill: colour(bar.colour), points: { show: false },
+          paths: globalThis.uPlot.paths.bars({ align: 1, size: [0.9] }),
+          value: (_, height, __, index) => (height ? format(this.series[bar.key][index]) : "–"),
         })),
       ],
     }, this.data, this.root);
@@ -134,12 +129,12 @@ class Chart {
   /** Name the time bar's marks above the plot. Those that are close together share a label. */
   #annotate(plot) {
     const { ctx, bbox } = plot;
-    const { time } = this.series;
+    const { min, max } = plot.scales.x;
     const xOf = (second) => plot.valToPos(second, "x", true);
     const font = 0.9 * this.em * devicePixelRatio;
     ctx.save();
     Object.assign(ctx, { font: `${font}px Inter Variable, sans-serif`, fillStyle: colour("--text"), textAlign: "center", textBaseline: "middle" });
-    const marks = this.marks.between(time[0] * 1e6, time.at(-1) * 1e6, CHART_SECONDS);
+    const marks = this.marks.between(min * 1e6, max * 1e6, CHART_SECONDS);
     const labels = [];
     for (const [kind, { ts }] of marks.filter(([its]) => ANNOTATED.includes(its))) {
       const x = xOf(ts / 1e6);
@@ -162,8 +157,8 @@ class Chart {
 
   /** Describe the chart in words. */
   #describe() {
-    const { label, unit, format, lines } = this.spec;
-    const latestValues = lines.map((line) => `${line.label} ${format(this.series[line.key].at(-1) ?? null)}`);
+    const { label, unit, format, bars } = this.spec;
+    const latestValues = bars.toReversed().map((bar) => `${bar.label} ${format(this.series[bar.key].at(-1) ?? null)}`);
     attribute(this.root, "aria-label", `${label}, ${unit}, last second: ${latestValues.join(", ")}`);
   }
 }
