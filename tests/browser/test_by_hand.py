@@ -75,7 +75,7 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_moved_ones_have_a_r
     for _ in range(6):
         page.keyboard.press(".")
     expect(page.locator(".bucket .remark")).to_have_text(
-        ["moves next", "no room in cluster 2", "moved in this pass"]
+        ["moves next", "no room in cluster 2", "no room for A", "on no cut net", "moved in this pass"]
     )
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")

@@ -243,24 +243,26 @@ function gains({ scene, layout: { radius, board }, seats }) {
 const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, content, "strong", isNarrow ? 15 : 19);
 
 /** What stands at the end of a bucket's row. */
-function remarkOn(bucket, { chosen, blocked, sides, clusters }) {
+function remarkOn(bucket, scene) {
+  const { chosen, blocked, sides, clusters } = scene;
   if (bucket.includes(chosen)) return "moves next";
-  if (!bucket.every((vertex) => blocked.includes(vertex))) return "";
+  const stuck = bucket.filter((vertex) => blocked.includes(vertex)).map((vertex) => nameOf(scene, vertex));
+  if (stuck.length < bucket.length) return stuck.length > 0 ? `no room for ${stuck.join(", ")}` : "";
   const goals = new Set(bucket.map((vertex) => clusters[1 - sides[vertex]]));
   return goals.size === 1 ? `no room in cluster ${[...goals][0]}` : "no room";
 }
 
 function bucketChip(scene, vertex, place, width, height) {
-  const isBlocked = scene.blocked.includes(vertex) && !scene.locked.includes(vertex);
+  const isBlocked = scene.blocked.includes(vertex) && scene.buckets.flat().includes(vertex);
   return group(scene.members[vertex][0], place, {
     class: `chip-of-bucket ${vertex === scene.chosen ? "is-chosen" : ""} ${isBlocked ? "is-blocked" : ""}`, "data-hue": hue(scene, scene.sides[vertex]),
     title: isBlocked && "The other cluster has no room for it.",
   }, box("chip", -width / 2, -height / 2, width, height, height / 2), words("name", 0, 5.6, nameOf(scene, vertex), "centred", 16));
 }
 
-/** A row for each gain, and a last one into which the vertices drop that have moved. */
+/** A row for each gain, one for the vertices in no bucket if there is room, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
-  const [top, pitch] = isNarrow ? [22, 33] : [34, 44];
+  const [top, pitch] = isNarrow ? [22, 31] : [34, 44];
   const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
   const all = scene.buckets;
   // The bucket of the next move stays in sight.
@@ -269,6 +271,8 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   const hidden = all.length - shown.length;
   const left = 14 + 11 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
   const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
+  const inner = [...scene.members.keys()].filter((vertex) => ![...all.flat(), ...scene.locked].includes(vertex));
+  if (inner.length > 0 && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "on no cut net" });
   if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "moved in this pass" });
   const size = pitch * 0.73;
   const drawn = rows.map(({ bucket, row, gain, remark }) => {
@@ -283,7 +287,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     });
     const ground = group(row, { x: 0, y }, { class: `bucket ${tone(gain)}` },
       box("row", left, 2 - pitch / 2, panel.width - left, pitch - 4, 8),
-      gain === undefined ? group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, signed(gain), "ended strong", 18),
+      gain === undefined ? row === rowCount && group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, signed(gain), "ended strong", 18),
       needed + 8 * remark.length < room && words("remark", panel.width - 10, 5.5, remark, "ended remark", 16));
     return { chips, ground };
   });
@@ -317,8 +321,9 @@ function ladder({ scene, layout: { isNarrow } }, panel) {
 
 function curve({ scene, layout: { isNarrow } }, panel) {
   const { cuts, names, kept } = scene.curve;
-  const [left, top, bottom] = [14 + 9 * String(cuts[0]).length, isNarrow ? 30 : 42, panel.height - 22];
-  const pitch = (panel.width - left - 10) / Math.max(scene.members.length, names.length);
+  const [left, top, bottom] = [14 + 9 * String(cuts[0]).length, isNarrow ? 40 : 52, panel.height - 22];
+  const pitch = (panel.width - left - 26) / Math.max(4, names.length);
+  const isRoomy = pitch > 60;
   const highest = Math.max(1, scene.highest, ...cuts);
   const yOf = (cut) => bottom - (bottom - top) * cut / highest;
   const points = cuts.map((cut, index) => ({ x: left + index * pitch, y: yOf(cut) }));
@@ -336,7 +341,8 @@ function curve({ scene, layout: { isNarrow } }, panel) {
     mark("g", "steps", {}, points.map((point, index) => mark("g", index, { class: index > kept ? "is-undone" : null },
       index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
-      pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 17, names[index - 1], "centred note", 13)))),
+      pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
+      pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `best: ${cuts[best]}`, "centred value", 15));
 }
