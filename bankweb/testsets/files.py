@@ -80,6 +80,10 @@ class ShippedFile(msgspec.Struct, frozen=True):
     about: str = ""
     down: frozenset[int] = frozenset()
 
+    @property
+    def notes(self) -> dict[int, str]:
+        return dict.fromkeys(self.down, "down")
+
 
 # The built-in files that do not use the default sizes.
 _SIZES_BY_FILE: Final = {
@@ -88,7 +92,10 @@ _SIZES_BY_FILE: Final = {
     "one-node.csv": Sizes(clusters=1, nodes=1),
 }
 _WORDS_BY_FILE: Final = {
-    COURSE_FILE: ("The course's sets", "From a university's assignment to build such a bank."),
+    COURSE_FILE: (
+        "The course's sets",
+        "From a university's assignment. In the set shown, cluster 2 has lost its majority.",
+    ),
     "four-clusters-120-accounts.csv": ("Four small clusters", "A majority is lost, and a leader fails."),
     "five-clusters-of-five.csv": (
         "Five clusters of five",

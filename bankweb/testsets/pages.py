@@ -53,9 +53,10 @@ EXPLAINED_MAX: Final = 5_000
 async def testsets(request: HttpRequest, report: dict[str, Any]) -> HttpResponse:
     """``/testsets/``: the upload form, the built-in files and the list of runs (``testsets.html``).
 
-    POST creates a run and redirects to its page. The file is either an upload, or the built-in file
-    that the field ``shipped`` names. A form with errors is shown again with status 422. The message for an
-    error in the file gives the line and column. ``report`` is the context of the course's report form.
+    POST creates a run and redirects to its page. With the field ``whole``, it also starts all the sets. The
+    file is either an upload, or the built-in file that the field ``shipped`` names. A form with errors is
+    shown again with status 422. The message for an error in the file gives the line and column. ``report``
+    is the context of the course's report form.
     """
     form = UploadForm()
     bytes_max = exceeded_limit(request)  # None unless the upload was too large
@@ -63,6 +64,8 @@ async def testsets(request: HttpRequest, report: dict[str, Any]) -> HttpResponse
         run, form = await _create_run(request)
         if run is not None:
             await action_log.record(actor_of(request), "testset", {"run": run.id, "name": run.name}, "ok")
+            if "whole" in request.POST:
+                return await all_sets(request, run.id)
             return redirect("testset", run.id)
     if request.method != "POST":
         status = 200

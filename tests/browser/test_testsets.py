@@ -144,7 +144,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     expect(page.get_by_role("heading", level=1)).to_have_text("shown.csv")
 
     page.goto("/testsets/")
-    page.get_by_role("button", name=re.compile("^Use the live bank.*course-testcases")).click()
+    page.get_by_role("button", name="Use the live bank, which resets it").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
     page.locator("#set-1 [data-command]").first.click()
@@ -166,6 +166,17 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.go_back()
     page.get_by_role("button", name="Release the bank").click()
     expect(experiment_banner).to_be_hidden()
+
+
+@pytest.mark.parametrize(
+    ("title", "sets"),
+    [("A single node", 1), pytest.param("Four small clusters", 3, marks=pytest.mark.controls)],
+)
+def test_one_click_on_the_list_ends_in_a_verdict(visit: Visit, title: str, sets: int) -> None:
+    page = visit().open_live_page("/testsets/")
+    page.get_by_role("listitem").filter(has_text=title).get_by_role("button", name="Run").click()
+    verdict = page.get_by_role("region", name="The verdict")
+    expect(verdict.get_by_role("link")).to_contain_text(["passed"] * sets, timeout=120_000)
 
 
 def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None:
