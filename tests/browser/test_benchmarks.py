@@ -70,11 +70,8 @@ def submit_benchmark_form(page: Page) -> str:
     return page.url
 
 
-def wait_for_result(page: Page) -> Locator:
-    """Wait until the displayed run has finished, and return the panel that shows its state."""
-    state_panel = page.locator("#bench-state")
-    expect(state_panel).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
-    return state_panel
+def wait_for_result(page: Page) -> None:
+    expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
 
 
 def fetch_run_parameters(visitor: Visitor) -> dict[str, Any]:
@@ -113,15 +110,15 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
         snippet.get_by_role("button").click()
         expect(page.get_by_role("button", name="Copied").last).to_be_visible()
         assert expected_text in read_clipboard(page)
-    state_panel = wait_for_result(page)
+    wait_for_result(page)
     page.get_by_text("All figures").click()
     expect(page.get_by_role("columnheader", name="p99.9")).to_be_visible()
     file = tmp_path / "kept"
-    csv_bytes = download_bytes(page, file, state_panel.get_by_role("link", name="CSV"))
+    csv_bytes = download_bytes(page, file, page.get_by_role("link", name="CSV"))
     assert csv_bytes.splitlines()[0].startswith(b"section")
-    json_bytes = download_bytes(page, file, state_panel.get_by_role("link", name="JSON"))
+    json_bytes = download_bytes(page, file, page.get_by_role("link", name="JSON"))
     assert json.loads(json_bytes)["parameters"]["seed"] == 9
-    assert b"every field" in download_bytes(page, file, state_panel.get_by_role("link", name="Report (HTML)"))
+    assert b"every field" in download_bytes(page, file, page.get_by_role("link", name="Report (HTML)"))
     for name, label, line_count in (("rate", "Operations per second", 1), ("latency", "Latency", 2)):
         png_bytes = download_bytes(page, file, page.get_by_role("button", name=f"{label} as a PNG"))
         assert png_bytes.startswith(b"\x89PNG")

@@ -42,7 +42,7 @@ def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe
     expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
     expect(page.locator("#bench-state .load-mix")).to_contain_text("100 % transfers within a cluster")
-    expect(page.locator("#bench-state")).to_contain_text(re.compile(r"p99 [\d.,]+ m?s"))
+    expect(page.locator("#bench-figures")).to_contain_text(re.compile(r"p99 [\d.,]+ m?s"))
     assert serious_violations(page, axe) == []
     chart = page.get_by_role("img", name=re.compile("^Operations per second"))
     chart.focus()

@@ -20,10 +20,10 @@ const BASELINE_DASHES = [[8, 6], [2, 5], [12, 4, 2, 4]];
 const CHARTS = {
   across: { label: "Transfers across clusters", title: "Transfers across clusters, %", ...BY_EPOCH },
   imbalance: { label: "Load imbalance", title: "Load of the busiest cluster above the mean, %", ...BY_EPOCH },
-  rate: { label: "Operations per second", title: "Operations per second", format: count, lines: [["per second", "--c1", 1]] },
+  rate: { label: "Operations per second", title: "Operations per second", format: count, lines: [["per second", "--good", 1]] },
   latency: {
     label: "Latency in ms", title: "Latency in milliseconds", format: millis,
-    lines: [["p50", "--c3", 2], ["p99", "--c4", 3]],
+    lines: [["p50", "--accent", 2], ["p99", "--muted", 3, [6, 4]]],
   },
 };
 
