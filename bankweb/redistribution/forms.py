@@ -35,7 +35,7 @@ class PlanForm(forms.Form):
         widget=forms.NumberInput({"placeholder": "no limit"}),
     )
     price = forms.FloatField(
-        label="How many crossings must a move save?",
+        label="How many red transfers must a move save?",
         min_value=0,
         max_value=1_000,
         required=False,

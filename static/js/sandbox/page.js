@@ -97,7 +97,7 @@ export class SandboxPage {
     const { link, story, puzzle, shelf } = this;
     if (!puzzle) return [story ?? link, pathOf(beats)];
     const path = shelf.board ? [] : puzzle.moves;
-    return [{ captions: { [path.length]: `${puzzle.goal} Click a message or a node.` } }, path];
+    return [{ captions: { [path.length]: `Your turn. ${puzzle.goal} Click a message or a node.` } }, path];
   }
 
   #heading() {
