@@ -13,7 +13,6 @@ from pathlib import Path
 
 EXCEPTIONS: dict[str, str] = {
     "frame: button “×”": "closes Plotly's hint about zooming out, which disappears by itself",
-    "/api/docs/ swagger-ui: .*": "the controls of Swagger UI",
 }
 """Controls that need no test, each with the reason.
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from django.http import HttpRequest, HttpResponse
 from drf_spectacular.generators import SchemaGenerator
 from drf_spectacular.renderers import (
     OpenApiJsonRenderer,
@@ -14,11 +13,16 @@ from drf_spectacular.renderers import (
     OpenApiYamlRenderer2,
 )
 from drf_spectacular.utils import extend_schema
-from drf_spectacular.views import SpectacularAPIView, SpectacularSwaggerSplitView
+from drf_spectacular.views import SpectacularAPIView
 from rest_framework.exceptions import NotAcceptable
 from rest_framework.negotiation import DefaultContentNegotiation
+from rest_framework.renderers import TemplateHTMLRenderer
 from rest_framework.request import Request
 from rest_framework.response import Response
+from rest_framework.views import APIView
+
+from bankweb.rest.problems import Problem
+from bankweb.rest.reference import Reference
 
 
 class _YamlFallback(DefaultContentNegotiation):
@@ -55,18 +59,19 @@ def _openapi_document() -> dict[str, Any]:
     return document
 
 
-class Docs(SpectacularSwaggerSplitView):
-    """Swagger UI, served from this site's static files.
+class Docs(APIView):
+    """The list of routes, or with ``?route=`` and an operation's id the page of that route."""
 
-    Its content security policy allows inline styles, because Swagger UI sets styles from its script.
-    """
+    renderer_classes = (TemplateHTMLRenderer,)
 
-    url_name = "api-schema"
-    template_name = "api_docs.html"
-
-    def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-        response: HttpResponse = super().dispatch(request, *args, **kwargs)
-        response.csp = {"style-src": "'self' 'unsafe-inline'"}
-        if getattr(response, "template_name", None) == self.template_name:
-            response.data["killed"] = {1: "killed"}
-        return response
+    @extend_schema(exclude=True)
+    def get(self, request: Request) -> Response:
+        reference = Reference(_openapi_document())
+        route_id = request.query_params.get("route")
+        if route_id is None:
+            return Response(
+                {"subjects": reference.subjects, "killed": {1: "killed"}}, template_name="api_docs.html"
+            )
+        if route_id not in reference.routes:
+            raise Problem("not_found", "there is no route of that id; /api/docs/ lists them")
+        return Response({"route": reference.describe(route_id)}, template_name="api_route.html")

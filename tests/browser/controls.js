@@ -81,7 +81,7 @@
   }
 
   function placeOf(element) {
-    const place = element.matches(".term") ? null : element.closest("#swagger-ui") ?? element.parentElement?.closest(PLACES);
+    const place = element.matches(".term") ? null : element.parentElement?.closest(PLACES);
     const name = place && (place.id || place.getAttribute("aria-labelledby") || place.getAttribute("aria-label") || "");
     return normalize(name).replace(/-title$/, "");
   }

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
 from collections.abc import Callable
 
 import pytest
@@ -42,20 +44,60 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
     assert schema_download.value.suggested_filename
 
 
-def test_a_route_is_tried_within_the_site_and_its_theme(visit: Visit, axe: str) -> None:
+def send(page, status: str) -> str:
+    page.get_by_role("button", name="Send it").click()
+    expect(page.locator("#answer [role=status]")).to_contain_text(status)
+    return page.locator("#answer > pre").inner_text()
+
+
+def test_a_route_is_tried_with_its_body_and_headers(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/api/docs/")
-    for words in ("All routes", "Read balances"):
-        page.get_by_text(words).click()
+    page.get_by_role("link", name="Send a transfer").click()
+    page.get_by_label("Body, as JSON").fill('{"sender": 771, "receiver": 772, "amount": 3}')
+    page.get_by_label("Idempotency-Key").fill("it's once")
+    for _ in range(2):
+        assert '"committed"' in send(page, "200")
+    page.get_by_text("Its headers").click()
+    curl = shlex.split(page.locator("#answer details pre").inner_text().splitlines()[-1])
+    assert "Idempotency-Key: it's once" in curl and json.loads(curl[-1])["sender"] == 771
+    page.locator("[data-answer]").first.click()
     assert problems_by_layout(page, axe) == {}
-    page.get_by_text("List accounts").click()
-    for name in ("Try it out", "Execute"):
-        page.get_by_role("button", name=name).click()
-    expect(page.locator(".live-responses-table")).to_contain_text('"balance"')
-    page.emulate_media(color_scheme="dark")
-    expect(page.locator("html.dark-mode")).to_have_count(1)
-    page.goto("/help/")
-    page.goto("/api/docs/#/accounts")
-    expect(page.get_by_text("List accounts")).to_be_visible()
+
+    page.get_by_role("link", name="All routes").click()
+    page.get_by_role("link", name="Read a balance", exact=True).click()
+    page.locator("[data-in=path]").fill("771")
+    assert json.loads(send(page, "200"))["balance"] == 7
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Save it").click()
+    assert json.loads(download.value.path().read_text())["balance"] == 7
+
+
+def test_a_route_takes_a_file_and_shows_a_refusal_or_a_lost_answer(visit: Visit) -> None:
+    visitor = visit()
+    page = visitor.open_live_page("/api/docs/?route=post_transactions_bulk")
+    page.get_by_label("Body, as JSON").fill("{")
+    page.get_by_label("Idempotency-Key").fill("a file")
+    assert "JSON" in send(page, "400")
+    file = {"name": "pay.csv", "mimeType": "text/plain", "buffer": b"from,to,amount\n773,774,1\n"}
+    page.get_by_label("Body, from a file").set_input_files(file)
+    page.get_by_label("Its type").select_option("text/csv")
+    assert '"committed": 1' in send(page, "200")
+    page.route("**/bulk/", lambda route: route.abort())
+    assert "may have been carried out" in send(page, "None came")
+    refused, lost = visitor.page_problems
+    assert "400" in refused and "ERR_FAILED" in lost
+    visitor.page_problems.clear()
+
+
+def test_a_route_is_found_in_the_list_and_takes_a_query(visit: Visit) -> None:
+    page = visit().open_live_page("/api/docs/#/accounts/get_accounts")
+    link = page.get_by_role("link", name="List accounts")
+    expect(link).to_be_in_viewport()
+    page.get_by_role("link", name="All routes").click()
+    link.click()
+    page.get_by_label("limit").fill("2")
+    assert len(json.loads(send(page, "200"))["results"]) == 2
+    page.go_back()
     page.get_by_role("link", name="token", exact=True).click()
     expect(page).to_have_url(re.compile("/tokens/"))
 

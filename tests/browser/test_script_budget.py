@@ -52,5 +52,6 @@ def test_the_live_stage_and_its_recording(visit) -> None:
     assert sent_bytes(page, *loaded) <= SCRIPT_BYTES_MAX
 
 
-def test_the_rest_api_until_its_routes_are_opened(visit) -> None:
-    assert sent_bytes(visit().open_live_page("/api/docs/"), "/apidocs.js") <= SCRIPT_BYTES_MAX
+def test_a_route_of_the_rest_api(visit) -> None:
+    page = visit().open_live_page("/api/docs/?route=post_transactions")
+    assert sent_bytes(page, "/apidocs.js") <= SCRIPT_BYTES_MAX

@@ -240,14 +240,13 @@ async def test_action_urls_refuse_get(browser: Site, path: str) -> None:
     assert (await browser.get(path, token=None)).status == 405
 
 
-async def test_api_docs_page_loads_nothing_from_other_hosts(browser: Site) -> None:
-    page = await _get_page(browser, "/api/docs/")
-    assert not re.findall(r'(?:src|href|data-bundle)="https?://', page)
-    [script_url] = re.findall(r'data-setup="(/api/docs/[^"]*)"', page)
-    assert "/api/schema/" in await _get_page(browser, script_url)
-    answer = await browser.get("/api/docs/", token=None)
-    assert "style-src 'self' 'unsafe-inline'" in answer.headers["content-security-policy"]
-    assert re.search(r"script-src 'self' 'nonce-[^']+';", answer.headers["content-security-policy"])
+async def test_every_route_of_the_schema_is_listed_and_has_a_page(browser: Site) -> None:
+    ids = re.findall(r"operationId: (\S+)", (await browser.get("/api/schema/")).text)
+    assert set(re.findall(r'href="\?route=([^"]+)"', await _get_page(browser, "/api/docs/"))) == set(ids)
+    pages = {route: await _get_page(browser, f"/api/docs/?route={route}") for route in ids}
+    for words in ("<code>legs</code>", "either", "up to 200 characters, in the header", "<code>ryw</code>"):
+        assert words in pages["post_transactions"]
+    assert (await browser.get("/api/docs/?route=nothing")).status == 404
 
 
 def _transfer_form_values(page: str) -> dict[str, str]:

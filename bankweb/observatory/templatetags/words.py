@@ -9,6 +9,8 @@ import re
 from typing import Any
 
 from django import template
+from django.utils.html import escape
+from django.utils.safestring import SafeString
 
 from consensus.benchmark.explain import number
 from consensus.protocol.faults import OUT_STATES
@@ -25,6 +27,12 @@ def in_words(code: Any) -> str:
 @register.filter
 def explained(code: Any) -> str:
     return "" if code is None else words.explained(str(code))
+
+
+@register.filter
+def with_code(prose: str) -> SafeString:
+    """Set what stands between backticks as code."""
+    return SafeString(re.sub(r"`+([^`]+)`+", r"<code>\1</code>", escape(prose)))
 
 
 @register.filter

@@ -1,28 +1,77 @@
-/** Swagger UI is twice a page's budget of script, so it loads when its list is opened. It follows the site's theme. */
+/** Sends the request on a route's page, and shows the answer. */
 
-import { find, findAll, loadScript, text } from "../base/dom.js";
+import { find, findAll, show, text } from "../base/dom.js";
 
-async function listRoutes({ target }) {
-  const note = find("#swagger-ui p");
-  text(note, "Loading the routes…");
-  // Each route's button holds a link, which a screen reader cannot reach. The button sets the address too.
-  const unlink = () => findAll("button a[href]", target).forEach((link) => link.removeAttribute("href"));
-  new MutationObserver(unlink).observe(target, { childList: true, subtree: true });
-  try {
-    for (const address of [target.dataset.bundle, target.dataset.setup]) await loadScript(address, "The routes");
-  } catch (error) {
-    text(note, `${error.message}. Reload the page to try again.`);
+const SHOWN_BYTES_MAX = 200_000;
+const quoted = (word) => `'${String(word).replaceAll("'", "'\\''")}'`;
+
+function requestOf(form) {
+  let { path } = form.dataset;
+  const [query, headers] = [new URLSearchParams(), {}];
+  for (const { value, dataset: { name, in: place } } of findAll("[data-in]", form).filter((field) => field.value)) {
+    if (place === "path") path = path.replace(`{${name}}`, encodeURIComponent(value));
+    else if (place === "header") headers[name] = value;
+    else query.set(name, value);
   }
+  const file = find("[data-file]", form)?.files[0];
+  const body = file ?? find("[data-body]", form)?.value;
+  if (body) headers["Content-Type"] = file ? find("[data-type]", form).value : "application/json";
+  return { url: `${location.origin}${path}${query.size ? `?${query}` : ""}`, method: form.dataset.method, headers, body };
 }
 
-export function start({ onTheme }) {
-  const { classList, dataset } = document.documentElement;
-  const system = matchMedia("(prefers-color-scheme: dark)");
-  const follow = () => classList.toggle("dark-mode", dataset.theme ? dataset.theme === "dark" : system.matches);
-  onTheme(follow);
-  follow();
-  const routes = find("#routes");
-  routes.open ||= location.hash.startsWith("#/");
-  if (routes.open) listRoutes({ target: routes });
-  else routes.addEventListener("toggle", listRoutes, { once: true });
+const curlOf = ({ url, method, headers, body }) => [
+  `curl -X ${method} ${quoted(url)} -H "Authorization: Token $TOKEN"`,
+  ...Object.entries(headers).map((header) => `-H ${quoted(header.join(": "))}`),
+  ...(body ? [`--data-binary ${quoted(body.name ? `@${body.name}` : body)}`] : []),
+].join(" ");
+
+/** A line for each field. It works on the text, as parsing would round large integers. */
+export function indented(json) {
+  let depth = 0;
+  const line = (step) => `\n${"  ".repeat(depth += step)}`;
+  return json.replace(/"(?:[^"\\]|\\.)*"|\[[^[\]{"]*\]|\{\}|[{}[\],:]/g, (token) => {
+    if (token.length > 1) return token;
+    if (token === ":") return ": ";
+    return "}]".includes(token) ? line(-1) + token : token + line(token === "," ? 0 : 1);
+  });
+}
+
+async function wordsOf(blob) {
+  if (blob.size > SHOWN_BYTES_MAX || !/^text|json/.test(blob.type)) return `${blob.size.toLocaleString("en")} bytes ${blob.type}`;
+  return /[/+]json/.test(blob.type) ? indented(await blob.text()) : blob.text();
+}
+
+async function send(form) {
+  const [status, body, link, details, headers] = findAll("#answer :is(.tag, pre, a, details)");
+  const say = (textContent, look = "") => Object.assign(status, { textContent, className: `tag ${look}` });
+  const request = requestOf(form);
+  say("Waiting…");
+  for (const part of [body, link, details]) show(part, false);
+  try {
+    const response = await fetch(request.url, { ...request, headers: { ...request.headers, "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });
+    const blob = await response.blob();
+    text(body, await wordsOf(blob));
+    text(headers, [...[...response.headers].map((header) => header.join(": ")), "", curlOf(request)].join("\n"));
+    URL.revokeObjectURL(link.href);
+    link.href = URL.createObjectURL(blob);
+    link.download = /filename="(.+?)"/.exec(response.headers.get("Content-Disposition"))?.[1] ?? "answer";
+    say(`${response.status} ${response.statusText}`, response.ok ? "tag-good" : "tag-bad");
+    for (const part of [link, details]) show(part, true);
+  } catch (error) {
+    say("None came", "tag-bad");
+    text(body, `${error.message}. The request may have been carried out.`);
+  }
+  show(body, true);
+  status.scrollIntoView({ block: "nearest" });
+}
+
+export function start() {
+  find("#request")?.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const button = find("button", event.target);
+    if (button.ariaDisabled) return;
+    button.ariaDisabled = "true";
+    await send(event.target);
+    button.ariaDisabled = null;
+  });
 }

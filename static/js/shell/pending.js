@@ -48,7 +48,7 @@ function leavesPage(event) {
   const link = event.target.closest?.("a[href]");
   if (!link || link.target || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return false;
   const { origin, pathname, search } = new URL(link.href);
-  return origin === location.origin && !pathname.startsWith("/api/")
+  return origin === location.origin && !/^\/api\/(?!docs)/.test(pathname)
     && (pathname !== location.pathname || search !== location.search);
 }
 

@@ -1,0 +1,138 @@
+"""Arranges the OpenAPI document for ``api_docs.html`` and ``api_route.html``.
+
+The ready-made browsers of such documents would take the page over its budget of script.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from http import HTTPStatus
+from typing import Any, Final, NamedTuple
+
+Json = dict[str, Any]
+
+JSON_TYPE: Final = "application/json"
+_LIMITS: Final = {
+    "minimum": "at least {}",
+    "maximum": "at most {}",
+    "minItems": "{} or more items",
+    "maxItems": "up to {} items",
+    "maxLength": "up to {} characters",
+    "default": "by default {}",
+}
+
+
+class Field(NamedTuple):
+    name: str
+    kind: str
+    description: str
+    is_required: bool
+    fields: list[Field]
+
+
+class Reference:
+    def __init__(self, document: Json) -> None:
+        self._schemas = document["components"]["schemas"]
+        self.routes: dict[str, Json] = {
+            operation["operationId"]: {**operation, "method": method.upper(), "path": path}
+            for path, operations in document["paths"].items()
+            for method, operation in operations.items()
+        }
+        self.subjects = [
+            {
+                **tag,
+                "chapter": tag["x-chapter"],
+                "routes": [route for route in self.routes.values() if tag["name"] in route["tags"]],
+            }
+            for tag in document["tags"]
+        ]
+
+    def describe(self, route_id: str) -> Json:
+        route = self.routes[route_id]
+        content = route.get("requestBody", {}).get("content", {})
+        body = content.get(JSON_TYPE, {}).get("schema", {})
+        parameters = [{**each, "kind": self._kind(each["schema"])} for each in route.get("parameters", ())]
+        fields = [
+            Field(
+                each["name"],
+                f"{each['kind']}, in the {each['in']}",
+                each.get("description", ""),
+                each.get("required", False),
+                [],
+            )
+            for each in parameters
+        ]
+        return {
+            **route,
+            "paragraphs": re.split(r"\n+\* |\n\n", route.get("description", "")),
+            "parameters": parameters,
+            "fields": self._fields(body) + fields,
+            "example": json.dumps(self._example(body)) if JSON_TYPE in content else "",
+            "file_types": [media_type for media_type in content if media_type != JSON_TYPE],
+            "answers": [self._answer(status, answer) for status, answer in route["responses"].items()],
+        }
+
+    def _answer(self, status: str, answer: Json) -> Json:
+        content = answer.get("content", {})
+        return {
+            "status": int(status),
+            "words": answer["description"] or HTTPStatus(int(status)).phrase,
+            "types": list(content),
+            "fields": [field for each in content.values() for field in self._fields(each["schema"])],
+        }
+
+    def _resolve(self, schema: Json) -> Json:
+        if "$ref" in schema:
+            return self._resolve(self._schemas[schema["$ref"].rpartition("/")[2]])
+        resolved: Json = {}
+        for part in schema.get("allOf", ()):
+            resolved |= self._resolve(part)
+        return resolved | schema
+
+    def _fields(self, schema: Json) -> list[Field]:
+        schema = self._resolve(schema)
+        if "oneOf" in schema:
+            return [
+                Field("", "or" if index else "either", "", True, self._fields(choice))
+                for index, choice in enumerate(schema["oneOf"])
+            ]
+        inner = [schema.get("items"), schema.get("additionalProperties")]
+        return [
+            Field(
+                name,
+                self._kind(its),
+                its.get("description", ""),
+                name in schema.get("required", ()),
+                self._fields(its),
+            )
+            for name, its in schema.get("properties", {}).items()
+        ] + [field for part in inner if isinstance(part, dict) for field in self._fields(part)]
+
+    def _kind(self, schema: Json) -> str:
+        schema = self._resolve(schema)
+        if "enum" in schema:
+            kind = " | ".join(json.dumps(choice) for choice in schema["enum"] if choice is not None)
+        elif "items" in schema:
+            kind = f"[{self._kind(schema['items'])}]"
+        else:
+            kind = schema.get("type", "any")
+        limits = [words.format(json.dumps(schema[key])) for key, words in _LIMITS.items() if key in schema]
+        return ", ".join([f"{kind} or null" if schema.get("nullable") else kind, *limits])
+
+    def _example(self, schema: Json) -> Any:
+        """The fields that have an example. Those that are required and have none are null."""
+        schema = self._resolve(schema)
+        if "example" in schema:
+            return schema["example"]
+        if "oneOf" in schema:
+            return self._example(schema["oneOf"][0])
+        if "items" in schema:
+            return [self._example(schema["items"])]
+        if "properties" not in schema:
+            return None
+        return {
+            name: self._example(its)
+            for name, its in schema["properties"].items()
+            if "example" in its or name in schema.get("required", ())
+        }
