@@ -74,8 +74,10 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_moved_ones_have_a_r
     page.get_by_role("button", name="Nets").click()
     for _ in range(6):
         page.keyboard.press(".")
+    expect(page.locator(".chip-of-bucket")).to_have_count(6)
+    expect(page.locator(".buckets")).to_contain_text("and 6 more")
     expect(page.locator(".bucket .remark")).to_have_text(
-        ["moves next", "no room in cluster 2", "no room for A", "on no cut net", "moved in this pass"]
+        ["moves to cluster 1", "no room in cluster 2", "have moved already"]
     )
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")

@@ -5,7 +5,7 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
 import { netKey, padlock } from "./netkey.js";
-import { isCut, nameOf, partOfGain, signed, sumOfGain } from "./passes.js";
+import { isCut, nameOf, partOfGain, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
 const GAP = 14;
@@ -30,7 +30,7 @@ function distance({ x, y }, a, b) {
 
 function layOut({ names }, width, height) {
   const isNarrow = width < 1.15 * height;
-  const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.62 : height };
+  const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.66 : height };
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
@@ -146,15 +146,12 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
   return scene.sides && words("meaning", board.width / 2, isNarrow ? 54 : 68, `transfer${scene.cut === 1 ? " crosses" : "s cross"}`, "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
-const effectOf = (part) => `${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
+const effectOf = (part) => `${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""}`;
 
 /** Hulls below lines, and the weights on top. */
 function nets({ scene, layout: { radius, isNarrow }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
-  const chosen = seats[scene.chosen];
-  // The sum of the chosen vertex's gain stands above it.
-  if (chosen) taken.push(...[-36, 0, 36].map((x) => ({ x: chosen.x + x, y: chosen.y - radius - 21, radius: 14 })));
   const lines = scene.nets.filter(({ pins }) => pins.length === 2);
   /** The first of these places that is clear of accounts, other weights and other nets' lines, or else the clearest. */
   const claim = (net, places) => {
@@ -185,8 +182,8 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
       label: (net.weight > 1 || isHull || part !== 0) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
-        words("weight", 0, 5, part && !isNarrow ? `${net.weight} transfer${net.weight === 1 ? "" : "s"}` : `×${net.weight}`, "centred", 15),
-        part !== 0 && words("effect", 0, 20, effectOf(part), "centred effect", 13),
+        words("weight", 0, 5, part ? `${net.weight} ${isNarrow ? effectOf(part) : `transfer${net.weight === 1 ? "" : "s"}`}` : `×${net.weight}`, "centred", 15),
+        part !== 0 && !isNarrow && words("effect", 0, 20, `${effectOf(part)} crossing`, "centred effect", 13),
       ),
     };
   });
@@ -224,7 +221,7 @@ function accounts({ scene, layout: { radius }, seats, canPick }) {
   }));
 }
 
-function gains({ scene, layout: { radius, board }, seats }) {
+function gains({ scene, layout: { radius }, seats }) {
   return mark("g", "gains", { "aria-hidden": "true" }, (scene.gains ?? []).map((gain, vertex) => {
     const { outer } = radiiOf(scene.members[vertex], radius);
     const place = { x: seats[vertex].x + outer * 0.75 + 7, y: seats[vertex].y - outer * 0.75 - 5 };
@@ -232,9 +229,8 @@ function gains({ scene, layout: { radius, board }, seats }) {
     if (scene.locked.includes(vertex)) {
       return group(key, place, { class: `gain is-locked ${aside(scene, vertex)}` }, padlock());
     }
-    const label = vertex === scene.chosen ? sumOfGain(scene) : signed(gain);
-    const width = 14 + 9.5 * signed(gain).length + 7.5 * (label.length - signed(gain).length);
-    if (label !== signed(gain)) Object.assign(place, { x: Math.min(board.width - width / 2, Math.max(width / 2, seats[vertex].x)), y: seats[vertex].y - outer - 21 });
+    const label = signed(gain);
+    const width = 14 + 9.5 * label.length;
     const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
     return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""} ${vertex === scene.chosen || !Number.isInteger(scene.chosen) ? "" : "is-remote"}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, label, "centred", 15));
   }));
@@ -245,7 +241,7 @@ const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, c
 /** What stands at the end of a bucket's row. */
 function remarkOn(bucket, scene) {
   const { chosen, blocked, sides, clusters } = scene;
-  if (bucket.includes(chosen)) return "moves next";
+  if (bucket.includes(chosen)) return `moves to cluster ${clusters[1 - sides[chosen]]}`;
   const stuck = bucket.filter((vertex) => blocked.includes(vertex)).map((vertex) => nameOf(scene, vertex));
   if (stuck.length < bucket.length) return stuck.length > 0 ? `no room for ${stuck.join(", ")}` : "";
   const goals = new Set(bucket.map((vertex) => clusters[1 - sides[vertex]]));
@@ -262,18 +258,20 @@ function bucketChip(scene, vertex, place, width, height) {
 
 /** A row for each gain, one for the vertices in no bucket if there is room, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
-  const [top, pitch] = isNarrow ? [22, 31] : [34, 44];
-  const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
+  const [top, pitch] = isNarrow ? [26, 38] : [34, 44];
+  // After the first move of a pass, the best buckets are enough.
+  const isBrief = Number.isInteger(scene.chosen) && scene.locked.length > 0;
+  const rowCount = Math.max(2, Math.min(isBrief ? 3 : Infinity, Math.floor((panel.height - top) / pitch) - 1));
   const all = scene.buckets;
   // The bucket of the next move stays in sight.
   const first = all.length > rowCount ? Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2) : 0;
   const shown = all.slice(first, first + (all.length > rowCount ? rowCount - 1 : rowCount));
-  const hidden = all.length - shown.length;
+  const hidden = all.length > shown.length ? scene.members.length - scene.locked.length - shown.flat().length : 0;
   const left = 14 + 11 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
   const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
   const inner = [...scene.members.keys()].filter((vertex) => ![...all.flat(), ...scene.locked].includes(vertex));
-  if (inner.length > 0 && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "on no cut net" });
-  if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "moved in this pass" });
+  if (inner.length > 0 && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "nothing crosses" });
+  if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "have moved already" });
   const size = pitch * 0.73;
   const drawn = rows.map(({ bucket, row, gain, remark }) => {
     const widths = bucket.map((vertex) => size + 12 * (scene.members[vertex].length - 1));
@@ -292,9 +290,9 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     return { chips, ground };
   });
   return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts on a cut net that are not locked, by gain." },
-    heading("What a move would gain, best first", isNarrow),
+    heading("Whose move gains most?", isNarrow),
     mark("g", "rows", {}, drawn.map(({ ground }) => ground)),
-    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, `and ${hidden} more`, "note", 14),
+    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, `and ${hidden} more`, "note", 16),
     mark("g", "chips", {}, drawn.flatMap(({ chips }) => chips).sort((a, b) => a.key - b.key)));
 }
 

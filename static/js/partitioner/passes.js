@@ -16,11 +16,6 @@ export const partOfGain = (net, { sides, chosen }) => (
   net.pins.includes(chosen) ? net.weight * (isCut(net, sides) - isCut(net, flipped(sides, chosen))) : 0
 );
 const lossOf = (scene) => scene.nets.reduce((sum, net) => sum - Math.min(0, partOfGain(net, scene)), 0);
-/** The chosen vertex's gain: "+3 − 1 = +2" if its move both mends and cuts nets. */
-export function sumOfGain(scene) {
-  const [gain, loss] = [scene.gains[scene.chosen], lossOf(scene)];
-  return loss && gain + loss ? `+${gain + loss} − ${loss} = ${signed(gain)}` : signed(gain);
-}
 const moves = (count) => (count === 1 ? "1 move" : `${count} moves`);
 
 function baseOf({ names, accounts, clusters, limit, flat }, { members, nets }) {
