@@ -94,6 +94,9 @@ def test_a_route_is_found_in_the_list_and_takes_a_query(visit: Visit) -> None:
     link = page.get_by_role("link", name="List accounts")
     expect(link).to_be_in_viewport()
     page.get_by_role("link", name="All routes").click()
+    for is_shown in (False, True):
+        page.get_by_text("Read balances").click()
+        expect(link).to_be_visible(visible=is_shown)
     link.click()
     page.get_by_label("limit").fill("2")
     assert len(json.loads(send(page, "200"))["results"]) == 2
