@@ -22,7 +22,7 @@ from django.conf import settings
 from bankweb.benchmarks.plan import Share, shares_of
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
-from bankweb.testsets.files import COURSE_FILE, read_sets, read_shipped
+from bankweb.testsets.files import COURSE_FILE, SUBJECTS, read_sets, read_shipped
 from consensus import project
 from consensus.course.report.cases import CASES, Case, Part
 from consensus.course.testset.banks import BankSize, bank_for
@@ -45,24 +45,6 @@ FORM_PARTS: Final = {
     Part.PERFORMANCE: "speed",
     Part.LEVELS: "speed at both levels",
 }
-SUBJECTS: Final = {
-    1: "Within a cluster",
-    2: "A majority is lost",
-    3: "A new leader",
-    4: "Too little money",
-    5: "Across clusters",
-    6: "Followers fail",
-    7: "A participant is stuck",
-    8: "Every leader fails",
-    9: "Accounts move",
-    10: "Many transfers",
-    11: "A mixed load",
-    12: "Two kinds of read",
-    13: "A few hot accounts",
-    14: "A long load",
-    15: "Five clusters of five",
-}
-"""What each case tests. For test sets, that holds only of the built-in file."""
 POINTS: Final = {
     1: (1, "One round of Paxos commits a transfer."),
     2: (3, "One node of three must not commit alone."),

@@ -49,7 +49,7 @@ def _to_datetime(time_us: int) -> datetime:
 
 def _list_rows() -> list[dict[str, Any]]:
     rows = []
-    for row in recordings.list_summaries():
+    for row in sorted(recordings.list_summaries(), key=lambda row: row["id"] != live_feed().run):
         path = recordings.find(row["id"])
         if path is None:  # it was deleted just now
             continue

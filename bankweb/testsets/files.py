@@ -16,6 +16,7 @@ from django.conf import settings
 
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem, invalid
+from bankweb.testsets.words import hardest_moment
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
@@ -33,6 +34,24 @@ ACCOUNTS_MAX: Final = 90_000
 BALANCE_MAX: Final = 1_000_000
 COURSE_FILE: Final = "course-testcases.csv"
 """The test sets of the university course for which the bank was written."""
+SUBJECTS: Final = {
+    1: "Within a cluster",
+    2: "A majority is lost",
+    3: "A new leader",
+    4: "Too little money",
+    5: "Across clusters",
+    6: "Followers fail",
+    7: "A participant is stuck",
+    8: "Leaders fail in turn",
+    9: "Accounts move",
+    10: "Many transfers",
+    11: "A mixed load",
+    12: "Two kinds of read",
+    13: "A few hot accounts",
+    14: "A long load",
+    15: "Five clusters of five",
+}
+"""What each case of the course tests. For test sets, that holds only of the built-in file."""
 
 
 class Sizes(msgspec.Struct, frozen=True):
@@ -71,6 +90,12 @@ def live_bank_sizes() -> Sizes:
     return Sizes.of(topology())
 
 
+class Preview(msgspec.Struct, frozen=True):
+    subject: str
+    sizes: Sizes
+    down: frozenset[int]
+
+
 class ShippedFile(msgspec.Struct, frozen=True):
     name: str
     sets: int
@@ -78,11 +103,11 @@ class ShippedFile(msgspec.Struct, frozen=True):
     sizes: Sizes
     title: str = ""
     about: str = ""
-    down: frozenset[int] = frozenset()
+    previews: tuple[Preview, ...] = ()
 
     @property
-    def notes(self) -> dict[int, str]:
-        return dict.fromkeys(self.down, "down")
+    def hardest(self) -> Preview:
+        return max(self.previews, key=lambda preview: len(preview.down))
 
 
 # The built-in files that do not use the default sizes.
@@ -94,7 +119,7 @@ _SIZES_BY_FILE: Final = {
 _WORDS_BY_FILE: Final = {
     COURSE_FILE: (
         "The course's sets",
-        "From a university's assignment. In the set shown, cluster 2 has lost its majority.",
+        "From a university's assignment to build such a bank.",
     ),
     "four-clusters-120-accounts.csv": ("Four small clusters", "A majority is lost, and a leader fails."),
     "five-clusters-of-five.csv": (
@@ -117,21 +142,15 @@ def shipped() -> list[ShippedFile]:
         command_count = sum(len(test_set.commands) for test_set in sets)
         sizes = _SIZES_BY_FILE.get(path.name, Sizes())
         title, about = _WORDS_BY_FILE.get(path.name, (path.name, ""))
-        down = _first_failure(sets, sizes)
-        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about, down))
+        previews = tuple(_preview(path.name, test_set, sizes) for test_set in sets)
+        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about, previews))
     return files
 
 
-def _first_failure(sets: list[TestSet], sizes: Sizes) -> frozenset[int]:
-    """The nodes that are down just after the file's first command that fails one."""
-    for test_set in sets:
-        down = frozenset(sizes.topology().nodes) - set(test_set.live)
-        for command in test_set.commands:
-            if command.kind == "fail":
-                return down | {command.node}
-            if command.kind == "recover":
-                down -= {command.node}
-    return frozenset()
+def _preview(name: str, test_set: TestSet, sizes: Sizes) -> Preview:
+    bank, _ = sizes.topology_for(test_set)
+    down = frozenset(bank.nodes) - hardest_moment(bank, test_set.live, test_set.commands)
+    return Preview(SUBJECTS[test_set.number] if name == COURSE_FILE else "", Sizes.of(bank), down)
 
 
 def read_shipped(name: str) -> tuple[ShippedFile, bytes]:

@@ -167,7 +167,7 @@ async def test_other_sets_are_not_named_like_the_built_in_ones(
     await wait_for_verdict(site, run)
     await site.sign_in()
     for path in (f"/lab/{run}/", "/testsets/"):
-        assert (reports.SUBJECTS[1] in (await site.get(path, token=None)).text) == is_named
+        assert (f"1. {reports.SUBJECTS[1]}" in (await site.get(path, token=None)).text) == is_named
 
 
 def test_a_result_does_not_show_the_plan_of_a_case_that_never_ran() -> None:

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+from bankweb.testsets.files import shipped
 from bankweb.testsets.words import outline, story, tally
 from consensus.course.testset.parser import parse
 from consensus.protocol.topology_file import generate
@@ -33,3 +34,10 @@ def test_many_absent_nodes_are_counted() -> None:
     assert list(story([], report, generate(5, 5, 60))) == [
         "10 of 25 nodes; each cluster still has a majority"
     ]
+
+
+def test_a_built_in_set_is_previewed_at_the_last_of_its_hardest_moments() -> None:
+    previews = {preview.subject: preview for preview in shipped()[0].previews}
+    assert previews["Within a cluster"].down == set()
+    assert previews["A new leader"].down == {7}
+    assert previews["Five clusters of five"].sizes.clusters == 5
