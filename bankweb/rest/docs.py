@@ -69,9 +69,7 @@ class Docs(APIView):
         reference = Reference(_openapi_document())
         route_id = request.query_params.get("route")
         if route_id is None:
-            return Response(
-                {"subjects": reference.subjects, "killed": {1: "killed"}}, template_name="api_docs.html"
-            )
+            return Response({"chapters": reference.chapters()}, template_name="api_docs.html")
         if route_id not in reference.routes:
             raise Problem("not_found", "there is no route of that id; /api/docs/ lists them")
         return Response({"route": reference.describe(route_id)}, template_name="api_route.html")

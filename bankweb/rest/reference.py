@@ -23,6 +23,25 @@ _LIMITS: Final = {
 }
 
 
+class Example(NamedTuple):
+    """The route that stands for a chapter, and what ``partials/still.html`` draws for it."""
+
+    route_id: str
+    title: str
+    clusters: int = 1
+    arrow: tuple[str, ...] = ()
+    down: dict[int, str] | None = None
+
+
+_EXAMPLES: Final = {
+    "Move money": Example("post_transactions", "Send a transfer", arrow=("1", "pays 3", "2")),
+    "Break and heal": Example("post_nodes_node_kill", "Kill a node", down={1: "killed"}),
+    "Place accounts": Example("post_redistributions", "Redistribute", 2, ("21", "moves", "21")),
+    "Measure and test": Example("post_benchmarks", "Run a benchmark", 2, ("A", "how fast?", "B")),
+    "Watch and operate": Example("get_recordings", "List recordings"),
+}
+
+
 class Field(NamedTuple):
     name: str
     kind: str
@@ -39,14 +58,22 @@ class Reference:
             for path, operations in document["paths"].items()
             for method, operation in operations.items()
         }
-        self.subjects = [
+        self._tags = document["tags"]
+
+    def chapters(self) -> list[Json]:
+        return [
             {
-                **tag,
-                "chapter": tag["x-chapter"],
-                "routes": [route for route in self.routes.values() if tag["name"] in route["tags"]],
+                "title": title,
+                "example": example,
+                "route": self.routes[example.route_id],
+                "subjects": [self._subject(tag) for tag in self._tags if tag["x-chapter"] == title],
             }
-            for tag in document["tags"]
+            for title, example in _EXAMPLES.items()
         ]
+
+    def _subject(self, tag: Json) -> Json:
+        routes = [route for route in self.routes.values() if tag["name"] in route["tags"]]
+        return {**tag, "routes": routes, "methods": list(dict.fromkeys(route["method"] for route in routes))}
 
     def describe(self, route_id: str) -> Json:
         route = self.routes[route_id]

@@ -64,7 +64,9 @@ def test_a_route_is_tried_with_its_body_and_headers(visit: Visit, axe: str) -> N
     assert problems_by_layout(page, axe) == {}
 
     page.get_by_role("link", name="All routes").click()
-    page.get_by_role("link", name="Read a balance", exact=True).click()
+    page.get_by_text("Read balances").click()
+    assert problems_by_layout(page, axe) == {}
+    page.get_by_role("link", name="Read an account").click()
     page.locator("[data-in=path]").fill("771")
     assert json.loads(send(page, "200"))["balance"] == 7
     with page.expect_download() as download:
@@ -93,10 +95,6 @@ def test_a_route_is_found_in_the_list_and_takes_a_query(visit: Visit) -> None:
     page = visit().open_live_page("/api/docs/#/accounts/get_accounts")
     link = page.get_by_role("link", name="List accounts")
     expect(link).to_be_in_viewport()
-    page.get_by_role("link", name="All routes").click()
-    for is_shown in (False, True):
-        page.get_by_text("Read balances").click()
-        expect(link).to_be_visible(visible=is_shown)
     link.click()
     page.get_by_label("limit").fill("2")
     assert len(json.loads(send(page, "200"))["results"]) == 2
