@@ -331,10 +331,12 @@ async def _report_context(form: ReportForm) -> dict[str, Any]:
     if last_complete_run and last_complete_run.started and last_complete_run.ended:
         duration_s = (last_complete_run.ended - last_complete_run.started).seconds
     row = api.detail(await records.find(report_runs[0].pk)) if report_runs else None
+    planned = reports.cases({}, None, is_built_in=True)
     return {
         "report_form": form,
+        "examples": [case for case in planned if case.number in reports.EXAMPLES],
         "row": row,
-        "cases": _cases_of(row) if row and row["result"] else reports.cases({}, None, is_built_in=True),
+        "cases": _cases_of(row) if row and row["result"] else planned,
         "seconds": duration_s,
     }
 

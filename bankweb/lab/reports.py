@@ -59,6 +59,8 @@ POINTS: Final = {
     15: (1, "Three of five nodes are still a majority."),
 }
 """For each built-in set: which of its transfers shows best what it tests, and a caption for that."""
+EXAMPLES: Final = (1, 2, 3)
+"""The sets that stand for the course's file on the list of files."""
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 

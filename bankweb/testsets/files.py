@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -16,7 +17,6 @@ from django.conf import settings
 
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem, invalid
-from bankweb.testsets.words import hardest_moment
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
@@ -90,12 +90,6 @@ def live_bank_sizes() -> Sizes:
     return Sizes.of(topology())
 
 
-class Preview(msgspec.Struct, frozen=True):
-    subject: str
-    sizes: Sizes
-    down: frozenset[int]
-
-
 class ShippedFile(msgspec.Struct, frozen=True):
     name: str
     sets: int
@@ -103,11 +97,7 @@ class ShippedFile(msgspec.Struct, frozen=True):
     sizes: Sizes
     title: str = ""
     about: str = ""
-    previews: tuple[Preview, ...] = ()
-
-    @property
-    def hardest(self) -> Preview:
-        return max(self.previews, key=lambda preview: len(preview.down))
+    down: frozenset[int] = frozenset()
 
 
 # The built-in files that do not use the default sizes.
@@ -117,10 +107,7 @@ _SIZES_BY_FILE: Final = {
     "one-node.csv": Sizes(clusters=1, nodes=1),
 }
 _WORDS_BY_FILE: Final = {
-    COURSE_FILE: (
-        "The course's sets",
-        "From a university's assignment to build such a bank.",
-    ),
+    COURSE_FILE: ("The course's sets", "From a university's assignment to build such a bank."),
     "four-clusters-120-accounts.csv": ("Four small clusters", "A majority is lost, and a leader fails."),
     "five-clusters-of-five.csv": (
         "Five clusters of five",
@@ -142,15 +129,31 @@ def shipped() -> list[ShippedFile]:
         command_count = sum(len(test_set.commands) for test_set in sets)
         sizes = _SIZES_BY_FILE.get(path.name, Sizes())
         title, about = _WORDS_BY_FILE.get(path.name, (path.name, ""))
-        previews = tuple(_preview(path.name, test_set, sizes) for test_set in sets)
-        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about, previews))
+        down = _first_failure(sets, sizes)
+        files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about, down))
     return files
 
 
-def _preview(name: str, test_set: TestSet, sizes: Sizes) -> Preview:
-    bank, _ = sizes.topology_for(test_set)
-    down = frozenset(bank.nodes) - hardest_moment(bank, test_set.live, test_set.commands)
-    return Preview(SUBJECTS[test_set.number] if name == COURSE_FILE else "", Sizes.of(bank), down)
+def subjects_of(sets: Sequence[TestSet], sizes: Sizes) -> dict[int, str]:
+    """What each set tests: known only of the course's sets, on the bank that they were written for."""
+    return SUBJECTS if sizes == Sizes() and list(sets) == _course_sets() else {}
+
+
+@cache
+def _course_sets() -> list[TestSet]:
+    return parse(read_shipped(COURSE_FILE)[1])
+
+
+def _first_failure(sets: list[TestSet], sizes: Sizes) -> frozenset[int]:
+    """The nodes that are down just after the file's first command that fails one."""
+    for test_set in sets:
+        down = frozenset(sizes.topology().nodes) - set(test_set.live)
+        for command in test_set.commands:
+            if command.kind == "fail":
+                return down | {command.node}
+            if command.kind == "recover":
+                down -= {command.node}
+    return frozenset()
 
 
 def read_shipped(name: str) -> tuple[ShippedFile, bytes]:

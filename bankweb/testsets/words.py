@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from django.template.defaultfilters import pluralize
 
 from consensus.course.testset.commands import Command
-from consensus.course.testset.report import CommandResult, SetReport
+from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority
 
@@ -26,26 +26,17 @@ class Outline(NamedTuple):
 
 
 def outline(report: SetReport, topology: Topology) -> Outline:
-    up = hardest_moment(
-        topology, report.live, [result for result in report.commands if result.outcome == "ok"]
-    )
+    moments = [set(report.live)]
+    for result in report.commands:
+        if result.kind in ("fail", "recover") and result.outcome == "ok":
+            moments.append(
+                moments[-1] - {result.node} if result.kind == "fail" else moments[-1] | {result.node}
+            )
+    up = max(reversed(moments), key=lambda live: (len(_stalled(topology, live)), -len(live)))
     down = set(topology.nodes) - up
     hardship = f"{len(down)} node{pluralize(len(down))} down" if down else "all nodes up"
     clusters = [cluster.members for cluster in topology.clusters]
     return Outline(clusters, down, "a majority lost" if _stalled(topology, up) else hardship, tally(report))
-
-
-def hardest_moment(
-    topology: Topology, live: Iterable[int], commands: Iterable[Command | CommandResult]
-) -> set[int]:
-    """The nodes that are up at the moment of an :class:`Outline`."""
-    moments = [set(live)]
-    for command in commands:
-        if command.kind in ("fail", "recover"):
-            moments.append(
-                moments[-1] - {command.node} if command.kind == "fail" else moments[-1] | {command.node}
-            )
-    return max(reversed(moments), key=lambda up: (len(_stalled(topology, up)), -len(up)))
 
 
 def _stalled(topology: Topology, up: set[int]) -> list[int]:

@@ -107,11 +107,11 @@ def test_a_scenarios_page(visit: Visit) -> None:
 
 def test_a_test_sets_page(visit: Visit) -> None:
     page = visit().open_live_page("/testsets/")
-    page.get_by_role("button", name="Open course-testcases.csv").click()
+    page.get_by_role("button", name="Step through course-testcases.csv").click()
     page.get_by_role("button", name="Next").click()
     page.get_by_role("button", name="Run the rest").click(timeout=60_000)
     expect(page.locator("#run")).to_contain_text("Set 2 is running")
     page.locator("#stop-set").click()
-    expect(page.locator("#run")).to_contain_text("Next: set")
+    expect(page.locator("#run")).to_contain_text("Next: watch set")
     page.locator("#set-1").get_by_role("button", name=" pays ").first.click()
     re_enact(page, " pays ")

@@ -97,7 +97,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     # Set 2 fails n1, the only node of its cluster. The set's transfer then waits until the client gives up.
     expect(page.locator("#run")).to_contain_text("Set 2 is running")
     page.locator("#stop-set").click()
-    expect(page.locator("#run")).to_contain_text("Next: set 2")
+    expect(page.locator("#run")).to_contain_text("Next: watch set 2")
     expect(page.locator("#next-set")).to_be_focused()
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
@@ -113,7 +113,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
 @pytest.mark.controls
 def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) -> None:
     page = visit(width=390, theme="dark").open_live_page("/testsets/")
-    page.get_by_role("button", name="Open one-node.csv").click()
+    page.get_by_role("button", name="Step through one-node.csv").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed")
     page.get_by_role("button", name="PrintView").click()
@@ -181,7 +181,7 @@ def test_one_click_on_the_list_ends_in_a_verdict(visit: Visit, title: str, sets:
 
 def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/testsets/")
-    page.get_by_role("button", name="Open one-node.csv").click()
+    page.get_by_role("button", name="Step through one-node.csv").click()
     expect(page.get_by_role("region", name="Set 1 is next").get_by_role("listitem").first).to_be_visible()
     expect(page.locator("[data-node][data-state=up]")).to_have_count(1)
     expect(page.locator("[data-picture] [data-account]").first).to_contain_text("is to pay")

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from bankweb.testsets.files import shipped
+from bankweb.testsets import files
 from bankweb.testsets.words import outline, story, tally
 from consensus.course.testset.parser import parse
 from consensus.protocol.topology_file import generate
@@ -36,8 +36,8 @@ def test_many_absent_nodes_are_counted() -> None:
     ]
 
 
-def test_a_built_in_set_is_previewed_at_the_last_of_its_hardest_moments() -> None:
-    previews = {preview.subject: preview for preview in shipped()[0].previews}
-    assert previews["Within a cluster"].down == set()
-    assert previews["A new leader"].down == {7}
-    assert previews["Five clusters of five"].sizes.clusters == 5
+def test_only_the_sets_of_the_course_on_its_bank_have_subjects() -> None:
+    sets = parse(files.read_shipped(files.COURSE_FILE)[1])
+    assert files.subjects_of(sets, files.Sizes())[4] == "Too little money"
+    assert files.subjects_of(sets, files.Sizes(balance=100)) == {}
+    assert files.subjects_of(parse(files.read_shipped("one-node.csv")[1]), files.Sizes()) == {}

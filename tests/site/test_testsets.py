@@ -281,7 +281,7 @@ async def test_page_opens_shipped_and_uploaded_files(site: Site) -> None:
     shipped_answer = await site.form("/testsets/", shipped="one-node.csv")
     assert shipped_answer.status == 302
     page = (await site.get(shipped_answer.headers["location"], token=None)).text
-    assert "Next: set 1" in page
+    assert "Next: watch set 1" in page
     assert "1 cluster of 1, 9000 accounts" in page
     upload_answer = await upload(site, CSV)
     assert upload_answer.status == 302
@@ -344,7 +344,7 @@ async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench
         "n1 : 7",
         "ballot (2, n2)",
         "A note of it",
-        "Next: set 2",
+        "Next: watch set 2",
         "mean 2.0 ms",
     ):
         assert text in " ".join(strip_tags(page).split()), text

@@ -17,7 +17,7 @@ const CARDS_MAX = 2;
 const CAPTIONS = {
   starting: "The bank starts.", running: "The set runs at full speed first. Then you see it in slow motion.", stopping: "Stopping.",
 };
-const FIRST_CAPTION = "Run all sets for a verdict, or the next one to watch it in slow motion.";
+const FIRST_CAPTION = "Watch the next set in slow motion, or run all for a verdict.";
 const WHOLE_CAPTION = "The sets run at full speed, each on a fresh bank.";
 
 const nameOf = (section) => find("h2", section).textContent.trim();
