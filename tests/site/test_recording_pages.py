@@ -76,7 +76,8 @@ async def test_list_page_saves_the_live_run_and_deletes_only_saved_recordings(
     assert (save_answer.status, save_answer.headers["location"]) == (302, "/recordings/")
     list_page = await site.get("/recordings/", token=None)
     assert "it stays until it is deleted" in list_page.text
-    saved_id = list_page.text.split('data-row="')[1].split('"')[0]
+    live_id, saved_id = (row.split('"')[0] for row in list_page.text.split('data-row="')[1:])
+    assert live_id == live_feed().run
     assert f'action="/recordings/{live_feed().run}/save/"' in list_page.text
     await site.form(f"/recordings/{saved_id}/delete/")
     assert f'data-row="{saved_id}"' not in (await site.get("/recordings/", token=None)).text
