@@ -35,7 +35,7 @@ class PlanForm(forms.Form):
         widget=forms.NumberInput({"placeholder": "no limit"}),
     )
     price = forms.FloatField(
-        label="How many red transfers must a move save?",
+        label="Cost of a move, in transfers across clusters",
         min_value=0,
         max_value=1_000,
         required=False,

@@ -337,7 +337,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     expect(page.get_by_label("How many accounts")).to_be_hidden()
     page.get_by_role("button", name="Options", exact=True).click()
     page.get_by_label("How many accounts").fill("120")
-    page.get_by_label("must a move save").fill("0.5")
+    page.get_by_label("Cost of a move").fill("0.5")
     page.get_by_label("does it learn from").select_option("recorded")
     click(page, "Plan only")
     expect_state(page, "plan")
