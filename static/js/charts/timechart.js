@@ -58,7 +58,7 @@ export class TimeChart {
       scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, size: 2 * em, space: 5 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
-        { ...axis, size: 4.5 * em, space: 3 * em, values: (_, ticks) => ticks.map((tick) => count(tick)) },
+        { ...axis, size: 4.5 * em, space: 2 * em, values: (_, ticks) => ticks.map((tick) => count(tick)) },
       ],
       series: [
         { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
