@@ -334,6 +334,8 @@ async def _report_context(form: ReportForm) -> dict[str, Any]:
     planned = reports.cases({}, None, is_built_in=True)
     return {
         "report_form": form,
+        "set_count": sum(not case.load for case in CASES),
+        "benchmark_count": sum(bool(case.load) for case in CASES),
         "examples": [case for case in planned if case.number in reports.EXAMPLES],
         "row": row,
         "cases": _cases_of(row) if row and row["result"] else planned,

@@ -22,11 +22,12 @@ from django.conf import settings
 from bankweb.benchmarks.plan import Share, shares_of
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
-from bankweb.testsets.files import COURSE_FILE, SUBJECTS, read_sets, read_shipped
+from bankweb.testsets.files import COURSE_FILE, read_sets, read_shipped
+from bankweb.testsets.stills import SUBJECTS, Step, Still, still_of
 from consensus import project
 from consensus.course.report.cases import CASES, Case, Part
 from consensus.course.testset.banks import BankSize, bank_for
-from consensus.course.testset.parser import Command, TestSet, parse
+from consensus.course.testset.parser import parse
 from consensus.text_files.workbooks import from_base64
 
 ACCOUNTS_DEFAULT: Final = 9_000
@@ -45,20 +46,6 @@ FORM_PARTS: Final = {
     Part.PERFORMANCE: "speed",
     Part.LEVELS: "speed at both levels",
 }
-POINTS: Final = {
-    1: (1, "One round of Paxos commits a transfer."),
-    2: (3, "One node of three must not commit alone."),
-    3: (6, "The leader is down. The others must elect one."),
-    4: (3, "The payer has only 6, so this must abort."),
-    5: (1, "Both sides must change, or neither."),
-    6: (7, "Followers fail one by one. A majority is enough."),
-    7: (3, "One side cannot vote, so neither may commit."),
-    8: (4, "One leader after the other fails, and is replaced."),
-    9: (1, "Those who pay each other then move together."),
-    10: (1, "Many like this one, to measure the speed."),
-    15: (1, "Three of five nodes are still a majority."),
-}
-"""For each built-in set: which of its transfers shows best what it tests, and a caption for that."""
 EXAMPLES: Final = (1, 2, 3)
 """The sets that stand for the course's file on the list of files."""
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
@@ -128,26 +115,8 @@ def shell_line(parameters: dict[str, Any]) -> str:
     return " ".join((*arguments, "--output report.html"))
 
 
-class Step(NamedTuple):
-    """A fault, or transfers in a row that ended alike. ``kind`` is their outcome, ``fail`` or ``recover``."""
-
-    kind: str
-    words: str
-
-
 PLANNED_TRANSFER: Final = Step("planned", "transfer")
 Bank = tuple[int, int, set[int]]
-
-
-class Still(NamedTuple):
-    """The transfer at ``position`` in a set, with its clusters and the nodes that are down then."""
-
-    caption: str
-    position: int
-    command: Command
-    clusters: list[tuple[int, list[range]]]
-    down: dict[int, str]
-    outcome: Step | None = None
 
 
 class CaseState(NamedTuple):
@@ -234,22 +203,8 @@ def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...], Still]]:
             for command in test_set.commands
         )
         bank = _bank(*size, test_set.live)
-        planned[test_set.number] = bank, _counted(singles), _still_of(test_set, bank)
+        planned[test_set.number] = bank, _counted(singles), still_of(test_set)
     return planned
-
-
-def _still_of(test_set: TestSet, bank: Bank) -> Still:
-    (cluster_count, size, down), commands = bank, test_set.commands
-    nth, caption = POINTS[test_set.number]
-    position = [index for index, command in enumerate(commands) if command.kind == "transfer"][nth - 1]
-    for command in commands[:position]:
-        if command.is_fault:
-            down = down | {command.node} if command.kind == "fail" else down - {command.node}
-    owners = ((account - 1) * cluster_count // ACCOUNTS_DEFAULT for account in commands[position].accounts)
-    clusters = [
-        (index + 1, [range(index * size + 1, (index + 1) * size + 1)]) for index in dict.fromkeys(owners)
-    ]
-    return Still(caption, position, commands[position], clusters, dict.fromkeys(down, "down"))
 
 
 def _with_outcome(still: Still | None, outcome: dict[str, Any]) -> Still | None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -34,24 +33,6 @@ ACCOUNTS_MAX: Final = 90_000
 BALANCE_MAX: Final = 1_000_000
 COURSE_FILE: Final = "course-testcases.csv"
 """The test sets of the university course for which the bank was written."""
-SUBJECTS: Final = {
-    1: "Within a cluster",
-    2: "A majority is lost",
-    3: "A new leader",
-    4: "Too little money",
-    5: "Across clusters",
-    6: "Followers fail",
-    7: "A participant is stuck",
-    8: "Leaders fail in turn",
-    9: "Accounts move",
-    10: "Many transfers",
-    11: "A mixed load",
-    12: "Two kinds of read",
-    13: "A few hot accounts",
-    14: "A long load",
-    15: "Five clusters of five",
-}
-"""What each case of the course tests. For test sets, that holds only of the built-in file."""
 
 
 class Sizes(msgspec.Struct, frozen=True):
@@ -132,16 +113,6 @@ def shipped() -> list[ShippedFile]:
         down = _first_failure(sets, sizes)
         files.append(ShippedFile(path.name, len(sets), command_count, sizes, title, about, down))
     return files
-
-
-def subjects_of(sets: Sequence[TestSet], sizes: Sizes) -> dict[int, str]:
-    """What each set tests: known only of the course's sets, on the bank that they were written for."""
-    return SUBJECTS if sizes == Sizes() and list(sets) == _course_sets() else {}
-
-
-@cache
-def _course_sets() -> list[TestSet]:
-    return parse(read_shipped(COURSE_FILE)[1])
 
 
 def _first_failure(sets: list[TestSet], sizes: Sizes) -> frozenset[int]:

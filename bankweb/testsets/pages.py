@@ -26,7 +26,7 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.body_limit import exceeded_limit
 from bankweb.rest.problems import Problem
-from bankweb.testsets import files
+from bankweb.testsets import files, stills
 from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
@@ -222,25 +222,34 @@ async def _context(run: Run) -> dict[str, Any]:
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
     is_unstarted = not run.busy and not any(finished.report for finished in run.finished_sets)
     previewed = upcoming_set.commands[:ROWS_MAX] if is_unstarted and upcoming_set else ()
-    subjects = files.subjects_of(run.sets, run.sizes)
+    is_course = stills.is_course(run.sets, run.sizes)
     return {
         "run": run,
-        "is_course": bool(subjects),
-        "subject": subjects.get(upcoming_set.number) if upcoming_set else None,
+        "is_course": is_course,
+        "subject": stills.SUBJECTS[upcoming_set.number] if is_course and upcoming_set else None,
         "topology": plain_topology(run.topology.clusters),
         "upcoming": upcoming_set,
         "preview": [(in_words(command), command, _parties(run.topology, command)) for command in previewed],
         "percent": 100 * run.commands_finished // command_count if command_count else 0,
         "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],
-        "outlines": await asyncio.to_thread(_outlines, run, subjects) if run.is_whole and run.verdict else [],
+        "outlines": await asyncio.to_thread(_outlines, run, is_course)
+        if run.is_whole and run.verdict
+        else [],
         "earlier": visible_indexes.start,
         "questions": None if run.busy or upcoming_set is None else _prediction_form(run, upcoming_set),
     }
 
 
-def _outlines(run: Run, subjects: dict[int, str]) -> list[tuple[FinishedSet, str, Outline, str | None]]:
+def _outlines(run: Run, is_course: bool) -> list[tuple[FinishedSet, str, Outline, str, stills.Still | None]]:
+    """A still is drawn from the file, so only a set that went as planned gets one."""
     return [
-        (finished, state, outline(finished.report, finished.topology), subjects.get(finished.test_set.number))
+        (
+            finished,
+            state,
+            outline(finished.report, finished.topology),
+            stills.SUBJECTS[finished.test_set.number] if is_course else "",
+            stills.still_of(finished.test_set) if is_course and state == "right" else None,
+        )
         for finished, (_, state) in zip(run.finished_sets, run.marks, strict=False)
         if finished.report
     ]

@@ -79,10 +79,10 @@ def in_words(command: Command) -> str:
 
 
 def tally(report: SetReport) -> str:
-    """How the transfers and the unanswered reads ended, as in "2 committed, 1 unknown, 1 read refused"."""
+    """How the transfers and the failed reads ended, as in "2 committed, 1 unanswered, 1 read refused"."""
     transfers = Counter(command.outcome for command in report.commands if command.kind == "transfer")
     reads = Counter(command.outcome for command in report.commands if command.kind == "read")
     del reads["ok"]
     parts = [f"{count:,} {outcome}" for outcome, count in transfers.most_common()]
     parts += [f"{count:,} read{pluralize(count)} {outcome}" for outcome, count in reads.most_common()]
-    return ", ".join(parts) or "no transfers"
+    return ", ".join(parts).replace("unknown", "unanswered") or "no transfers"

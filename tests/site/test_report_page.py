@@ -152,7 +152,7 @@ def test_built_in_cases_are_drawn_from_their_file_before_they_run() -> None:
     stills = {case.number: case.still for case in cases}
     assert (stills[2].command.accounts, set(stills[2].down)) == ((4214, 4215), {2, 5, 6, 8})
     assert set(stills[3].down) == {7}, "n8 is back by then"
-    assert stills[15].clusters == [(1, [range(1, 6)]), (2, [range(6, 11)])]
+    assert stills[15].clusters == [(1, [(1, 2, 3, 4, 5)]), (2, [(6, 7, 8, 9, 10)])]
     words = ", ".join(step.words for step in cases[1].steps)
     assert words == "2 transfers, n6 fails, 2 transfers, n3 fails, 1 transfer"
 

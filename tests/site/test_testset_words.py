@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from bankweb.testsets import files
+from bankweb.testsets import files, stills
 from bankweb.testsets.words import outline, story, tally
 from consensus.course.testset.parser import parse
 from consensus.protocol.topology_file import generate
@@ -26,7 +26,7 @@ def test_a_set_says_where_a_majority_is_lost_and_regained_and_counts_unanswered_
         "n1 fails",
     ]
     assert outline(report, generate(2, 3, 60))[1:3] == ({2, 3, 5, 6}, "a majority lost")
-    assert tally(report) == "1 unknown, 1 read refused"
+    assert tally(report) == "1 unanswered, 1 read refused"
 
 
 def test_many_absent_nodes_are_counted() -> None:
@@ -38,6 +38,6 @@ def test_many_absent_nodes_are_counted() -> None:
 
 def test_only_the_sets_of_the_course_on_its_bank_have_subjects() -> None:
     sets = parse(files.read_shipped(files.COURSE_FILE)[1])
-    assert files.subjects_of(sets, files.Sizes())[4] == "Too little money"
-    assert files.subjects_of(sets, files.Sizes(balance=100)) == {}
-    assert files.subjects_of(parse(files.read_shipped("one-node.csv")[1]), files.Sizes()) == {}
+    assert stills.is_course(sets, files.Sizes())
+    assert not stills.is_course(sets, files.Sizes(balance=100))
+    assert not stills.is_course(parse(files.read_shipped("one-node.csv")[1]), files.Sizes())
