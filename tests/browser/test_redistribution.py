@@ -207,9 +207,9 @@ def _watch_the_recording(visitor: Visitor, run: Any, sorted_owners: list[int], f
     page = visitor.page
     recording = next(one for one in api_get(visitor, "/api/recordings/")["results"] if one["src"] == "live")
     started = page.evaluate("time => 1000 * Date.parse(time)", run["started"])
-    # A recording advances by events, and this one follows the stored end by a write to the database.
+    # A recording advances by events, and the plan's last one comes only after its end is stored.
     events = api_get(visitor, f"/api/recordings/{recording['id']}/events?kinds=mig.done")["events"]
-    [ended] = [event["ts"] for event in events if event.get("plan") == run["id"]]
+    ended = max(event["ts"] for event in events if event.get("plan") == run["id"])
     for time, state, owners in (
         (started - 100_000, "plan", BY_NUMBER),
         (ended + 100_000, "result", sorted_owners),
