@@ -145,6 +145,8 @@ class BankRecording:
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
         for event in events:
+            if event["k"].startswith("node."):
+                self._backdate_statuses(node, event["ts"])
             self._append_if_room(event)
         traced_status: dict[str, Any] = {name: status[name] for name in trace.NODE_STATUS if name in status}
         if traced_status != self._last_status_by_node.get(node):
@@ -152,6 +154,12 @@ class BankRecording:
             incarnation = int(status.get("incarnation") or 0)
             interval_ms = round(1e3 / HZ)
             self.add_event("agg", n=0, inc=incarnation, window=interval_ms, nodes={str(node): traced_status})
+
+    def _backdate_statuses(self, node: NodeId, changed_us: int) -> None:
+        """A status is dated on arrival. One that was sent before a fault must not be sorted after it."""
+        for event in self._events:
+            if event["ts"] > changed_us and event["k"] == "agg" and str(node) in event.get("nodes", ()):
+                event["ts"] = changed_us
 
     def _append_if_room(self, event: dict[str, Any]) -> None:
         if len(self._events) < EVENTS_MAX:
