@@ -78,6 +78,8 @@ def test_a_route_takes_a_file_and_shows_a_refusal_or_a_lost_answer(visit: Visit)
     visitor = visit()
     page = visitor.open_live_page("/api/docs/?route=post_transactions_bulk")
     page.get_by_label("Body, as JSON").fill("{")
+    page.get_by_label("Idempotency-Key").fill("5 €")
+    expect(page.locator("[data-in=header]:invalid")).to_have_count(1)
     page.get_by_label("Idempotency-Key").fill("a file")
     assert "JSON" in send(page, "400")
     file = {"name": "pay.csv", "mimeType": "text/plain", "buffer": b"from,to,amount\n773,774,1\n"}
