@@ -36,7 +36,7 @@ async def test_sets_in_a_workbook(site: Site) -> None:
     body, headers = encode_multipart(page, workbook(SETS), clusters="1", nodes="3", accounts="9", balance="1")
     body = body.replace(b'name="replay"', b'name="file"')
     answer = await site.request("POST", "/testsets/", body, headers, token=None)
-    assert "Next: set 3" in (await site.get(answer.headers["location"], token=None)).text
+    assert "Next: watch set 3" in (await site.get(answer.headers["location"], token=None)).text
 
 
 async def test_transfers_in_a_workbook(site: Site) -> None:
