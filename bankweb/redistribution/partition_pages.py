@@ -13,13 +13,15 @@ from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import partitions
 from bankweb.redistribution.forms import PartitionForm, RepartitionForm
 from bankweb.redistribution.models import Partition
-from bankweb.redistribution.partition_picture import is_small, picture
+from bankweb.redistribution.partition_picture import picture
 from bankweb.redistribution.partitions import SMALL_PINS, TEXT_BYTES_MAX, VERTICES_MAX, records
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import DONE, FINAL_STATUSES, RUNNING
 from consensus.redistribution.plans import is_warm
 
 LISTED_MAX: Final = 20
+PICTURED_MAX: Final = 400_000
+"""With more vertices or pins there is no picture, since each view of the page reads the file again."""
 EXAMPLE: Final = b"""% two groups of four, and one net that joins them
 9 8
 1 2
@@ -137,7 +139,7 @@ def _load_picture(row: Partition) -> dict[str, Any] | None:
     """The picture of a finished partition; None if the hypergraph is too large or its files are gone."""
     from consensus.redistribution.partitioner.hgr import parse  # imported here: it imports NumPy
 
-    if not is_small(row.parameters["vertices"], row.parameters["pins"]):
+    if max(row.parameters["vertices"], row.parameters["pins"]) > PICTURED_MAX:
         return None
     try:
         graph = parse(partitions.path(row.parameters["file"]).read_bytes(), row.name)

@@ -1,8 +1,9 @@
-"""Draws a small hypergraph whose vertices have been divided into parts."""
+"""Draws a hypergraph whose vertices have been divided into parts: a small one whole, a large one by a sample."""
 
 from __future__ import annotations
 
 import math
+import random
 from collections import Counter
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
@@ -12,6 +13,8 @@ if TYPE_CHECKING:
 
 VERTICES_MAX: Final = 1_000
 PINS_MAX: Final = 5_000
+SAMPLE_PINS: Final = 700
+"""The sample of a larger graph has this many pins at most."""
 SIZE: Final = 1_000
 """The width and height of the picture, in SVG units."""
 LABEL_ROOM: Final = 40
@@ -43,17 +46,25 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
     * ``across``: the path of the nets that span several parts.
     * ``shaded``: with numbered vertices, each net of three or more, and whether it spans several parts.
     * ``numbers``: each vertex's number, colour, x and y, if there are few.
-    * ``cut``, ``cut_at_random``: how many nets span several parts, and the mean of that for random parts.
+    * ``sampled``: how many nets are drawn, if the graph is too large for all; otherwise None.
+    * ``cut``, ``cut_at_random``: how many of all nets span several parts, and the mean of that for random parts.
     * ``parts``: for each part, the number of its colour and the path of its dots.
     * ``labels``: for each part, its number and the x and y of its label.
     """
     part_numbers = sorted(set(parts))
-    positions, labels, centres, radius = _layout(parts, part_numbers)
-    top = min(y for _, y in centres) - radius - LABEL_ROOM
     pins = graph.pins.tolist()
     nets = [pins[start:end] for start, end in pairwise(graph.net_start.tolist())]
-    is_cut = [len({parts[pin] for pin in net}) > 1 for net in nets]
-    is_numbered = len(part_numbers) <= 4 and max(Counter(parts).values()) <= NUMBERED_MAX
+    counts = {
+        "cut": sum(_is_cut(net, parts) for net in nets),
+        "cut_at_random": round(sum(1 - len(part_numbers) ** (1 - len(set(net))) for net in nets)),
+    }
+    is_whole = is_small(len(parts), len(pins))
+    if not is_whole:
+        nets, parts = _sample(nets, parts)
+    positions, labels, centres, radius = _layout(parts, part_numbers)
+    top = min(y for _, y in centres) - radius - LABEL_ROOM
+    is_cut = [_is_cut(net, parts) for net in nets]
+    is_numbered = is_whole and len(part_numbers) <= 4 and max(Counter(parts).values()) <= NUMBERED_MAX
     if is_numbered:
         border = {pin for net, spans in zip(nets, is_cut, strict=True) if spans for pin in net}
         centre_of = dict(zip(part_numbers, centres, strict=True))
@@ -80,11 +91,28 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
         "across": "".join(lines[True]),
         "shaded": shaded,
         "numbers": numbers,
-        "cut": sum(is_cut),
-        "cut_at_random": round(sum(1 - len(part_numbers) ** (1 - len(set(net))) for net in nets)),
+        "sampled": None if is_whole else len(nets),
+        **counts,
         "parts": [(number % HUES + 1, _dots_path(positions, parts, number)) for number in part_numbers],
         "labels": labels,
     }
+
+
+def _is_cut(net: list[int], parts: list[int]) -> bool:
+    return len({parts[pin] for pin in net}) > 1
+
+
+def _sample(nets: list[list[int]], parts: list[int]) -> tuple[list[list[int]], list[int]]:
+    """Random nets, the same each time, and the parts of their vertices, which are numbered anew."""
+    drawn, room = [], SAMPLE_PINS
+    for net in random.Random(0).sample(nets, min(len(nets), SAMPLE_PINS)):
+        if len(net) <= room:
+            drawn.append(net)
+            room -= len(net)
+    one_of_each_part = {part: vertex for vertex, part in enumerate(parts)}.values()
+    vertices = sorted({pin for net in drawn for pin in net}.union(one_of_each_part))
+    number = {vertex: index for index, vertex in enumerate(vertices)}
+    return [[number[pin] for pin in net] for net in drawn], [parts[vertex] for vertex in vertices]
 
 
 def _on_rings(

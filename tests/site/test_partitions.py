@@ -105,6 +105,19 @@ def test_picture_counts_the_cut_nets_and_those_of_random_parts() -> None:
     assert len({(x, y) for _, _, x, y in drawn["numbers"]}) == 4
 
 
+def test_a_large_graph_is_drawn_by_a_sample_and_counted_whole() -> None:
+    from bankweb.redistribution.partition_picture import SAMPLE_PINS, picture
+    from consensus.redistribution.partitioner.hgr import parse
+
+    chain = "".join(f"{vertex} {vertex + 1}\n" for vertex in range(1, 6_000))
+    parts = [vertex // 10 % 2 for vertex in range(6_000)] + [2]  # the last vertex is in no net
+    drawn = picture(parse(f"5999 6001\n{chain}".encode(), "a.hgr"), parts)
+    assert (drawn["cut"], drawn["sampled"], len(drawn["parts"])) == (599, SAMPLE_PINS // 2, 3)
+    within, across = (drawn[name].count("M") // 2 for name in ("within", "across"))
+    assert within + across == drawn["sampled"] and 0.05 < across / drawn["sampled"] < 0.15
+    assert sum(path.count("M") for _, path in drawn["parts"]) <= SAMPLE_PINS + 3
+
+
 @pytest.mark.parametrize("count", [2, 3, 4, 7, 64])
 def test_part_labels_lie_inside_the_picture(count: int) -> None:
     from bankweb.redistribution.partition_picture import SIZE, picture
