@@ -19,27 +19,27 @@ class PlanForm(forms.Form):
     """The limits on a plan that moves accounts. For an empty field, the planner uses its default."""
 
     traffic = forms.ChoiceField(
-        label="Which transfers does it learn from?",
+        label="Learn from",
         choices=[
-            ("auto", "mine, or trial ones if I sent too few"),
-            ("recorded", "only mine"),
-            ("own", "trial transfers, which change balances"),
+            ("auto", "my transfers, or trial ones if too few"),
+            ("recorded", "only my transfers"),
+            ("own", "only trial transfers"),
         ],
         required=False,
     )
     max_moves = forms.IntegerField(
-        label="How many accounts may move?",
+        label="Most accounts to move",
         min_value=0,
         max_value=10_000_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "no limit"}),
+        widget=forms.NumberInput({"placeholder": "all"}),
     )
     price = forms.FloatField(
-        label="Cost of a move, in transfers across clusters",
+        label="Crossings that a move must save",
         min_value=0,
         max_value=1_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "the bank decides"}),
+        widget=forms.NumberInput({"placeholder": "auto"}),
     )
 
     def options(self) -> dict[str, float | str]:

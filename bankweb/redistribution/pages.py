@@ -123,7 +123,8 @@ async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> Ht
         "page": "shards",
         "buttons": _buttons(None),
         "trace_form": TraceForm(),
-        "plan_form": PlanForm(label_suffix=""),
+        "plan_form": PlanForm(),
+        "plan_buttons": [(command, START_LABELS[command]) for command in ("plan", "redistribute")],
         "upload_form": UploadForm(),
         "trigger_form": TriggerForm(instance=settings),
         "load": current_load(),
@@ -148,7 +149,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
     if action == "replay":
         return await epochs.begin(request)
     forms: dict[str, Any] = {
-        "plan_form": PlanForm(request.POST if action in START_LABELS else None, label_suffix=""),
+        "plan_form": PlanForm(request.POST if action in START_LABELS else None),
         "upload_form": UploadForm(request.POST, request.FILES) if action == "upload" else UploadForm(),
         "trigger_form": TriggerForm(request.POST if action == "automatic" else None, instance=settings),
     }
