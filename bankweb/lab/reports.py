@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple
 from django.conf import settings
 
 from bankweb.benchmarks.plan import Share, shares_of
+from bankweb.lab import case_lines
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
 from bankweb.testsets.files import COURSE_FILE, read_sets, read_shipped
@@ -129,9 +130,10 @@ class CaseState(NamedTuple):
         wrong: descriptions of what failed.
         shares: the mix of its load, if it is a benchmark.
         bank: the bank as a test set began: its clusters, the nodes in each, and those that were not live.
-        found: the transfers of a test set, or the rate of a benchmark.
+        found: what a benchmark measured.
         steps: what happened in a test set, in order; until the report has ended, what is planned.
         subject: what it tests, if that is known.
+        lines: what is required of its telling transfer, and what came; only for the built-in sets.
     """
 
     number: int
@@ -146,6 +148,7 @@ class CaseState(NamedTuple):
     steps: tuple[Step, ...] = ()
     subject: str = ""
     still: Still | None = None
+    lines: tuple[case_lines.Line, ...] = ()
 
 
 def cases(
@@ -170,7 +173,8 @@ def cases(
                     bank=_bank_of(outcome) if result else waiting.bank,
                     found=_found(outcome),
                     steps=_counted(_singles_of(outcome)) if result else waiting.steps,
-                    still=_with_outcome(waiting.still, outcome) if result else waiting.still,
+                    still=waiting.still if outcome["ok"] else None,
+                    lines=_filled_lines(waiting, outcome),
                 )
             )
         elif case.number in running_by_number and result is None:
@@ -188,12 +192,12 @@ def _planned(case: Case, is_built_in: bool) -> CaseState:
         return state._replace(shares=shares_of(case.load), subject=SUBJECTS[case.number])
     if not is_built_in:
         return state
-    bank, steps, still = _built_in_sets()[case.number]
-    return state._replace(bank=bank, steps=steps, still=still, subject=SUBJECTS[case.number])
+    bank, steps, still, lines = _built_in_sets()[case.number]
+    return state._replace(bank=bank, steps=steps, still=still, lines=lines, subject=SUBJECTS[case.number])
 
 
 @cache
-def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...], Still]]:
+def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...], Still, tuple[case_lines.Line, ...]]]:
     file, data = read_shipped(COURSE_FILE)
     planned = {}
     for test_set in parse(data):
@@ -203,16 +207,16 @@ def _built_in_sets() -> dict[int, tuple[Bank, tuple[Step, ...], Still]]:
             for command in test_set.commands
         )
         bank = _bank(*size, test_set.live)
-        planned[test_set.number] = bank, _counted(singles), still_of(test_set)
+        still = still_of(test_set)
+        planned[test_set.number] = bank, _counted(singles), still, case_lines.blank(test_set, still)
     return planned
 
 
-def _with_outcome(still: Still | None, outcome: dict[str, Any]) -> Still | None:
-    """None unless the case went as planned."""
+def _filled_lines(planned: CaseState, outcome: dict[str, Any]) -> tuple[case_lines.Line, ...]:
     singles = _singles_of(outcome)
-    if still is None or not outcome["ok"] or still.position >= len(singles):
-        return None
-    return still._replace(outcome=singles[still.position])
+    if planned.still is None or planned.still.position >= len(singles):
+        return planned.lines
+    return case_lines.filled(planned.lines, singles[planned.still.position], outcome["sets"][0]["balances"])
 
 
 def _bank(clusters: int, nodes: int, live: Iterable[int]) -> Bank:
@@ -228,10 +232,10 @@ def _bank_of(outcome: dict[str, Any]) -> Bank | None:
 
 
 def _found(outcome: dict[str, Any]) -> str:
-    if outcome.get("sets"):
-        return str(outcome.get("title", "")).partition(": ")[2].partition(";")[0]
+    if levels := outcome.get("levels"):
+        return str(levels["text"])
     benches = outcome.get("benches")
-    return f"{benches[-1]['throughput_tps']:,.0f} a second" if benches and not outcome.get("levels") else ""
+    return f"{benches[-1]['throughput_tps']:,.0f} a second" if benches else ""
 
 
 def _singles_of(outcome: dict[str, Any]) -> list[Step | None]:

@@ -58,7 +58,6 @@ class Still(NamedTuple):
     command: Command
     clusters: list[tuple[int, list[tuple[int, ...]]]]
     down: dict[int, str]
-    outcome: Step | None = None
 
 
 def is_course(sets: Sequence[TestSet], sizes: Sizes) -> bool:

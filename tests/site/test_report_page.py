@@ -6,10 +6,12 @@ A short script replaces the real report command.
 from __future__ import annotations
 
 import sys
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
 import pytest
+from django.template.loader import render_to_string
 
 from bankweb.lab import reports
 from consensus.course.testset.report import CommandResult
@@ -176,14 +178,39 @@ def test_a_result_does_not_show_the_plan_of_a_case_that_never_ran() -> None:
     assert (case.bank, case.steps, case.wrong) == (None, (), ["no bank"])
 
 
-def test_a_still_gets_the_outcome_of_its_own_transfer_and_a_failed_case_has_none() -> None:
+def cells_of(case: reports.CaseState, *names: str) -> dict[int, list[Any]]:
+    return {account: [attrgetter(*names)(cell) for cell in cells] for account, cells in case.lines}
+
+
+def test_a_blank_case_has_what_the_rules_require_of_each_replica() -> None:
+    cases = {case.number: case for case in reports.cases({}, None, is_built_in=True)}
+    assert cells_of(cases[5], "node", "required") == {
+        0: [(0, "it commits")],
+        1910: [(1, 8), (2, 10), (3, 8)],  # n2 and n8 are down
+        7510: [(7, 12), (8, 10), (9, 12)],
+    }
+    assert [cells_of(cases[number], "required")[0] for number in (2, 4)] == [
+        ["it does not commit"],
+        ["it aborts"],
+    ]
+    assert len(cases[15].lines[1].cells) == 5
+    assert {cell.found for case in cases.values() for line in case.lines for cell in line.cells} == {None}
+
+
+def test_a_case_is_filled_with_what_came_also_if_that_is_wrong() -> None:
     outcomes = ("committed", "committed", "aborted", "unknown")
     rows = [CommandResult("", None, "transfer", outcome).to_json() for outcome in outcomes]
-    ran = {"case": 4, "seconds": 1.0, "sets": [{"commands": rows}]}
-    (good,), (bad,) = (
-        reports.cases({}, {"cases": [{**ran, "ok": ok}]}, is_built_in=True) for ok in (True, False)
-    )
-    assert (good.still.outcome.kind, bad.still) == ("aborted", None)
+    balances = {"4312": {"4": 6, "5": 0, "6": 6}, "4314": {"4": 10, "5": 10}}
+    ran = {"case": 4, "ok": False, "seconds": 1.0, "sets": [{"commands": rows, "balances": balances}]}
+    (case,) = reports.cases({}, {"cases": [ran]}, is_built_in=True)
+    assert cells_of(case, "found", "is_right") == {
+        0: [("aborted", True)],
+        4312: [(6, True), (0, False), (6, True)],
+        4314: [(10, True), (10, True), (None, False)],
+    }
+    assert case.still is None, "it may not have gone as it is drawn"
+    page = render_to_string("partials/report_cases.html", {"cases": [case]})
+    assert [page.count(f'data-kind="{kind}"') for kind in ("good", "bad", "open")] == [5, 1, 1]
 
 
 def steps_of(*commands: tuple[str, str, str, str]) -> list[str]:
