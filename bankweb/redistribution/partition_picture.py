@@ -1,4 +1,4 @@
-"""Draws a hypergraph whose vertices have been divided into parts: a small one whole, a large one by a sample."""
+"""Draws the parts of a hypergraph: a small one whole, a large one by a sample."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
     * ``shaded``: with numbered vertices, each net of three or more, and whether it spans several parts.
     * ``numbers``: each vertex's number, colour, x and y, if there are few.
     * ``sampled``: how many nets are drawn, if the graph is too large for all; otherwise None.
-    * ``cut``, ``cut_at_random``: how many of all nets span several parts, and the mean of that for random parts.
+    * ``cut``, ``cut_at_random``: how many of all nets span several parts, and its mean for random parts.
     * ``parts``: for each part, the number of its colour and the path of its dots.
     * ``labels``: for each part, its number and the x and y of its label.
     """
