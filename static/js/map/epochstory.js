@@ -39,7 +39,7 @@ function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, has
 
 function moveCaption({ epoch, moves }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `Before epoch ${epoch}, the bank moves ${plural(moves, "account")}, to keep partners together and the work even.`;
+  return `Between epochs ${epoch - 1} and ${epoch}, the bank moves ${plural(moves, "account")}, to join partners and even out the work.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -81,7 +81,7 @@ export function beatsOf(replay) {
       ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),
       figure: percent(figures.cross_shard_pct), label: "of transfers cross clusters",
     };
-    return index > 0 ? [{ ...move, ...chartOf(index) }, run] : [run];
+    return index > 0 ? [{ ...move, ...chartOf(index), loads: frames[index - 1].loads }, run] : [run];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));

@@ -96,9 +96,11 @@ class EpochsMap {
     // Plans even out the load, not the number of accounts.
     const loads = last.loads.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
+    const ownedBy = (cluster) => plural(owners.filter((owner) => owner === cluster).length, "account");
+    const isCounted = kind === "move" && cast.dots.length === cast.accounts;
     const labels = kind === "result"
       ? loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`)
-      : last.sizes.map((size) => `${kind === "move" ? "had" : "has"} ${plural(size, "account")}`);
+      : last.sizes.map((size, index) => (isCounted ? `${count(size)} → ${ownedBy(index + 1)}` : `${kind === "move" ? "had" : "has"} ${plural(size, "account")}`));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 
