@@ -83,6 +83,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     row.get_by_text("Why?").click()
     expect(row).to_contain_text("n2 has 13: ")
 
+    page.get_by_text("Print what the bank holds").click()
     page.get_by_label("Account, range or node").fill("1..60")
     page.get_by_role("button", name="PrintBalance").click()
     expect(page.locator("#printed")).to_contain_text("min 7, max 13, total 600, count 60")
@@ -116,6 +117,7 @@ def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) 
     page.get_by_role("button", name="Step through one-node.csv").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed")
+    page.get_by_text("Print what the bank holds").click()
     page.get_by_role("button", name="PrintView").click()
     expect(page.locator("#printed")).to_contain_text("c1 led by")
     expect(page.locator("[data-picture]")).to_be_in_viewport(ratio=1)
@@ -153,6 +155,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     experiment_banner = page.get_by_role("region", name="Experiment on this bank")
     expect(experiment_banner).to_contain_text("course-testcases.csv")
     command_output = page.locator("#printed")
+    page.get_by_text("Print what the bank holds").click()
     page.get_by_label("Account, range or node").fill("n1")
     page.get_by_role("button", name="PrintLog").click()
     expect(command_output).to_contain_text("printlog n1")
@@ -204,6 +207,7 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
 
     # On a phone the sets are below the stage, and a command brings it back.
     page.set_viewport_size({"width": 390, "height": 844})
+    page.get_by_text("Print what the bank holds").click()
     page.get_by_role("button", name="PrintReshard").scroll_into_view_if_needed()
     expect(verdict).not_to_be_in_viewport()
     page.locator("#set-1 [data-command]").first.click()
@@ -232,4 +236,4 @@ def test_after_a_whole_run_only_the_chosen_set_is_listed(visit: Visit) -> None:
     listed = page.locator("#run h2:visible")
     expect(listed).to_have_text(["Set 1"])
     page.get_by_role("link", name="Set 2: right").click()
-    expect(listed).to_have_text(["Set 2", "Print"])
+    expect(listed).to_have_text(["Set 2", "Print what the bank holds now"])
