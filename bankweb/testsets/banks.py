@@ -21,6 +21,8 @@ from bankweb.observatory.live import live_feed
 from bankweb.orchestration import actions
 from bankweb.orchestration.bank import topology as live_topology
 from bankweb.rest.problems import Problem
+from bankweb.testsets.files import Sizes
+from bankweb.testsets.stills import title_of
 from consensus.cli.shell.backend import Backend
 from consensus.cli.shell.local import local_backend
 from consensus.client.errors import OperatorError
@@ -67,8 +69,9 @@ class PrivateBank:
             path = Path(folder) / "set.ndjson.gz"
             async with BankRecording(topology, secret, path, f"{RECORDING_PREFIX}{test_set.number}"):
                 report = await SetRunner(topology, secret, on_progress=on_progress, traces=True).run(test_set)
+            title = await asyncio.to_thread(title_of, test_set, Sizes.of(topology))
             try:
-                recording = await asyncio.to_thread(_keep_recording, path, f"Test set {test_set.number}")
+                recording = await asyncio.to_thread(_keep_recording, path, title)
             except (OSError, TraceError, recordings.FullError) as error:
                 report.notes.append(f"its recording could not be stored: {error}")
                 return report

@@ -65,6 +65,12 @@ def is_course(sets: Sequence[TestSet], sizes: Sizes) -> bool:
     return sizes == Sizes() and list(sets) == _course_sets()
 
 
+def title_of(test_set: TestSet, sizes: Sizes) -> str:
+    """A set's number, and its subject if it is one of the course's, on the bank that it was written for."""
+    is_known = test_set in _course_sets() and sizes == Sizes.of(Sizes().topology_for(test_set)[0])
+    return f"Test set {test_set.number}" + (f": {SUBJECTS[test_set.number].lower()}" if is_known else "")
+
+
 @cache
 def _course_sets() -> list[TestSet]:
     return parse(read_shipped(COURSE_FILE)[1])

@@ -16,7 +16,7 @@ from django.utils.html import strip_tags
 
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from bankweb.testsets.runs import runs
-from consensus.course.testset.parser import COMMANDS_MAX
+from consensus.course.testset.parser import COMMANDS_MAX, parse
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site, until
 
@@ -433,3 +433,14 @@ async def test_whole_run_can_be_stopped_and_continued(site: Site, bench: type[Fa
     assert (stopped["state"], stopped["next"], stopped["verdict"]) == ("ready", 2, None)
     bench.gate.set()
     assert (await run_next(site, run_id))["next"] == 7, "Next runs one set again"
+
+
+def test_only_a_set_of_the_course_on_its_own_bank_is_named_by_its_subject() -> None:
+    from bankweb.testsets.files import COURSE_FILE, Sizes, read_shipped
+    from bankweb.testsets.stills import title_of
+
+    first, *_, last = parse(read_shipped(COURSE_FILE)[1])
+    assert title_of(first, Sizes()) == "Test set 1: within a cluster"
+    assert title_of(last, Sizes(5, 5)) == "Test set 15: five clusters of five"
+    assert title_of(first, Sizes(accounts=90_000)) == "Test set 1"
+    assert title_of(parse(CSV.encode())[0], Sizes()) == "Test set 1"
