@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import re
 import zlib
 from collections import OrderedDict
 from functools import cache
@@ -125,8 +126,17 @@ def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
             "balances": {account: by_node for account, by_node in balances.items() if account in named},
         }
         answers = [answer for step in own for answer in step["answers"]]
-        rounds.append({"steps": own, "answers": answers, "plan": json.dumps(plan)})
+        explanation = _explanation(own, answers)
+        rounds.append({"steps": own, "answers": answers, "plan": json.dumps(plan), **explanation})
     return rounds
+
+
+def _explanation(steps: list[dict[str, Any]], answers: list[dict[str, Any]]) -> dict[str, Any]:
+    """The first sentence that explains a round, as ``lead``, and the paragraphs after it, as ``more``."""
+    paragraphs = [*(step.get("why") for step in steps), *(answer["reason"] for answer in answers)]
+    first, *others = [paragraph for paragraph in paragraphs if paragraph] or [""]
+    lead, *rest = re.split(r"(?<=[.!?])\s+", first.strip(), maxsplit=1)
+    return {"lead": lead, "more": [*rest, *others]}
 
 
 def _cards_before(waiting_step: dict[str, Any] | None, row: Verdict) -> str:

@@ -78,6 +78,12 @@ def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
         expect(view.get_by_text("wrong", exact=True)).to_be_visible(visible=kind == "still")
     assert kinds.index("fault") < kinds.index("stand") < kinds.index("elected")
     expect(page.locator(".node[data-state=down]")).to_have_count(1)
+    expect(view.get_by_text("Two of three nodes are still a majority")).to_be_visible()
+    for rest in ("Which of them wins is chance", "stood for election"):
+        expect(view.locator("details").get_by_text(rest)).to_be_hidden()
+    view.get_by_text("Tell me more").click()
+    for rest in ("Which of them wins is chance", "stood for election"):
+        expect(view.locator("details").get_by_text(rest)).to_be_visible()
     assert page.locator("[data-picture]").bounding_box() == picture
     use_stage_controls(page, tmp_path)
 

@@ -188,7 +188,7 @@ class ScenarioPage {
     for (const [index, step] of steps.entries()) attribute(step, "data-step", index > reached ? "ahead" : index === reached ? "now" : "past");
     if (this.isTold && !wasTold) {
       find(".story-question", view)?.scrollIntoView({ block: "nearest" });
-      text(find("[data-announce]"), findAll(".story-question .story-after, .story-why", view).map(({ textContent }) => textContent).join(" "));
+      text(find("[data-announce]"), findAll("p.story-after", view).map(({ textContent }) => textContent).join(" "));
     } else if (!this.isTold && reached !== this.reached) steps[reached].scrollIntoView({ block: "nearest" });
     this.reached = reached;
   }
