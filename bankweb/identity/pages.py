@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import shlex
+from pathlib import Path
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -90,11 +93,18 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         "rows": valid_tokens,
         "rights": RIGHTS,
         "is_shared": is_bank_token_user,
+        "reading": _line_that_reads_the_token() if is_bank_token_user else "",
         "example": f'curl -H "Authorization: Token $TOKEN" {request.build_absolute_uri("/api/nodes/")}',
     }
     response = render(request, "tokens.html", context)
     response["Cache-Control"] = "no-store"
     return response
+
+
+def _line_that_reads_the_token() -> str:
+    if os.environ.get("PAXOS_BANK_TOKEN"):
+        return "TOKEN=$PAXOS_BANK_TOKEN"
+    return f"TOKEN=$(cat {shlex.quote(str(Path(settings.BANK_DATA) / 'token'))})"
 
 
 @require_POST

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import html
 import re
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -105,3 +108,19 @@ async def test_users_see_and_revoke_only_their_own_tokens(site: Site) -> None:
     stored_token = await PersonalToken.objects.aget()
     assert (await ben_browser.form(f"/tokens/{stored_token.digest}/revoke/")).status == 404
     assert (await site.get("/api/nodes/", token=token)).status == 200
+
+
+@pytest.mark.parametrize(("variable", "token"), [("", "from the file"), ("given", "given")])
+async def test_the_line_on_the_page_reads_the_banks_token(
+    site: Site, settings: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str, token: str
+) -> None:
+    await site.sign_in()
+    settings.BANK_DATA = folder = tmp_path / "the bank's folder"
+    folder.mkdir()
+    (folder / "token").write_text("from the file\n")
+    monkeypatch.setenv("PAXOS_BANK_TOKEN", variable)
+    line = html.unescape(re.search(r"TOKEN=[^<]*", (await site.get("/tokens/", token=None)).text)[0])
+    shell = await asyncio.create_subprocess_shell(
+        f'{line}; printf %s "$TOKEN"', stdout=asyncio.subprocess.PIPE
+    )
+    assert (await shell.communicate())[0].decode() == token
