@@ -273,3 +273,13 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
 def test_a_phone_shows_the_last_round_from_its_accept(visit: Visit) -> None:
     page = visit(width=390).open_live_page("/?view=messages")
     expect(page.locator(".recent-messages").get_by_text("Accept", exact=True).first).to_be_visible()
+
+
+def test_phases_get_their_names_back_in_a_wider_window(visit: Visit) -> None:
+    page = visit(width=390).open_live_page()
+    start_transfer(page, "2641", "8641")
+    step_to(page, "vote")
+    dots = page.locator(".stage-phases[data-crowded]")
+    expect(dots).to_have_count(1)
+    page.set_viewport_size({"width": 1280, "height": 720})
+    expect(dots).to_have_count(0)

@@ -38,7 +38,8 @@ export class BeatPlayer extends EventTarget {
       close: () => this.close(),
     };
     for (const [name, action] of Object.entries(this.actions)) this.parts[name]?.addEventListener("click", action);
-    if (this.parts.phases) new ResizeObserver(() => this.isOpen && this.#showPhase()).observe(this.parts.phases);
+    const observer = new ResizeObserver(() => this.isOpen && this.#showPhase());
+    if (this.parts.phases) for (const part of [root, this.parts.phases]) observer.observe(part);
     // Before the page's own shortcuts, which act on the time bar.
     addEventListener("keydown", (event) => this.#onKey(event), { capture: true });
   }
