@@ -39,7 +39,7 @@ class PlanForm(forms.Form):
         min_value=0,
         max_value=1_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "auto"}),
+        widget=forms.NumberInput({"placeholder": "0.5–1"}),
     )
 
     def options(self) -> dict[str, float | str]:
