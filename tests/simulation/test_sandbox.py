@@ -116,6 +116,12 @@ def test_a_broken_invariant_ends_the_beats(monkeypatch):
     assert (last.end, "leader completeness" in last.caption) == ("broken", True)
 
 
+@pytest.mark.parametrize(("options", "kind"), [({}, "request"), ({"rule": "majority-accepts"}, "reply")])
+def test_a_request_gives_way_to_an_answer_in_the_same_beat(options, kind):
+    messages = beats_of("1x3", "pay 1 1-2 5", **options)[1].scene["messages"]
+    assert [one["type"] for one in messages if "client" in (one["from"], one["to"])] == [kind]
+
+
 def test_cut_off_leader_is_overwritten():
     beats = beats_of("2x3", "isolate 1,pay 1 1-2 5,99,connect 1")
     healed = next(beat for beat in beats if beat.move == "connect 1")

@@ -238,7 +238,10 @@ def _letter_in(bank: Bank, trip: Trip) -> str:
 
 
 def _client_messages(moment: Moment) -> list[Mark]:
-    """Requests and answers take no time. They are drawn in the beat in which they happen."""
+    """Requests and answers take no time. They are drawn in the beat in which they happen.
+
+    A request that is answered in its own beat gives way to the answer, which takes the same line.
+    """
     marks: dict[tuple[str, str], Mark] = {}
     for node, request in moment.noted("asked"):
         label, is_lost = "again" if request.tries > 1 else "request", not moment.bank.nodes[node].up
@@ -248,6 +251,8 @@ def _client_messages(moment: Moment) -> list[Mark]:
             is_refused = isinstance(reply.message, Refused | ReadRefused)
             label = "refused" if is_refused else cards.answer_to(request)
             marks[request.letter, "reply"] = {"from": node, "to": "client", "label": label}
+            if marks.get((request.letter, "request"), {}).get("to") == node:
+                del marks[request.letter, "request"]
     return [
         mark | {"id": f"{letter} {kind} {moment.bank.now_us}", "type": kind, "tx": letter}
         for (letter, kind), mark in marks.items()
