@@ -35,11 +35,11 @@ class PlanForm(forms.Form):
         widget=forms.NumberInput({"placeholder": "all"}),
     )
     price = forms.FloatField(
-        label="Crossings that a move must save",
+        label="Cost of a move",
         min_value=0,
         max_value=1_000,
         required=False,
-        widget=forms.NumberInput({"placeholder": "0.5–1"}),
+        widget=forms.NumberInput({"placeholder": "auto"}),
     )
 
     def options(self) -> dict[str, float | str]:
