@@ -47,6 +47,7 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
     * ``shaded``: with numbered vertices, each net of three or more, and whether it spans several parts.
     * ``numbers``: each vertex's number, colour, x and y, if there are few.
     * ``sampled``: how many nets are drawn, if the graph is too large for all; otherwise None.
+    * ``red``: how many of the drawn nets span several parts.
     * ``cut``, ``cut_at_random``: how many of all nets span several parts, and its mean for random parts.
     * ``parts``: for each part, the number of its colour and the path of its dots.
     * ``labels``: for each part, its number and the x and y of its label.
@@ -92,6 +93,7 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
         "shaded": shaded,
         "numbers": numbers,
         "sampled": None if is_whole else len(nets),
+        "red": sum(is_cut),
         **counts,
         "parts": [(number % HUES + 1, _dots_path(positions, parts, number)) for number in part_numbers],
         "labels": labels,

@@ -114,6 +114,7 @@ def test_a_large_graph_is_drawn_by_a_sample_and_counted_whole() -> None:
     drawn = picture(parse(f"5999 6001\n{chain}".encode(), "a.hgr"), parts)
     assert (drawn["cut"], drawn["sampled"], len(drawn["parts"])) == (599, SAMPLE_PINS // 2, 3)
     within, across = (drawn[name].count("M") // 2 for name in ("within", "across"))
+    assert across == drawn["red"]
     assert within + across == drawn["sampled"] and 0.05 < across / drawn["sampled"] < 0.15
     assert sum(path.count("M") for _, path in drawn["parts"]) <= SAMPLE_PINS + 3
 
