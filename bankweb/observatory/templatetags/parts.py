@@ -49,8 +49,11 @@ def field(field: BoundField) -> dict[str, Any]:
 
 
 @register.inclusion_tag("partials/post_button.html", takes_context=True)
-def post(context: template.Context, words: str, route: str, *args: Any, **button: str) -> dict[str, Any]:
-    """A button in a form of its own. ``button`` may have ``look`` (classes), ``id`` and ``label``."""
+def post(context: template.Context, words: str, route: str, *args: Any, **button: Any) -> dict[str, Any]:
+    """A button in a form of its own.
+
+    ``button`` may have ``look`` (classes), ``id``, ``label``, ``is_off``, and a ``target`` for htmx to fill.
+    """
     return {
         **button,
         "words": words,
