@@ -53,7 +53,8 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         "name": name,
         "scenario": definition,
         "steps": [
-            without_placeholders(definition.steps[indexes[0]].caption) for indexes in definition.rounds()
+            " ".join(without_placeholders(definition.steps[index].caption) for index in indexes)
+            for indexes in definition.rounds()
         ],
         **_still(definition, bank),
         "questions": sum(step.ask is not None for step in definition.steps),
