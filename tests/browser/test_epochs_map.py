@@ -56,6 +56,8 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     expect(page.locator(".map-names p")).to_contain_text(
         [f"did {round(100 * part / sum(work))} % of the work" for part in work]
     )
+    ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("this bank", "if nothing moved"))
+    expect(page.locator("[data-caption]")).to_contain_text("helped" if ours < unmoved else "did not help")
     figure = page.locator(".epochs-figure strong")
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
     expect_places(page, frames[9]["owners"])

@@ -46,13 +46,15 @@ function resultBeat({ epochs, baselines, status, error }) {
   const bars = barsOf({ epochs, baselines }, (line) => mean(planned(line)));
   const [{ share }, best] = bars;
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  const against = best ? ` ${best.name === UNMOVED ? "Without moves" : "In the best other placement"}, ${percent(best.share)} would have.` : "";
+  const isUnmoved = best?.name === UNMOVED;
+  const answer = isUnmoved ? `Moving ${Math.round(share) < Math.round(best.share) ? "helped" : "did not help"}: with` : "With";
+  const against = best ? `; ${isUnmoved ? "without them" : "in the best other placement"}, ${percent(best.share)}` : "";
   const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
     kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars, span,
     label: "of transfers crossed clusters",
-    caption: status === "done" ? `With ${moves}, ${percent(share)} of the transfers crossed.${against}` : stopped,
+    caption: status === "done" ? `${answer} ${moves}, ${percent(share)} of the transfers crossed${against}.` : stopped,
   };
 }
 
