@@ -56,7 +56,7 @@ def test_a_route_is_tried_with_its_body_and_headers(visit: Visit, axe: str) -> N
     page.get_by_label("Body, as JSON").fill('{"sender": 771, "receiver": 772, "amount": 3}')
     page.get_by_label("Idempotency-Key").fill("it's once")
     for _ in range(2):
-        assert '"committed"' in send(page, "200")
+        assert '"committed"' in send(page, "200 OK: committed")
     page.get_by_text("Its headers").click()
     curl = shlex.split(page.locator("#answer details pre").inner_text().splitlines()[-1])
     assert "Idempotency-Key: it's once" in curl and json.loads(curl[-1])["sender"] == 771

@@ -55,7 +55,8 @@ async function send(form) {
     URL.revokeObjectURL(link.href);
     link.href = URL.createObjectURL(blob);
     link.download = /filename="(.+?)"/.exec(response.headers.get("Content-Disposition"))?.[1] ?? "answer";
-    say(`${response.status} ${response.statusText}`, response.ok ? "tag-good" : "tag-bad");
+    const outcome = /^ {2}"outcome": "(\w+)"/m.exec(body.textContent)?.[1];
+    say(`${response.status} ${response.statusText}${outcome ? `: ${outcome}` : ""}`, response.ok ? (outcome && outcome !== "committed" ? "tag-warn" : "tag-good") : "tag-bad");
     for (const part of [link, details]) show(part, true);
   } catch (error) {
     say("None came", "tag-bad");
