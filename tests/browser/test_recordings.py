@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Callable
 from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from playwright.sync_api import Page, expect
@@ -64,23 +65,33 @@ def wait_for_replay(page: Page) -> None:
     page.locator("body[data-replay-ready]").wait_for(timeout=60_000)
 
 
+def moment_of(page: Page) -> dict[str, str]:
+    return dict(parse_qsl(urlsplit(moment_url(page)).query))
+
+
 def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) -> None:
     visitor = visit()
     page = visitor.open_live_page()
     send_transfer(page, "713", "714")
+    event_before_reload = int(moment_of(page)["q"])
+    delayed_requests = []
+    page.route(re.compile("/api/recordings/[^/]+/$"), lambda route: delayed_requests.append(route), times=1)
     page.reload()
     page.locator("#live[data-link=live]").wait_for()
     paused_notice = page.locator("#stage[data-held]")
     expect(paused_notice).to_be_hidden()
     watermark = page.locator("[data-node-row='1'] [data-f=watermark]")
     expect(watermark).not_to_have_text("0")
-    live_watermark = watermark.inner_text()
-    # Seek to a time before this page was loaded. That state can come only from the recording.
+    # Seek to a time before this page was loaded. That state can come only from the recording, which is late.
     page.get_by_role("button", name="Rewind").click()
     page.get_by_role("slider", name="Time", exact=True).focus()
     page.keyboard.press("Home")
     expect(paused_notice).to_be_visible()
-    expect(watermark).not_to_have_text(live_watermark)
+    delayed_requests[0].continue_()
+    page.wait_for_url(lambda url: "q=" in url and int(moment_of(page)["q"]) < event_before_reload)
+    moment = moment_of(page)
+    recorded = page.request.get(f"/api/recordings/{moment['recording']}/state?t={moment['t']}").json()
+    expect(watermark).to_have_text(f"{recorded['state']['nodes']['1']['watermark']:,}")
     page.keyboard.press("End")
     page.keyboard.press(",")  # one event back
     expect(page.locator("[data-live=where]")).to_contain_text("at event")

@@ -49,7 +49,15 @@ export class TimeBar {
       const name = event.target.closest("button[data-time]")?.dataset.time;
       if (name in this.playback.acts) this.playback.acts[name]();
     });
-    bar.addEventListener("input", () => this.playback.seek(Math.round(this.axis.timeOf(Number(bar.value)))));
+    bar.addEventListener("input", async () => {
+      const share = Number(bar.value);
+      if (this.store.live && !this.store.source) {
+        // Until the recording is open, the bar does not know how far back it reaches.
+        await this.store.sourceOpened;
+        this.update();
+      }
+      this.playback.seek(Math.round(this.axis.timeOf(share)));
+    });
     speed.addEventListener("input", () => {
       this.playback.setSpeed(Number(speed.value));
       this.showSpeed();
