@@ -37,7 +37,8 @@ class ReplayProxy:
 
     def __init__(self, url: str, events: list[dict[str, Any]], per_frame: int, frames_per_s: int) -> None:
         self._site_host_port = urlsplit(url).netloc
-        self._events = events
+        # Encoding every event anew would take a third of a core from the browser that is being measured.
+        self._encoded_events = [_without_order(event) for event in events]
         self._events_per_frame = per_frame
         self._frames_per_s = frames_per_s
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -97,7 +98,7 @@ class ReplayProxy:
 
     async def _replay(self, page: ServerConnection, sequence_number: int) -> None:
         """Send the events in an endless loop, timestamped anew and numbered from ``sequence_number + 1``."""
-        events = itertools.cycle(self._events)
+        events = itertools.cycle(self._encoded_events)
         started_at = time.monotonic()
         for frame_number in itertools.count():
             await asyncio.sleep(started_at + frame_number / self._frames_per_s - time.monotonic())
@@ -105,9 +106,14 @@ class ReplayProxy:
             batch = []
             for event in itertools.islice(events, self._events_per_frame):
                 sequence_number += 1
-                batch.append({**event, "q": sequence_number, "ts": now_us})
-            frame = {"type": "frame", "f": frame_number, "events": batch, "dropped": 0}
-            await page.send(json.dumps(frame, separators=(",", ":")))
+                batch.append(f'{{{event},"q":{sequence_number},"ts":{now_us}}}')
+            await page.send(f'{{"type":"frame","f":{frame_number},"events":[{",".join(batch)}],"dropped":0}}')
+
+
+def _without_order(event: dict[str, Any]) -> str:
+    """The event's fields other than its number and time, as JSON without the braces."""
+    fields = {name: value for name, value in event.items() if name not in ("q", "ts")}
+    return json.dumps(fields, separators=(",", ":"))[1:-1]
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
