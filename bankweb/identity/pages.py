@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shlex
-from pathlib import Path
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -70,14 +67,17 @@ class TokenForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def tokens(request: HttpRequest) -> HttpResponse:
-    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``."""
-    is_bank_token_user = actor_of(request) == settings.BANK_ACTOR
-    form, new_token = TokenForm(), ""
-    valid_tokens = (
-        [] if is_bank_token_user else await sync_to_async(personal_tokens.valid_tokens_of)(request.user)
-    )
+    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``.
+
+    Only people have tokens. The bank's own is on ``/people/``.
+    """
     if request.method == "POST":
-        _require_password_session(request, is_bank_token_user)
+        _require_password_session(request)
+    elif actor_of(request) == settings.BANK_ACTOR:
+        return redirect("people")
+    form, new_token = TokenForm(), ""
+    valid_tokens = await sync_to_async(personal_tokens.valid_tokens_of)(request.user)
+    if request.method == "POST":
         form = TokenForm(request.POST)
         if form.is_valid() and len(valid_tokens) >= personal_tokens.TOKENS_MAX:
             form.add_error(None, f"You have {len(valid_tokens)} tokens; revoke one first.")
@@ -92,8 +92,6 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         "made": new_token,
         "rows": valid_tokens,
         "rights": RIGHTS,
-        "is_shared": is_bank_token_user,
-        "reading": _line_that_reads_the_token() if is_bank_token_user else "",
         "example": f'curl -H "Authorization: Token $TOKEN" {request.build_absolute_uri("/api/nodes/")}',
     }
     response = render(request, "tokens.html", context)
@@ -101,15 +99,9 @@ async def tokens(request: HttpRequest) -> HttpResponse:
     return response
 
 
-def _line_that_reads_the_token() -> str:
-    if os.environ.get("PAXOS_BANK_TOKEN"):
-        return "TOKEN=$PAXOS_BANK_TOKEN"
-    return f"TOKEN=$(cat {shlex.quote(str(Path(settings.BANK_DATA) / 'token'))})"
-
-
 @require_POST
 async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
-    _require_password_session(request, is_bank_token_user=actor_of(request) == settings.BANK_ACTOR)
+    _require_password_session(request)
     name = await sync_to_async(personal_tokens.revoke)(request.user, digest)
     if not name:
         raise Http404("you have no such token")
@@ -118,10 +110,11 @@ async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
     return redirect("tokens")
 
 
-def _require_password_session(request: HttpRequest, is_bank_token_user: bool) -> None:
+def _require_password_session(request: HttpRequest) -> None:
     """Refuse the request unless the user signed in with a password.
 
     Otherwise a token could be used to create a second token that stays valid longer than the first.
     """
+    is_bank_token_user = actor_of(request) == settings.BANK_ACTOR
     if is_bank_token_user or from_header(request.META.get("HTTP_AUTHORIZATION", "")) is not None:
         raise PermissionDenied("tokens are made and revoked by people who sign in with their password")

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import shlex
+from pathlib import Path
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
@@ -25,7 +28,7 @@ from bankweb.identity.sign_in import people
 
 ACTIONS_SHOWN: Final = 6
 ROLE_LABELS: Final = {
-    Role.VIEWER: "viewer: sees everything",
+    Role.VIEWER: "viewer: watches",
     Role.OPERATOR: "operator: also uses the bank",
     Role.ADMIN: "admin: also manages people",
     Role.NOBODY: "no access",
@@ -67,6 +70,7 @@ async def people_page(request: HttpRequest) -> HttpResponse:
         "roles": _ROLE_CHOICES,
         "rights": RIGHTS,
         "bank_actor": settings.BANK_ACTOR,
+        "example": _request_with_the_banks_token(request) if actor_of(request) == settings.BANK_ACTOR else "",
         "people": await sync_to_async(_rows)(),
         "actions": [
             (action, deed_of(action), remark_on(action))
@@ -94,6 +98,13 @@ async def change_person(request: HttpRequest, person: int) -> HttpResponse:
     now = "has no access" if role == "nobody" else f"is {Role[role.upper()].phrase}"
     messages.success(request, f"{user.username} {now}{', with a new password' if password else ''}.")
     return redirect("people")
+
+
+def _request_with_the_banks_token(request: HttpRequest) -> str:
+    """A shell line that reads the token where the site has it from, so that no page shows it."""
+    file = shlex.quote(str(Path(settings.BANK_DATA) / "token"))
+    token = "$PAXOS_BANK_TOKEN" if os.environ.get("PAXOS_BANK_TOKEN") else f"$(cat {file})"
+    return f'curl -H "Authorization: Token {token}" {request.build_absolute_uri("/api/nodes/")}'
 
 
 def _rows() -> list[tuple[Any, str]]:

@@ -115,7 +115,11 @@ def _mark_view(view: Any, needs: RequiredRoles) -> Any:
 
 
 RIGHTS: Final = [
-    (right, [role.name.lower() for role in Role if role >= least])
-    for right, least in (("Watch", Role.VIEWER), ("Use the bank", Role.OPERATOR), ("Add people", Role.ADMIN))
+    (right, [role.name.lower() for role in Role if role >= least], examples)
+    for right, least, examples in (
+        ("Watch", Role.VIEWER, "stage, map and statements"),
+        ("Use the bank", Role.OPERATOR, "pay, kill nodes, run tests"),
+        ("Add people", Role.ADMIN, "and change their roles"),
+    )
 ]
-"""What the pages call each right, and the roles that have it."""
+"""What the pages call each right, the roles that have it, and what it includes."""

@@ -27,7 +27,6 @@ PATH_BY_PAGE = {
     "reset": "/reset/",
     "lab": "/lab/",
     "verify": "/lab/verify/",
-    "tokens": "/tokens/",
     "people": "/people/",
     "scenario": "/lab/scenarios/first-transfer/",
     "account": "/accounts/1/",

@@ -13,6 +13,7 @@ from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
 from tests.browser.test_consensus import api_post
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
 Visit = Callable[..., Visitor]
 pytestmark = pytest.mark.controls
@@ -20,8 +21,7 @@ PASSWORD = "abc-9-abc"
 
 
 def add_viewer(visitor: Visitor, name: str) -> None:
-    page = visitor.open_live_page("/tokens/")
-    page.get_by_role("link", name="Add a person").click()
+    page = visitor.open_live_page("/people/")
     expect(page.get_by_role("heading", name="Add a person")).to_be_visible()
     if page.get_by_label(f"Role of {name}").count():
         return  # an earlier test on this bank created the user
@@ -34,10 +34,13 @@ def add_viewer(visitor: Visitor, name: str) -> None:
 
 
 def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Visit, axe: str) -> None:
-    visitor = visit()
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     add_viewer(visitor, "cleo")
     page = visitor.open_live_page("/help/")
     choose(page, "People")
+    page.locator("summary", has_text="Use it").click()
+    page.get_by_role("button", name="Copy").click()
+    assert read_clipboard(page).startswith('curl -H "Authorization: Token $')
     page.locator("summary", has_text="of cleo").click()
     page.get_by_label("Role of cleo").select_option("operator")
     page.get_by_label("New password of cleo").fill("another-9")

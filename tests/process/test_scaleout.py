@@ -124,7 +124,7 @@ def test_reported_outcomes_match_balances_despite_database_proxy_and_site_restar
             tls_context = ssl.create_default_context(cafile=str(proxy.certificate))
             try:
                 _check_pages_through_proxy(bank, base_url, tls_context)
-                until(lambda: "GET /tokens/" in proxy.access_log.read_text(), "nginx logs the sign-in")
+                until(lambda: "GET /people/" in proxy.access_log.read_text(), "nginx logs the sign-in")
                 assert bank.token not in proxy.access_log.read_text()
                 customers = [
                     Customer(number, base_url, bank.token, tls_context) for number in range(CUSTOMER_COUNT)
@@ -196,8 +196,8 @@ def _check_pages_through_proxy(bank: RunningBank, base_url: str, tls_context: ss
     browser = urllib.request.build_opener(
         urllib.request.HTTPCookieProcessor(), urllib.request.HTTPSHandler(context=tls_context)
     )
-    with browser.open(f"{base_url}/tokens/?token={bank.token}", timeout=60) as answer:
-        assert answer.url == f"{base_url}/tokens/"
+    with browser.open(f"{base_url}/people/?token={bank.token}", timeout=60) as answer:
+        assert answer.url == f"{base_url}/people/"
     password = "abc-9-abc"
     fields = {"username": "ann", "usable_password": "true", "password1": password, "password2": password}
     request = urllib.request.Request(

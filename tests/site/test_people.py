@@ -107,7 +107,7 @@ async def test_pages_are_served_while_a_password_is_hashed(
     monkeypatch.setattr(MD5PasswordHasher, "encode", encode_after_the_page)
     attempt = asyncio.create_task(sign_in_with_password(site, name, "wrong"))
     await until(hashing.is_set)
-    assert (await site.get("/tokens/", token=None)).status == 200
+    assert (await site.get("/help/", token=None)).status == 200
     served.set()
     assert (await attempt)[1].status == 403
 
@@ -280,7 +280,7 @@ async def test_menu_offers_people_and_tokens_only_where_there_are_people(site: S
     await site.sign_in()
     assert await offers(site) == [False, False]
     await create_user(site, "ann", "viewer")
-    assert await offers(site) == [True, True]
+    assert await offers(site) == [True, False]
     assert await offers((await sign_in_with_password(site, "ann"))[0]) == [False, True]
 
 

@@ -87,7 +87,7 @@ async def test_creating_a_token_requires_a_password_session_and_valid_fields(sit
         answer = await site.request("POST", "/tokens/", b"name=x&days=1", form_headers, token=api_token)
         assert answer.status == 403
     await site.sign_in()  # with the bank's token, not with a password
-    assert "You signed in with it." in (await site.get("/tokens/", token=None)).text
+    assert (await site.get("/tokens/", token=None)).headers["location"] == "/people/"
     assert (await site.form("/tokens/", name="x", days=1)).status == 403
     assert await PersonalToken.objects.acount() == 1
     for invalid_fields in ({"days": 0}, {"days": 366}, {"name": ""}):
@@ -119,8 +119,8 @@ async def test_the_line_on_the_page_reads_the_banks_token(
     folder.mkdir()
     (folder / "token").write_text("from the file\n")
     monkeypatch.setenv("PAXOS_BANK_TOKEN", variable)
-    line = html.unescape(re.search(r"TOKEN=[^<]*", (await site.get("/tokens/", token=None)).text)[0])
+    line = html.unescape(re.search(r"curl -H[^<]*", (await site.get("/people/", token=None)).text)[0])
     shell = await asyncio.create_subprocess_shell(
-        f'{line}; printf %s "$TOKEN"', stdout=asyncio.subprocess.PIPE
+        f'curl() {{ printf %s "$2"; }}; {line}', stdout=asyncio.subprocess.PIPE
     )
-    assert (await shell.communicate())[0].decode() == token
+    assert (await shell.communicate())[0].decode() == f"Authorization: Token {token}"
