@@ -295,9 +295,22 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
         "predicted for our plan": summary["ours"],
         "measured": row.observed,
     }
+    known = [(label, values) for label, values in figures.items() if values]
     return {
         "row": summary,
         "over": row.ended is not None or (row.status == PLANNED and not summary["continues"]),
         "differs": why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved),
-        "figures": [(label, values) for label, values in figures.items() if values],
+        "figures": known,
+        "bars": _bars(known),
     }
+
+
+def _bars(figures: list[tuple[str, dict[str, Any]]]) -> list[tuple[str, str, float, list[tuple[str, float]]]]:
+    """For each measure that is known: its title, its unit, the value of a full bar, and the named values."""
+    shares = [(label, one["cross_shard_pct"]) for label, one in figures]
+    rates = [(label, one["throughput_tps"]) for label, one in figures if one.get("throughput_tps")]
+    bars = [
+        ("Transfers across clusters", "%", 100, shares),
+        ("Transfers a second", "", max((rate for _, rate in rates), default=0), rates),
+    ]
+    return [bar for bar in bars if bar[-1]]

@@ -188,8 +188,15 @@ def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
     page.go_back()
     click(page, "Map")
     page.locator("[data-charts]").scroll_into_view_if_needed()
-    check_legend_toggles(page.locator("[data-share]"), lines=5)
-    check_legend_toggles(page.locator("[data-course]"), lines=3)
+    for name, lines in (("share", 2), ("rate", 2), ("course", 3)):
+        chart = page.locator(f"[data-chart={name}]")
+        expect(chart).to_have_attribute("aria-label", re.compile(r"latest values: [^:]* \d"))
+        check_legend_toggles(chart, lines)
+        chart.press("Home")
+        expect(chart).to_have_attribute("aria-label", re.compile(r", at -?\d"))
+    page.get_by_text("All figures, and").click()
+    measured = page.get_by_role("row", name="measured").get_by_role("cell").nth(1).inner_text()
+    expect(page.locator("[data-of=measured] + strong").last).to_have_text(measured.removesuffix(" /s"))
     page.locator("#state").get_by_role("link", name="moves").click()
     expect(page).to_have_url(re.compile("/moves/$"))
 

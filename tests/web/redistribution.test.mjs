@@ -3,42 +3,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { columns as courseColumns } from "../../static/js/charts/coursechart.js";
-import { columns, describeChart } from "../../static/js/charts/sharechart.js";
+import { courseRows, measuredRows } from "../../static/js/charts/movecharts.js";
 
-const METRICS_BEFORE = { cross_shard_pct: 66.7, throughput_tps: 1000 };
-const REDISTRIBUTION = {
+test("the charts draw predictions only from the start of the moves", () => {
   // A row starts with: seconds since the moves began, cross-shard percentage, accounts moved, throughput.
-  series: [[-1, 66, 0, 1000, null], [0.5, 40, 90, 1500, 8], [1.5, 7, 380, 2400, 5]],
-  before: METRICS_BEFORE, predicted: { cross_shard_pct: 6.6, throughput_tps: 2370 }, started: "2026-01-01",
-};
-
-test("the chart draws predictions only from the start of the moves", () => {
-  const [times, measuredShare, shareBefore, predictedShare, measuredTps, predictedTps] = columns(REDISTRIBUTION);
-  assert.deepEqual(times, [-1, 0.5, 1.5]);
-  assert.deepEqual(measuredShare, [66, 40, 7]);
-  assert.deepEqual(shareBefore, [66.7, 66.7, 66.7]);
-  assert.deepEqual(predictedShare, [null, 6.6, 6.6]);
-  assert.deepEqual(measuredTps, [1000, 1500, 2400]);
-  assert.deepEqual(predictedTps, [null, 2370, 2370]);
-});
-
-test("the chart's description compares the latest measurement with the baseline and the prediction", () => {
-  assert.equal(describeChart(REDISTRIBUTION),
-    "Now 7.0 % across clusters. Before 66.7 %, predicted 6.6 %. 2,400 /s committed, 2.4 times as many as before; expected 2,370 /s.");
-  assert.equal(describeChart({ ...REDISTRIBUTION, series: [] }), "Nothing measured yet.");
-  assert.equal(describeChart({ series: [[1, 5, 0, 0, null]], before: null, predicted: null, started: null }), "Now 5.0 % across clusters.");
-});
-
-test("a finished redistribution is described by its result, and not by its last second", () => {
-  const finished = { ...REDISTRIBUTION, series: [[9, 37.3, 380, 20, 5]], ended: "2026-01-01", observed: { cross_shard_pct: 14.8, throughput_tps: 2000 } };
-  assert.match(describeChart(finished), /14\.8 %.*2,000/);
-  assert.doesNotMatch(describeChart(finished), /Now|37\.3/);
-  assert.doesNotMatch(describeChart({ ...finished, observed: null }), /\d/);
+  const series = [[-1, 66, 0, 1000, null], [0.5, null, 90, 0, 8], [1.5, 7, 380, 2400, 5]];
+  const predicted = { cross_shard_pct: 6.6, throughput_tps: 2370 };
+  assert.deepEqual(measuredRows({ series, predicted }), [[-1, 66, null, 1000, null], [0.5, null, 6.6, 0, 2370], [1.5, 7, 6.6, 2400, 2370]]);
+  assert.deepEqual(measuredRows({ series: series.slice(0, 1), predicted }), [[-1, 66, 6.6, 1000, 2370]]);
+  assert.deepEqual(measuredRows({ series: series.slice(2), predicted: null }), [[1.5, 7, null, 2400, null]]);
 });
 
 test("the cut along a plan's moves is in percent of its first value", () => {
   // A sample is [moves made, cut, load imbalance, account imbalance].
-  assert.deepEqual(courseColumns([[0, 400, 1, 0], [5, 100, 4, 3], [9, 20, 2, 0]]), [[0, 5, 9], [100, 25, 5], [1, 4, 2], [0, 3, 0]]);
-  assert.deepEqual(courseColumns([[0, 0, 0, 0]]), [[0], [0], [0], [0]]);
+  assert.deepEqual(courseRows([[0, 400, 1, 0], [5, 100, 4, 3], [9, 20, 2, 0]]), [[0, 100, 1, 0], [5, 25, 4, 3], [9, 5, 2, 0]]);
+  assert.deepEqual(courseRows([[0, 0, 0, 0]]), [[0, 0, 0, 0]]);
 });

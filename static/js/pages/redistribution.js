@@ -1,11 +1,10 @@
-/** The page of one redistribution: the map, the partitioner's search as another view, and two charts below. */
+/** The page of one redistribution: the map, the partitioner's search as another view, and charts below. */
 
 import { find, show, text } from "../base/dom.js";
 import { bestSearch, drawSearch } from "../partitioner/search.js";
-import { CourseChart } from "../charts/coursechart.js";
+import { courseRows, measuredRows, moveCharts } from "../charts/movecharts.js";
 import { LiveMap } from "../panels/livemap.js";
 import { startViews } from "../panels/views.js";
-import { ShareChart } from "../charts/sharechart.js";
 import { read, repeat } from "../base/rest.js";
 
 const CHARTS_MS = 2_000;
@@ -31,25 +30,26 @@ function startSearch(live) {
 /** Their document has every move, so it is read only while the charts are in sight. */
 function startCharts(live, onTheme) {
   const root = find("[data-charts]");
-  const shareChart = new ShareChart(find("[data-share]", root));
-  let courseChart = null;
+  let charts = null;
   let isInSight = false;
   let drawnRun = null;
-  onTheme(() => {
-    shareChart.draw();
-    courseChart?.draw();
-  });
+  onTheme(() => Object.values(charts ?? {}).forEach((chart) => chart.draw()));
   async function draw() {
     const { run } = live.tale;
     if (!isInSight || run === drawnRun) return;
     drawnRun = run;
-    shareChart.update(await read(`redistributions/${live.key}/`));
-    if (courseChart) return;
+    charts ??= moveCharts();
+    const rows = measuredRows(await read(`redistributions/${live.key}/`));
+    for (const { root: element } of [charts.share, charts.rate]) show(element.parentElement, rows.length > 0);
+    charts.share.show(rows);
+    charts.rate.show(rows);
+    text(find("[role=alert]", root), "");
+    if (charts.course.rows.length) return;
     const { course } = await read(`redistributions/${live.key}/levels/`);
-    show(find("[data-course]").closest("section"), course.length > 0);
-    if (course.length) courseChart ??= new CourseChart(find("[data-course]"), course);
+    show(charts.course.root.parentElement, course.length > 0);
+    charts.course.show(courseRows(course));
   }
-  const showError = (error) => text(find("[data-share-text]"), error.message);
+  const showError = (error) => text(find("[role=alert]", root), error.message);
   live.addEventListener("step", () => show(root, live.tale.run.progress.total > 0));
   new IntersectionObserver((entries) => {
     isInSight = entries.at(-1).isIntersecting;
