@@ -13,6 +13,7 @@ from playwright.sync_api import expect
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import api_get, api_post
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
@@ -51,18 +52,26 @@ def send(page, status: str) -> str:
 
 
 def test_a_route_is_tried_with_its_body_and_headers(visit: Visit, axe: str) -> None:
-    page = visit().open_live_page("/api/docs/")
+    page = visit(permissions=CLIPBOARD_PERMISSIONS).open_live_page("/api/docs/")
     page.get_by_role("link", name="Send a transfer").click()
     page.get_by_label("Body, as JSON").fill('{"sender": 771, "receiver": 772, "amount": 3}')
     page.get_by_label("Idempotency-Key").fill("it's once")
+    expect(page.locator("#paid")).to_contain_text("771pays 3772 Not sent yet.")
+    expect(page.get_by_role("link", name="Play it")).to_be_hidden()
     for _ in range(2):
         assert '"committed"' in send(page, "200 OK: committed")
+    expect(page.locator("#paid")).to_contain_text("committed within cluster 1, in ")
     page.get_by_text("Its headers").click()
-    curl = shlex.split(page.locator("#answer details pre").inner_text().splitlines()[-1])
+    expect(page.locator("#answer details pre")).to_contain_text("content-type: application/json")
+    page.get_by_role("button", name="Copy").click()
+    curl = shlex.split(read_clipboard(page))
     assert "Idempotency-Key: it's once" in curl and json.loads(curl[-1])["sender"] == 771
     page.locator("[data-answer]").first.click()
     assert problems_by_layout(page, axe) == {}
 
+    page.get_by_role("link", name="Play it").click()
+    expect(page.get_by_role("heading", level=1)).to_contain_text("771 pays 3 to 772")
+    page.go_back()
     page.get_by_role("link", name="All routes").click()
     page.get_by_text("Read balances").click()
     assert problems_by_layout(page, axe) == {}
@@ -102,7 +111,7 @@ def test_a_route_is_found_in_the_list_and_takes_a_query(visit: Visit) -> None:
     assert len(json.loads(send(page, "200"))["results"]) == 2
     page.go_back()
     page.get_by_role("link", name="token", exact=True).click()
-    expect(page).to_have_url(re.compile("/tokens/"))
+    expect(page).to_have_url(re.compile("/people/"))
 
 
 def test_an_account_is_found_by_its_number(visit: Visit) -> None:

@@ -1,6 +1,7 @@
 /** Sends the request on a route's page, and shows the answer. */
 
-import { find, findAll, show, text } from "../base/dom.js";
+import { attribute, find, findAll, show, text } from "../base/dom.js";
+import { parseJson } from "../base/json.js";
 
 const SHOWN_BYTES_MAX = 200_000;
 const quoted = (word) => `'${String(word).replaceAll("'", "'\\''")}'`;
@@ -41,21 +42,55 @@ async function wordsOf(blob) {
   return /[/+]json/.test(blob.type) ? indented(await blob.text()) : blob.text();
 }
 
+function fieldsOf(json) {
+  try {
+    return parseJson(json) ?? {};
+  } catch {
+    return {}; // It is being typed, or is no JSON: there is no transfer to draw.
+  }
+}
+
+/** A transfer has its card, as on Transactions. Only the `answer` knows its clusters. */
+function showTransfer({ body }, words, { id, clusters = [] } = {}) {
+  const { sender, receiver, amount } = fieldsOf(body);
+  const [card, payment, payer, arrow, payee, finding, play] = findAll("#paid, #paid :is(.payment, span, b, p, a)");
+  show(card, Boolean(sender && receiver && amount));
+  attribute(payment, "data-across", clusters.length > 1 && "");
+  for (const [side, account, cluster] of [[payer, sender, clusters[0]], [payee, receiver, clusters.at(-1)]]) {
+    text(side.firstChild, String(account));
+    attribute(side, "data-hue", cluster ?? null);
+  }
+  text(arrow, `pays ${amount}`);
+  text(finding, words);
+  show(play, clusters.length > 0);
+  play.href = `/transactions/${id}/`;
+}
+
+function showRequest(form) {
+  const request = requestOf(form);
+  text(find("[data-curl] code"), curlOf(request));
+  showTransfer(request, "Not sent yet. Change the body below, or send it as it is.");
+}
+
 async function send(form) {
   const [status, body, link, details, headers] = findAll("#answer :is(.tag, pre, a, details)");
   const say = (textContent, look = "") => Object.assign(status, { textContent, className: `tag ${look}` });
   const request = requestOf(form);
   say("Waiting…");
+  showTransfer(request, "Sent.");
   for (const part of [body, link, details]) show(part, false);
   try {
     const response = await fetch(request.url, { ...request, headers: { ...request.headers, "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });
     const blob = await response.blob();
     text(body, await wordsOf(blob));
-    text(headers, [...[...response.headers].map((header) => header.join(": ")), "", curlOf(request)].join("\n"));
+    text(headers, [...response.headers].map((header) => header.join(": ")).join("\n"));
     URL.revokeObjectURL(link.href);
     link.href = URL.createObjectURL(blob);
     link.download = /filename="(.+?)"/.exec(response.headers.get("Content-Disposition"))?.[1] ?? "answer";
-    const outcome = /^ {2}"outcome": "(\w+)"/m.exec(body.textContent)?.[1];
+    const answer = fieldsOf(body.textContent);
+    const { outcome, clusters } = answer;
+    const where = clusters?.length > 1 ? `across clusters ${clusters.join(" and ")}` : `within cluster ${clusters}`;
+    showTransfer(request, outcome ? `${outcome} ${where}, in ${answer.latency_ms?.toFixed(1)}\u00a0ms.` : "See the answer.", answer);
     say(`${response.status} ${response.statusText}${outcome ? `: ${outcome}` : ""}`, response.ok ? (outcome && outcome !== "committed" ? "tag-warn" : "tag-good") : "tag-bad");
     for (const part of [link, details]) show(part, true);
   } catch (error) {
@@ -67,12 +102,16 @@ async function send(form) {
 }
 
 export function start() {
-  find("#request")?.addEventListener("submit", async (event) => {
+  const form = find("#request");
+  if (!form) return;
+  showRequest(form);
+  form.addEventListener("input", () => showRequest(form));
+  form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const button = find("button", event.target);
+    const button = find("button", form);
     if (button.ariaDisabled) return;
     button.ariaDisabled = "true";
-    await send(event.target);
+    await send(form);
     button.ariaDisabled = null;
   });
 }
