@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { headline, heights, lastStretch, quietCaption, shownSeconds } from "../../static/js/charts/livecharts.js";
+import { headline, heights, lastStretch, loadCaption, quietCaption, shownSeconds } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
@@ -194,6 +194,13 @@ test("a quiet bank's charts begin just before its first transfer, and its captio
   assert.equal(quietCaption(series({ 38: 1 }, {}), false), "");
   assert.deepEqual(headline(series({ 31: 500, 39: 200 }, {})), ["200", "now, 500 at the peak"]);
   assert.deepEqual(headline(series({}, {})), ["0", "now"]);
+});
+
+test("a load is told by its peak and its share of aborts", () => {
+  const told = (aborted) => loadCaption({ committed: [0, 1234, 266, null], aborted: [0, aborted, 0, null] });
+  assert.equal(told(0), "The bank committed up to 1,234 transfers a second, and aborted none.");
+  assert.match(told(1), /aborted under 1 %/);
+  assert.match(told(500), /aborted 25 %/);
 });
 
 test("aborts are stacked upon commits, and nothing is drawn for none", () => {

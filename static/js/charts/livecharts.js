@@ -64,6 +64,13 @@ export function shownSeconds(series) {
   return [time[0], Math.max((last || time.at(-1)) + 1, time[0] + CHART_SECONDS_MIN)];
 }
 
+/** What the charts of a load come to, in figures that seldom change. */
+export function loadCaption({ committed, aborted }) {
+  const [peak, failed] = [Math.max(0, ...committed), sum(aborted)];
+  const share = Math.round((100 * failed) / (failed + sum(committed)));
+  return `The bank committed up to ${count(peak)} transfer${peak === 1 ? "" : "s"} a second, and aborted ${failed ? `${share || "under 1"} %` : "none"}.`;
+}
+
 export const heights = (series, { key, upon }) => series[key].map((value, index) => (value ? value + (series[upon]?.[index] ?? 0) : null));
 
 class Chart {
@@ -174,7 +181,10 @@ export function startCharts(marks, onError) {
       await library;
       if (globalThis.uPlot) for (const chart of charts) chart.update(view);
     },
-    caption: (view) => (charts[0]?.series ? quietCaption(charts[0].series, Object.values(view.nodes).some((node) => lagOf(view, node) > LAG_MAX)) : ""),
+    caption(view) {
+      const series = charts[0]?.series;
+      return series && (quietCaption(series, Object.values(view.nodes).some((node) => lagOf(view, node) > LAG_MAX)) || loadCaption(series));
+    },
     recolour: () => charts.forEach((chart) => chart.draw()),
   };
 }

@@ -30,6 +30,7 @@ function showNode(view, node, { element, parts, forms }) {
   text(parts.ballot, ballot(node.ballot));
   text(parts.follows, node.leader ? `n${node.leader}` : "no node");
   for (const name of FIGURES) text(parts[name], count(name === "lag" ? lagOf(view, node) : (node[name] ?? 0)));
+  parts.watermark.style.setProperty("--share", node.watermark / Math.max(1, node.watermark, view.clusters[node.cluster].watermark));
   const actions = actionsFor(node);
   const losesFocus = forms.some((form) => !form.hidden && !actions.includes(form.dataset.act) && form.contains(document.activeElement));
   for (const form of forms) show(form, actions.includes(form.dataset.act));
