@@ -110,10 +110,10 @@ export const FLOWS_MAX = 6;
 
 /** How many dots go `from` one cluster `to` another between two lists of owners, most first. */
 export function flowsBetween(before, after) {
-  const routes = {};
+  const routes = [];
   before.forEach((from, dot) => {
     const to = after[dot];
-    if (from && to && from !== to) (routes[`${from} ${to}`] ??= { from, to, count: 0 }).count += 1;
+    if (from && to && from !== to) ((routes[from] ??= [])[to] ??= { from, to, count: 0 }).count += 1;
   });
-  return Object.values(routes).sort((a, b) => b.count - a.count);
+  return routes.flat().sort((a, b) => b.count - a.count);
 }

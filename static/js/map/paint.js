@@ -27,7 +27,11 @@ export class Paint {
   /** Call it when the size or the theme has changed. */
   prepare({ width, height }) {
     this.ratio = Math.min(RATIO_MAX, devicePixelRatio);
-    for (const canvas of this.canvases) Object.assign(canvas, { width: Math.ceil(width * this.ratio), height: Math.ceil(height * this.ratio) });
+    for (const canvas of this.canvases) {
+      Object.assign(canvas, { width: Math.ceil(width * this.ratio), height: Math.ceil(height * this.ratio) });
+      // A canvas that is stretched, even by half a pixel, is much slower to show.
+      Object.assign(canvas.style, { width: `${canvas.width / this.ratio}px`, height: `${canvas.height / this.ratio}px` });
+    }
     this.image = new ImageData(this.canvases[0].width, this.canvases[0].height);
     this.pixels = new Uint32Array(this.image.data.buffer);
     const named = (name) => colour(`--${name}`, this.root);
