@@ -210,11 +210,11 @@ export function figuresOf(tale, state, owners, time) {
   }
   const shares = [measured.cross_shard_pct ?? picture.cross_shard_pct, isCompared ? after?.cross_shard_pct : null].filter(Number.isFinite);
   const isGuess = isPredicted && shares.length > 1;
-  if (shares.length) {
+  if (shares.length && run?.before?.window !== 0) {
     const guess = run?.status === "refused" ? "would cross clusters with the best plan" : predictionLabel(after ?? {});
     figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
     figures.meters = [{ was: shares[0], value: shares.at(-1) }];
-  } else if (!run && now) figures.share = { values: [count(picture.accounts)], label: "accounts, and no recent transfer" };
+  } else if (run ? run.before?.window === 0 : now) figures.share = { values: [count(picture.accounts)], label: "accounts, and no recent transfer" };
   if (run?.ours && state === "plan") {
     // Two good partitions differ by less than a percentage point.
     const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);
