@@ -218,7 +218,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.goto("/report/")
-    page.get_by_role("link", name="Last report: cancelled").click()
+    page.locator("#report-title").get_by_role("link", name="cancelled").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled")
     case = {
         "case": 1, "title": "Within a shard", "ok": True, "wrong": [], "inputs": [], "sets": [],

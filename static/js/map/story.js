@@ -77,7 +77,7 @@ function trafficCaption({ picture, run, now }) {
     return crossed ? "A red transfer crosses clusters, and needs two-phase commit." : "Each of these transfers stays inside one cluster.";
   }
   const share = run?.before?.cross_shard_pct ?? now?.cross_shard_pct ?? picture.cross_shard_pct;
-  if (share === null) return `${dots} ${run || !now ? "Its colour is the cluster that owns it" : "Redistribute moves those who pay each other into one cluster"}.`;
+  if (share === null || run?.before?.window === 0) return `${dots} ${run || !now ? "Its colour is the cluster that owns it" : "Redistribute moves those who pay each other into one cluster"}.`;
   if (!run && now && share >= RARE_PCT) return `${dots} Red transfers need two-phase commit. Redistribute tries to make them rare.`;
   if (!run && now) return `${dots} Most who pay each other share a cluster: only the red transfers cross.`;
   return `${dots} ${share < RARE_PCT ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
