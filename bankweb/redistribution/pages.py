@@ -307,7 +307,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
 
 def _bars(figures: list[tuple[str, dict[str, Any]]]) -> list[tuple[str, str, float, list[tuple[str, float]]]]:
     """For each measure that is known: its title, its unit, the value of a full bar, and the named values."""
-    shares = [(label, one["cross_shard_pct"]) for label, one in figures]
+    shares = [(label, one["cross_shard_pct"]) for label, one in figures if one.get("window") != 0]
     rates = [(label, one["throughput_tps"]) for label, one in figures if one.get("throughput_tps")]
     bars = [
         ("Transfers across clusters", "%", 100, shares),

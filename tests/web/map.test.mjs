@@ -76,6 +76,13 @@ const valuesOf = (run, state, time) => {
   return [...share.values, Boolean(share.isPredicted), ...rate?.values ?? []];
 };
 
+test("a refusal that saw no transfer shows no share, and tells of no red one", () => {
+  const nothing = { cross_shard_pct: 0, window: 0 };
+  const run = { ...RUN, status: "refused", cause: "too_little", before: nothing, predicted: nothing, observed: null };
+  assert.equal(figuresOf({ ...TALE, run }, "result", PICTURE.owners).share.label, "accounts, and no recent transfer");
+  assert.doesNotMatch(beatsOf({ ...TALE, run })[0].caption, /red/i);
+});
+
 test("a tale has only the states that it has come to", () => {
   assert.equal(statesOf({}), "traffic groups plan move result");
   assert.equal(statesOf(null), "traffic groups");

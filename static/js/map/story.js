@@ -67,6 +67,9 @@ function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
   return `A dot stands for ${accounts(each)}${idle > each ? `, a pale one for ${count(idle)}` : ""}`;
 }
 
+/** Its shares are 0 %, but of no transfer. */
+const sawNothing = (run) => run?.status === "refused" && run.before?.window === 0;
+
 function trafficCaption({ picture, run, now }) {
   const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
   if (run?.own_traffic && run.step === "observing") {
@@ -77,7 +80,7 @@ function trafficCaption({ picture, run, now }) {
     return crossed ? "A red transfer crosses clusters, and needs two-phase commit." : "Each of these transfers stays inside one cluster.";
   }
   const share = run?.before?.cross_shard_pct ?? now?.cross_shard_pct ?? picture.cross_shard_pct;
-  if (share === null || run?.before?.window === 0) return `${dots} ${run || !now ? "Its colour is the cluster that owns it" : "Redistribute moves those who pay each other into one cluster"}.`;
+  if (share === null || sawNothing(run)) return `${dots} ${run || !now ? "Its colour is the cluster that owns it" : "Redistribute moves those who pay each other into one cluster"}.`;
   if (!run && now && share >= RARE_PCT) return `${dots} Red transfers need two-phase commit. Redistribute tries to make them rare.`;
   if (!run && now) return `${dots} Most who pay each other share a cluster: only the red transfers cross.`;
   return `${dots} ${share < RARE_PCT ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
@@ -210,11 +213,11 @@ export function figuresOf(tale, state, owners, time) {
   }
   const shares = [measured.cross_shard_pct ?? picture.cross_shard_pct, isCompared ? after?.cross_shard_pct : null].filter(Number.isFinite);
   const isGuess = isPredicted && shares.length > 1;
-  if (shares.length && run?.before?.window !== 0) {
+  if (shares.length && !sawNothing(run)) {
     const guess = run?.status === "refused" ? "would cross clusters with the best plan" : predictionLabel(after ?? {});
     figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
     figures.meters = [{ was: shares[0], value: shares.at(-1) }];
-  } else if (run ? run.before?.window === 0 : now) figures.share = { values: [count(picture.accounts)], label: "accounts, and no recent transfer" };
+  } else if (run ? sawNothing(run) : now) figures.share = { values: [count(picture.accounts)], label: "accounts, and no recent transfer" };
   if (run?.ours && state === "plan") {
     // Two good partitions differ by less than a percentage point.
     const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);

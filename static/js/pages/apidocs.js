@@ -90,7 +90,8 @@ async function send(form) {
     const answer = fieldsOf(body.textContent);
     const { outcome, clusters } = answer;
     const where = clusters?.length > 1 ? `across clusters ${clusters.join(" and ")}` : `within cluster ${clusters}`;
-    showTransfer(request, outcome ? `${outcome} ${where}, in ${answer.latency_ms?.toFixed(1)}\u00a0ms.` : "See the answer.", answer);
+    const hasRun = outcome === "committed" || outcome === "aborted";
+    showTransfer(request, hasRun ? `${outcome} ${where}, in ${answer.latency_ms?.toFixed(1)}\u00a0ms.` : "See the answer.", hasRun ? answer : {});
     say(`${response.status} ${response.statusText}${outcome ? `: ${outcome}` : ""}`, response.ok ? (outcome && outcome !== "committed" ? "tag-warn" : "tag-good") : "tag-bad");
     for (const part of [link, details]) show(part, true);
   } catch (error) {
