@@ -3,7 +3,6 @@
 import { find } from "../base/dom.js";
 import { Paced } from "../base/paced.js";
 import { startCharts } from "../charts/livecharts.js";
-import { showAmbient } from "../panels/ambient.js";
 import { BankStage } from "../panels/bankstage.js";
 import { Feed } from "../panels/eventlist.js";
 import { startHosts } from "../panels/hosts.js";
@@ -18,9 +17,10 @@ const NODES_MS = 200;
 
 // What changes the bank is loaded only where its controls are, and so never in a recording.
 const dialog = find("#link-picker");
-const [links, actions] = await Promise.all([
+const [links, actions, ambient] = await Promise.all([
   dialog && import("bank/panels/linkpicker.js"),
   find("#transfer") && import("bank/panels/stageactions.js"),
+  find("[data-ambient]") && import("bank/panels/ambient.js"),
 ]);
 
 /** @param {object} shell what main.js passes to a page's `start` */
@@ -52,6 +52,6 @@ export function start(shell) {
       if (caption !== stage.calmCaption) stage.sayWhenCalm(caption);
     }
     if (shown === "events") feed.update(view, store.paused);
-    if (store.live) showAmbient(view);
+    ambient?.showAmbient(view);
   });
 }
