@@ -37,9 +37,9 @@ function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, has
   return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
 }
 
-function moveCaption({ epoch, moves }) {
+function moveCaption({ epoch, moves }, { cross_shard_pct: share }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `Between epochs ${epoch - 1} and ${epoch}, the bank moves ${plural(moves, "account")}, to join partners and even out the work.`;
+  return `In epoch ${epoch - 1}, ${percent(share)} crossed. So the bank moves ${plural(moves, "account")}, to join partners and even out the work.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -76,7 +76,7 @@ export function beatsOf(replay) {
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
     const move = {
-      ...common, kind: "move", caption: moveCaption(figures),
+      ...common, kind: "move", caption: index > 0 && moveCaption(figures, epochs[index - 1]),
       figure: count(figures.moves), label: figures.moves === 1 ? "account moves" : "accounts move",
     };
     const run = {
