@@ -95,7 +95,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     expect(page).not_to_have_url(url)
     expect_state(page, "result")
     assert expect_dots(page, BY_NUMBER) == shard_map(visitor)
-    expect(page.get_by_role("heading", level=1)).to_contain_text(shown_run(visitor)["id"][:8])
+    expect(page.locator("#state")).to_contain_text(f"Plan {shown_run(visitor)['id'][:8]}")
     page.goto(f"{page.url}?account={run['moves'][0][0]}")
     page.locator("#why").get_by_role("link", name=run["id"][:8]).click()
     page.go_back()
