@@ -99,7 +99,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     page.goto(f"{page.url}?account={run['moves'][0][0]}")
     page.locator("#why").get_by_role("link", name=run["id"][:8]).click()
     page.go_back()
-    page.locator(".page-head").get_by_role("link", name=run["id"][:8]).click()
+    page.locator("#state").get_by_role("link", name=run["id"][:8]).click()
     expect_dots(page, sorted_owners)
     _watch_the_recording(visitor, run, sorted_owners, tmp_path)
 
