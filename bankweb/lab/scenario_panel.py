@@ -132,11 +132,14 @@ def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _explanation(steps: list[dict[str, Any]], answers: list[dict[str, Any]]) -> dict[str, Any]:
-    """The first sentence that explains a round, as ``lead``, and the paragraphs after it, as ``more``."""
+    """The first sentence that explains a round, as ``lead``, and the paragraphs after it, as ``more``.
+
+    The stage tells the round as it plays, so the captions of its later steps are among those paragraphs.
+    """
     paragraphs = [*(step.get("why") for step in steps), *(answer["reason"] for answer in answers)]
     first, *others = [paragraph for paragraph in paragraphs if paragraph] or [""]
     lead, *rest = re.split(r"(?<=[.!?])\s+", first.strip(), maxsplit=1)
-    return {"lead": lead, "more": [*rest, *others]}
+    return {"lead": lead, "more": [*rest, *others, *(step["caption"] for step in steps[1:])]}
 
 
 def _cards_before(waiting_step: dict[str, Any] | None, row: Verdict) -> str:

@@ -79,10 +79,10 @@ def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
     assert kinds.index("fault") < kinds.index("stand") < kinds.index("elected")
     expect(page.locator(".node[data-state=down]")).to_have_count(1)
     expect(view.get_by_text("Two of three nodes are still a majority")).to_be_visible()
-    for rest in ("Which of them wins is chance", "stood for election"):
+    for rest in ("Which of them wins is chance", "stood for election", "no longer receive"):
         expect(view.locator("details").get_by_text(rest)).to_be_hidden()
     view.get_by_text("Tell me more").click()
-    for rest in ("Which of them wins is chance", "stood for election"):
+    for rest in ("Which of them wins is chance", "stood for election", "no longer receive"):
         expect(view.locator("details").get_by_text(rest)).to_be_visible()
     assert page.locator("[data-picture]").bounding_box() == picture
     use_stage_controls(page, tmp_path)
@@ -141,7 +141,7 @@ def test_replicas_that_differ_are_shown_on_the_live_bank(visit: Visit) -> None:
     view.get_by_role("button", name="Next step").click()
     run_step(page)
     page.locator("[data-phase]").first.click()
-    view.get_by_role("button", name="Skip to the result").click()
+    view.get_by_role("button", name="Show the answer").click()
     expect(page.locator("[data-account^='82'] .amount")).to_have_text(["15", "10"])
     view.get_by_role("button", name="Next step").click()
     view.get_by_role("button", name="Run the rest").click()

@@ -11,7 +11,6 @@ import { StoryStage } from "../panels/storystage.js";
 import { Recorded } from "../feed/recorded.js";
 import { stepsOf } from "../feed/recordedstory.js";
 import { begin } from "../feed/reducer.js";
-import { CONCURRENT_US } from "../stage/beats.js";
 import { AFTERMATH_US, cardsOf, sentenceOf, slice, stepBeats, stillBeat } from "../stage/episodes.js";
 
 /** Events reach a recording up to this much later than the result of their step. */
@@ -20,14 +19,11 @@ const REPORTS_MS = 700;
 const STATUS_US = 300_000;
 /** How often a recording that grows is read for the end of an election or a return. */
 const READS_MAX = 4;
-/** These actions wait for something to be true, so their captions are true only after their end. */
-const OBSERVATIONS = new Set(["read", "replicas", "node_state", "locked", "unlocked", "resolve", "owner"]);
-const FAULT_BEATS = new Set(["fault", "return", "link.cut", "link.heal"]);
 /** The actions that send messages. */
 const SENDING = new Set(["transfer", "legs", "burst", "trade", "resolve", "read", "move", "reshard"]);
 const CAPTIONS = {
   asks: "What do you expect? Answer, then watch.", waits: "The bank before this step. “See what happens” plays it slowly.",
-  runs: "It runs at full speed first. Then you see it in slow motion.", over: "The scenario is over. A step's number plays it again.",
+  runs: "It runs at full speed first. Then you see it in slow motion.", over: "The scenario is over. A click on a step's bar plays it again.",
 };
 
 const panel = () => find("#scenario-panel");
@@ -71,15 +67,6 @@ async function beatsOfRound(index, isFresh) {
     const end = slice(trace, 0, Math.max(plan.to, beats.at(-1)?.ts ?? 0) + STATUS_US);
     return [...beats, stillBeat(end, sentenceOf(plan.result), { note, accounts, after })];
   }
-}
-
-/** The index of the last step of a round that the beats `shown` so far have come to. */
-function stepReached({ steps }, shown) {
-  const hasCome = ({ action, from, to }) => shown.some(({ kind, ts = Infinity }) => {
-    if (action === "fault" && FAULT_BEATS.has(kind)) return ts >= from;
-    return action === "fault" || OBSERVATIONS.has(action) ? ts > to + CONCURRENT_US : ts >= from;
-  });
-  return Math.max(0, steps.findLastIndex((step, index) => steps.slice(0, index + 1).every(hasCome) || (step.action === "fault" && hasCome(step))));
 }
 
 class ScenarioPage {
@@ -145,7 +132,7 @@ class ScenarioPage {
   }
 
   #open(index, isFresh = false) {
-    Object.assign(this, { index, isTold: false, reached: 0 });
+    Object.assign(this, { index, isTold: false });
     const view = views()[index];
     const plan = planOf(view);
     if (plan) this.stage.playFrom(() => beatsOfRound(index, isFresh), sentenceOf(plan.result));
@@ -173,7 +160,6 @@ class ScenarioPage {
   }
 
   #draw() {
-    const { player } = this.stage;
     const view = views()[this.index];
     const plan = planOf(view);
     for (const other of views()) attribute(other, "data-in-view", other === view ? "" : null);
@@ -182,15 +168,10 @@ class ScenarioPage {
     const wasTold = this.isTold;
     this.isTold ||= this.stage.isAtEnd;
     attribute(view, "data-playing", this.isTold ? null : "");
-    text(find("[data-story-do]", view), this.isTold ? "Next step" : "Skip to the result");
-    const reached = stepReached(plan, player.beats.slice(0, player.index + 1));
-    const steps = findAll("[data-step]", view);
-    for (const [index, step] of steps.entries()) attribute(step, "data-step", index > reached ? "ahead" : index === reached ? "now" : "past");
     if (this.isTold && !wasTold) {
       find(".story-question", view)?.scrollIntoView({ block: "nearest" });
       text(find("[data-announce]"), findAll("p.story-after", view).map(({ textContent }) => textContent).join(" "));
-    } else if (!this.isTold && reached !== this.reached) steps[reached].scrollIntoView({ block: "nearest" });
-    this.reached = reached;
+    }
   }
 }
 

@@ -9,8 +9,6 @@ import { storyScene } from "./storyscene.js";
 import { select } from "./subject.js";
 import { inTimeOrder } from "./world.js";
 
-export { CONCURRENT_US } from "./nodemoves.js";
-
 const BEATS_MAX = 120;
 
 /**
