@@ -49,7 +49,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     )
     page.get_by_role("button", name="Upload").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("mine.csv")
-    page.get_by_text("Predict set 1 first").click()
+    page.get_by_text("Predict or skip set 1").click()
     for transfer in ("(1, 31, 3)", "(31, 2, 20)"):
         page.get_by_label(f"Does {transfer} commit?").select_option("commits")
     page.get_by_label("Account 1 on n1").fill("7")
@@ -70,7 +70,9 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     assert kinds.index("vote") < kinds.index("tell") and kinds.index("vote") < kinds.index("reply")
     first_set.get_by_role("button", name="31 pays 20 to 2").click()
     expect(page.locator("[data-picture]")).to_contain_text("31 pays 20 to 2")
-    assert "reply" in list(beats(page))
+    outcome = first_set.locator("tr:has([aria-current]) .tag")
+    shown = [outcome.is_visible() for _ in beats(page)]
+    assert shown == [False] * (len(shown) - 1) + [True], "the list is never ahead of the picture"
     expect(page.locator("[data-outcome-shown=aborted]")).to_be_visible()
     use_stage_controls(page, tmp_path)
     first_set.get_by_role("button", name="read 31").click()
@@ -100,6 +102,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     page.locator("#stop-set").click()
     expect(page.locator("#run")).to_contain_text("Next: watch set 2")
     expect(page.locator("#next-set")).to_be_focused()
+    page.get_by_text("Predict or skip set 2").click()
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
     expect(page.locator("[data-verdict=incomplete]")).to_be_visible()

@@ -97,13 +97,13 @@ async def test_page_shows_the_form_before_a_set_runs_and_the_grade_afterwards(
     run_id = await create_run(site)
     await site.sign_in()
     page = (await site.get(f"/testsets/{run_id}/", token=None)).text
-    assert "Predict set 1 first" in page and 'name="balance-1-1"' in page
+    assert "Predict or skip set 1" in page and 'name="balance-1-1"' in page
     await site.form(f"/testsets/{run_id}/next/", **{"commits-0": "no", "balance-1-1": "7"})
     await wait_until_idle(site, run_id)
     page = (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert "Your prediction: 1 of 2 right" in page
     assert "(1, 2, 3) committed: each cluster had a majority" in page
-    assert "Predict set 2 first" in page
+    assert "Predict or skip set 2" in page
     await site.form(f"/testsets/{run_id}/next/")
     await wait_until_idle(site, run_id)
     assert (await site.get(f"/testsets/{run_id}/", token=None)).text.count("Your prediction") == 1

@@ -54,6 +54,7 @@ class TestSetPage {
     /** The trace of the last set that was read. */
     this.cached = { id: "", trace: null };
     this.stage.onPlayed = () => this.playsOn && this.shown.index < this.#commands().length && this.#play(this.shown.id, this.shown.index + 1, true);
+    this.stage.player.addEventListener("beat", () => this.#markCommand());
     const root = find("#run");
     root.addEventListener("click", ({ target }) => {
       const button = target.closest("[data-command], [data-play-set]");
@@ -121,7 +122,10 @@ class TestSetPage {
 
   #markCommand() {
     const current = this.#commands()[this.shown.index];
-    for (const button of findAll("[data-command]")) attribute(button, "aria-current", button === current ? "step" : null);
+    for (const button of findAll("[data-command]")) {
+      attribute(button, "aria-current", button === current ? "step" : null);
+      attribute(button.closest("tr"), "data-playing", button === current && !this.stage.isAtEnd ? "" : null);
+    }
     for (const mark of findAll(".set-marks a")) attribute(mark, "aria-current", mark.hash === `#${this.shown.id}` ? "true" : null);
     // After Run all, only the chosen set is listed. What Print shows belongs to the last one.
     const isListed = (id) => !find("#run-result li") || id === this.shown.id;
@@ -153,6 +157,7 @@ class TestSetPage {
       const note = findAll("[data-command]", section).some(isBeside) ? "Concurrent commands are not drawn." : "";
       return commandBeats(trace, set, command).map((beat, position) => ({ ...beat, note: beat.note || (position === 0 ? note : "") }));
     }, `${nameOf(section)} has run.`);
+    this.#markCommand();
   }
 }
 
