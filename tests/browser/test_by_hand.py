@@ -49,6 +49,7 @@ def checked_cut(page: Page) -> int:
     for chosen in page.locator(".account.is-chosen").all():
         assert sum(parts) == int(shown[chosen.get_attribute("data-account")][1]), "its nets explain its gain"
         assert sign == f"cut {cut} → {cut - sum(parts)}"
+        assert page.locator(".curve > text").last.text_content() == f"next: {cut - sum(parts)}"
     return cut
 
 
@@ -74,11 +75,9 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_moved_ones_have_a_r
     page.get_by_role("button", name="Nets").click()
     for _ in range(6):
         page.keyboard.press(".")
-    expect(page.locator(".chip-of-bucket")).to_have_count(6)
-    expect(page.locator(".buckets")).to_contain_text("and 6 more")
-    expect(page.locator(".bucket .remark")).to_have_text(
-        ["moves to cluster 1", "no room in cluster 2", "have moved already"]
-    )
+    expect(page.locator(".chip-of-bucket")).to_have_count(4)
+    expect(page.locator(".buckets")).to_contain_text("8 others stay for now")
+    expect(page.locator(".bucket .remark")).to_have_text(["2 fewer will cross", "have moved already"])
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")
     page.set_viewport_size({"width": 1700, "height": 900})

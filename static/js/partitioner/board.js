@@ -100,14 +100,17 @@ export class HandPicture extends Picture {
 const shareOf = (room, { x, y }) => ({ x: (x - room.x) / room.width, y: (y - room.y) / room.height });
 const placeIn = (room, { x, y }) => ({ x: room.x + x * room.width, y: room.y + y * room.height });
 
-/** Between passes the cut has the room of both panels. Where it is narrow, so have the buckets while a move is left. */
+/** After the first move of a pass, the buckets down to that of the next move are enough. */
+const isBrief = ({ chosen, locked }) => Number.isInteger(chosen) && locked.length > 0;
+
+/** Between passes the cut has the room of both panels. Where it is narrow, the buckets have it until FM is under way. */
 function panelsOf(context) {
   const { scene, layout: { panels: [upper, lower], isNarrow } } = context;
   const whole = { ...upper, width: lower.x + lower.width - upper.x, height: lower.y + lower.height - upper.y };
   const cut = scene.curve ? curve : records;
   if (!scene.buckets) return scene.ladder ? [ladder(context, upper), cut(context, lower)] : [cut(context, whole)];
   if (!isNarrow) return [buckets(context, upper), cut(context, lower)];
-  return [(scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
+  return [(!isBrief(scene) && scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
 }
 
 /** The place of each account. */
@@ -179,7 +182,7 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (net.weight > 1 || isHull || part !== 0) && group(
+      label: (part !== 0 || ((net.weight > 1 || isHull) && !(isNarrow && Number.isInteger(scene.chosen)))) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
         words("weight", 0, 5, part ? `${net.weight} ${isNarrow ? effectOf(part) : `transfer${net.weight === 1 ? "" : "s"}`}` : `×${net.weight}`, "centred", 15),
@@ -240,8 +243,8 @@ const heading = (content, isNarrow) => words("heading", 0, isNarrow ? 13 : 20, c
 
 /** What stands at the end of a bucket's row. */
 function remarkOn(bucket, scene) {
-  const { chosen, blocked, sides, clusters } = scene;
-  if (bucket.includes(chosen)) return `moves to cluster ${clusters[1 - sides[chosen]]}`;
+  const { chosen, gains, blocked, sides, clusters } = scene;
+  if (bucket.includes(chosen)) return gains[chosen] ? `${Math.abs(gains[chosen])} ${gains[chosen] > 0 ? "fewer" : "more"} will cross` : "as many will cross";
   const stuck = bucket.filter((vertex) => blocked.includes(vertex)).map((vertex) => nameOf(scene, vertex));
   if (stuck.length < bucket.length) return stuck.length > 0 ? `no room for ${stuck.join(", ")}` : "";
   const goals = new Set(bucket.map((vertex) => clusters[1 - sides[vertex]]));
@@ -259,18 +262,17 @@ function bucketChip(scene, vertex, place, width, height) {
 /** A row for each gain, one for the vertices in no bucket if there is room, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
   const [top, pitch] = isNarrow ? [26, 38] : [34, 44];
-  // After the first move of a pass, the best buckets are enough.
-  const isBrief = Number.isInteger(scene.chosen) && scene.locked.length > 0;
-  const rowCount = Math.max(2, Math.min(isBrief ? 3 : Infinity, Math.floor((panel.height - top) / pitch) - 1));
-  const all = scene.buckets;
+  const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
+  const next = scene.buckets.findIndex((bucket) => bucket.includes(scene.chosen));
+  const all = isBrief(scene) ? scene.buckets.slice(0, next + 1) : scene.buckets;
   // The bucket of the next move stays in sight.
-  const first = all.length > rowCount ? Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2) : 0;
+  const first = all.length > rowCount ? Math.max(0, next - rowCount + 2) : 0;
   const shown = all.slice(first, first + (all.length > rowCount ? rowCount - 1 : rowCount));
-  const hidden = all.length > shown.length ? scene.members.length - scene.locked.length - shown.flat().length : 0;
+  const hidden = scene.buckets.length > shown.length ? scene.members.length - scene.locked.length - shown.flat().length : 0;
   const left = 14 + 11 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
   const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
   const inner = [...scene.members.keys()].filter((vertex) => ![...all.flat(), ...scene.locked].includes(vertex));
-  if (inner.length > 0 && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "nothing crosses" });
+  if (inner.length > 0 && !hidden && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "nothing crosses" });
   if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "have moved already" });
   const size = pitch * 0.73;
   const drawn = rows.map(({ bucket, row, gain, remark }) => {
@@ -292,7 +294,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts on a cut net that are not locked, by gain." },
     heading("Whose move gains most?", isNarrow),
     mark("g", "rows", {}, drawn.map(({ ground }) => ground)),
-    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, `and ${hidden} more`, "note", 16),
+    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, isBrief(scene) ? `${hidden} other${hidden === 1 ? " stays" : "s stay"} for now` : `and ${hidden} more`, "note", 16),
     mark("g", "chips", {}, drawn.flatMap(({ chips }) => chips).sort((a, b) => a.key - b.key)));
 }
 
@@ -318,14 +320,18 @@ function ladder({ scene, layout: { isNarrow } }, panel) {
 }
 
 function curve({ scene, layout: { isNarrow } }, panel) {
-  const { cuts, names, kept } = scene.curve;
+  const { kept } = scene.curve;
+  // The move that is about to be made is the curve's last step, dashed.
+  const isAhead = Number.isInteger(scene.chosen);
+  const cuts = scene.curve.cuts.concat(isAhead ? scene.cut - scene.gains[scene.chosen] : []);
+  const names = scene.curve.names.concat(isAhead ? nameOf(scene, scene.chosen) : []);
   const [left, top, bottom] = [14 + 9 * String(cuts[0]).length, isNarrow ? 40 : 52, panel.height - 22];
   const pitch = (panel.width - left - 26) / Math.max(4, names.length);
   const isRoomy = pitch > 60;
   const highest = Math.max(1, scene.highest, ...cuts);
   const yOf = (cut) => bottom - (bottom - top) * cut / highest;
   const points = cuts.map((cut, index) => ({ x: left + index * pitch, y: yOf(cut) }));
-  const best = kept ?? cuts.indexOf(Math.min(...cuts));
+  const best = isAhead ? names.length : kept ?? cuts.indexOf(Math.min(...cuts));
   const isUndone = kept < names.length;
   const marked = Map.groupBy(scene.records ?? [], ({ cut }) => cut);
   return group("curve", panel, { class: "curve", role: "img", title: `The cut after each move: ${cuts.join(", ")}.` },
@@ -336,13 +342,13 @@ function curve({ scene, layout: { isNarrow } }, panel) {
     [...marked].map(([cut, same], index) => group(`record ${cut}`, { x: left, y: yOf(cut) }, { class: "record" },
       mark("path", "line", { d: `M0 0H${panel.width - left}` }),
       words("name", index ? 0 : panel.width - left - 6, -5, `${same.map(({ name }) => name).join(", ")}: ${cut}`, index ? "" : "ended", 13))),
-    mark("g", "steps", {}, points.map((point, index) => mark("g", index, { class: index > kept ? "is-undone" : null },
+    mark("g", "steps", {}, points.map((point, index) => mark("g", index, { class: index > kept ? "is-undone" : isAhead && index === best ? "is-ahead" : null },
       index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
-    best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `best: ${cuts[best]}`, "centred value", 15));
+    best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));
 }
 
 function records({ scene, layout: { isNarrow } }, panel) {

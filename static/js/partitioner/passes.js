@@ -48,8 +48,8 @@ function whyChosen(scene) {
   }
   if (gain > 0) {
     const broken = lossOf(scene);
-    const why = broken ? `${gain + broken} transfers stop crossing, and ${broken} start${broken === 1 ? "s" : ""}` : `it ${effect}`;
-    return `Moving ${scene.members[chosen].length > 1 ? "group" : "account"} ${name} gains most: ${why}.`;
+    const why = broken ? `${gain + broken} transfers stop crossing and ${broken} start${broken === 1 ? "s" : ""}, so the cut falls by ${gain}` : `it ${effect}`;
+    return `Moving ${name} gains most: ${why}.`;
   }
   return `No move gains. FM goes on all the same: moving ${name} ${effect}.`;
 }
