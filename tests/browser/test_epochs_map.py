@@ -65,15 +65,13 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
 
     page.get_by_role("button", name="2", exact=True).click()
     expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
-    loads = frames[0]["loads"]
-    shown = [float(words.split()[2]) for words in page.locator(".epochs-work b").all_text_contents()]
-    assert shown == pytest.approx([100 * load / sum(loads) for load in loads], abs=0.5)
+    assert float(figure.inner_text().split()[0]) == pytest.approx(shares[0], abs=0.5)
     homes = [now for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True) if was]
     expect(page.locator(".map-names p")).to_contain_text(
         [f"{size} → {homes.count(index + 1)} accounts" for index, size in enumerate(frames[0]["sizes"])]
     )
     flows = page.locator(".map-picture").evaluate("(root) => root.map.layout.flows")
-    assert sum(flow["count"] for flow in flows) == int(figure.inner_text()) == told["epochs"][1]["moves"]
+    assert sum(flow["count"] for flow in flows) == told["epochs"][1]["moves"]
     expect_places(
         page, [now * bool(was) for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True)]
     )
@@ -83,7 +81,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     for name, line in lines.items():
         bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
         assert float(bar.inner_text().split()[0]) == pytest.approx(line[1], abs=0.5)
-    page.get_by_label("Curve").check()
+    page.get_by_label("All epochs").check()
     for name, line in lines.items():
         end = page.locator(".epochs-curve text", has_text=f"{name}:")
         assert float(end.text_content().split()[-2]) == pytest.approx(line[1], abs=0.5)

@@ -75,26 +75,16 @@ const legendOf = ({ unit, left }, ends) => ends.flatMap(({ name, look }, index) 
   return [svg("path", { ...look, d: `M${left} ${y}h${1.8 * unit}` }), svg("text", { x: left + 2.3 * unit, y }, name)];
 });
 
-/** One bar, divided among the clusters. */
-function workBar(loads) {
-  const total = loads.reduce((sum, load) => sum + load, 0) || 1;
-  return make("li", { class: "epochs-work" }, ...loads.map((load, index) => {
-    const part = make("b", { "data-hue": index + 1 }, make("small", {}, `Cluster ${index + 1} `), percent((100 * load) / total));
-    part.style.flexGrow = load;
-    return part;
-  }));
-}
-
-/** @param {{bars: {name?: string, share: number}[], span: string, loads?: number[]}} beat our bar has no name; `loads` cover all bars */
-export function drawBars(list, { bars, span, loads }) {
-  attribute(list, "aria-label", `${loads ? "Who did the work" : "Transfers that crossed clusters"} ${span}`);
+/** @param {{bars: {name?: string, share: number}[], span: string}} beat our bar has no name */
+export function drawBars(list, { bars, span }) {
+  attribute(list, "aria-label", `Transfers that crossed clusters ${span}`);
   list.replaceChildren(...bars.map(({ name, share }) => make(
     "li",
     name ? {} : { class: "is-ours" },
     make("span", {}, name ?? OURS),
     svg("svg", { "aria-hidden": "true" }, svg("rect", { width: `${share}%`, height: "100%", rx: 4 })),
     make("strong", {}, percent(share)),
-  )), ...(loads ? [workBar(loads)] : []));
+  )));
 }
 
 /** The lines end at `epoch`. */

@@ -37,9 +37,9 @@ function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, has
   return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
 }
 
-function moveCaption({ epoch, moves }, { cross_shard_pct: share }) {
+function moveCaption({ epoch, moves }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `In epoch ${epoch - 1}, ${percent(share)} crossed. So the bank moves ${plural(moves, "account")}, to join partners and even out the work.`;
+  return `The bank moves ${plural(moves, "account")}, to join partners and even out the work. Does epoch ${epoch} gain by it?`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -75,15 +75,16 @@ export function beatsOf(replay) {
   const chartOf = (epoch) => ({ bars: barsOf(replay, (line) => line[epoch - 1]), span: `in epoch ${epoch}` });
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
-    const move = {
-      ...common, kind: "move", caption: index > 0 && moveCaption(figures, epochs[index - 1]),
-      figure: count(figures.moves), label: figures.moves === 1 ? "account moves" : "accounts move",
+    const before = epochs[index - 1];
+    const move = before && {
+      ...common, ...chartOf(index), kind: "move", caption: moveCaption(figures),
+      figure: percent(before.cross_shard_pct), label: "crossed before these moves",
     };
     const run = {
       ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),
       figure: percent(figures.cross_shard_pct), label: "of transfers cross clusters",
     };
-    return index > 0 ? [{ ...move, ...chartOf(index), loads: frames[index - 1].loads }, run] : [run];
+    return move ? [move, run] : [run];
   });
   if (isOver(replay)) beats.push(resultBeat(replay));
   return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));
