@@ -52,7 +52,7 @@ function layOut(branches, width) {
       return [...xs, index === 0 ? LEFT : Math.max(xs.at(-1) + (label ? Math.max(beat, 22) : beat), label ? clear : 0)];
     }, []);
   const rightOf = (row, beat) =>
-    xsOf(row, beat).at(-1) + Math.max(90, widthOf(row.branch.beats.at(-1).end ?? "", 14) + 20);
+    xsOf(row, beat).at(-1) + Math.max(100, widthOf(row.branch.beats.at(-1).end ?? "", 14) + 62);
   let beat = BEAT.most;
   while (beat > BEAT.least && rows.some((row) => rightOf(row, beat) > width)) beat -= 2;
   return {
@@ -119,6 +119,9 @@ export class TimeLine {
           mark("path", `past ${row.row}`, { class: "line is-past", d: lineOf(row, rows, reached[row.row]) }),
         ),
       ...rows.flatMap((row) => stopsOf(row, reached[row.row])),
+      ...rows
+        .filter(({ end }) => !end && rows.length > 1)
+        .map(({ row, xs, y }) => words(`open ${row}`, xs.at(-1) + 8, y + 5, "play to see", "", 14)),
       ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
       group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 })),
     ]);
@@ -167,7 +170,7 @@ function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
       path.length,
       `End: ${end}`,
       { "is-end": true, "is-harmful": end === "broken" },
-      words("label", 14, 5, end, "", 14),
+      words("label", 14, 5, `ends: ${end}`, "", 14),
     );
   return [...deeds, ending].filter(Boolean);
 }

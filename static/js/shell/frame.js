@@ -5,7 +5,7 @@ import { attribute, find, icon, make, show, text } from "../base/dom.js";
 import { age, ago, count } from "../base/format.js";
 import { activeFaults, hasMajority } from "../feed/select.js";
 
-const MODE_LABELS = { live: "LIVE", replay: "REPLAY", sim: "SIM" };
+const MODE_LABELS = { live: "LIVE", replay: "REPLAY", sim: "SIMULATED" };
 /** What each check means, by its name. */
 const MEANINGS = {
   "Σ balances constant": "All balances, plus the money in transit between clusters, add up to the initial total.",
