@@ -63,6 +63,16 @@ def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:
     }
 
 
+def how_it_went(predicted: dict[str, Any] | None, observed: dict[str, Any] | None, rate_differs: bool) -> str:
+    """A headline that compares the result with the prediction; empty until there are both."""
+    if not predicted or not observed or 0 in (predicted.get("window"), observed.get("window")):
+        return ""
+    excess_pct = observed["cross_shard_pct"] - predicted["cross_shard_pct"]
+    if abs(excess_pct) >= SHARE_TOLERANCE_PCT:
+        return f"{'More' if excess_pct > 0 else 'Fewer'} transfers cross than predicted."
+    return f"The share across clusters is as predicted{'; the throughput is not' if rate_differs else ''}."
+
+
 def why_not_as_predicted(
     before: dict[str, Any] | None,
     predicted: dict[str, Any] | None,

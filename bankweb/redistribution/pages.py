@@ -17,7 +17,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.observatory.context import place_of
 from bankweb.redistribution import documents, epochs, records
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
-from bankweb.redistribution.conditions import why_not_as_predicted
+from bankweb.redistribution.conditions import how_it_went, why_not_as_predicted
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
@@ -296,10 +296,12 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
         "measured": row.observed,
     }
     known = [(label, values) for label, values in figures.items() if values]
+    differs = why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved)
     return {
         "row": summary,
         "over": row.ended is not None or (row.status == PLANNED and not summary["continues"]),
-        "differs": why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved),
+        "differs": differs,
+        "headline": how_it_went(row.predicted, row.observed, bool(differs)),
         "figures": known,
         "bars": _bars(known),
     }

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bankweb.redistribution.conditions import conditions, why_not_as_predicted
+from bankweb.redistribution.conditions import conditions, how_it_went, why_not_as_predicted
 
 LOAD = "communities, from the redistribution page"
 """The name of a workload."""
@@ -29,6 +29,16 @@ def test_no_explanation_if_throughput_is_near_the_prediction_or_unknown() -> Non
     assert explanation(throughput_tps=520.0) == ""
     assert why_not_as_predicted(BEFORE, PREDICTED, None, 0) == []
     assert why_not_as_predicted(BEFORE, {**PREDICTED, "throughput_tps": None}, BEFORE, 0) == []
+
+
+def test_headline_says_which_prediction_held() -> None:
+    def headline(share: float, rate_differs: bool = False) -> str:
+        return how_it_went(PREDICTED, {"cross_shard_pct": share}, rate_differs)
+
+    assert headline(15.0) == "The share across clusters is as predicted."
+    assert headline(15.0, rate_differs=True).endswith("the throughput is not.")
+    assert (headline(40.0).split()[0], headline(2.0).split()[0]) == ("More", "Fewer")
+    assert how_it_went(PREDICTED, None, False) == how_it_went(PREDICTED, {"window": 0}, False) == ""
 
 
 def test_each_cause_is_named_with_its_figures() -> None:
