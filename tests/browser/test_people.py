@@ -38,7 +38,7 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
     add_viewer(visitor, "cleo")
     page = visitor.open_live_page("/help/")
     choose(page, "People")
-    page.locator("summary", has_text="Use it").click()
+    page.locator("summary", has_text="For scripts").click()
     page.get_by_role("button", name="Copy").click()
     assert read_clipboard(page).startswith('curl -H "Authorization: Token $')
     page.locator("summary", has_text="of cleo").click()

@@ -154,6 +154,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.get_by_role("button", name="Use the live bank, which resets it").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
+    expect(page.locator("#set-1")).to_contain_text("Within a cluster")
     page.locator("#set-1 [data-command]").first.click()
     expect(page.locator("[data-picture]")).to_contain_text(" pays ")
     assert {"request", "chosen", "reply"} <= set(beats(page))
