@@ -52,7 +52,7 @@ _MENU_ICON: Final = re.compile(r'<symbol id="(?:menu|keys)".*?</symbol>')
 """The icons of the menu. A saved page has no menu, and their ids would clash with those of other elements."""
 _CSRF_INPUT: Final = re.compile(r'<input type="hidden" name="csrfmiddlewaretoken"[^>]*>')
 _SITE_URL_ATTRIBUTE: Final = re.compile(r'\b(?:href|action|hx-[a-z]+)="/[^"]*"')
-_FONT_FACE: Final = re.compile(r"@font-face \{.*?\}", re.DOTALL)
+_FONT_FILE: Final = re.compile(r'(?<=url\(")\.\./([^"]+\.woff2)')
 
 
 def saved_page(
@@ -61,10 +61,7 @@ def saved_page(
     """The page of the recording at ``path`` with its events from ``first`` to ``last`` (UTC microseconds)."""
     html = render_to_string(context["template"], {**context, "saved": True, "actor": ""}, request)
     html = _SCRIPT.sub("", html)
-    # Inline the stylesheets, without their web fonts.
-    html = _STYLESHEET_LINK.sub(
-        lambda match: f"<style>{_FONT_FACE.sub('', _static_text(match[1] + '.css'))}</style>", html
-    )
+    html = _STYLESHEET_LINK.sub(lambda match: f"<style>{_with_fonts(match[1] + '.css')}</style>", html)
     # The icons are inlined below, so "icons.svg#name" becomes "#name".
     html = _ICON_FILE.sub(lambda match: '"#' if match[1] == "#" else '""', html)
     # Remove what works only with a site: CSRF tokens and URLs of the site.
@@ -82,6 +79,13 @@ def saved_page(
 
 def _static_text(name: str) -> str:
     return Path(finders.find(name)).read_text(encoding="utf-8")
+
+
+def _with_fonts(stylesheet: str) -> str:
+    def data_url(match: re.Match[str]) -> str:
+        return f"data:font/woff2;base64,{b64encode(Path(finders.find(match[1])).read_bytes()).decode()}"
+
+    return _FONT_FILE.sub(data_url, _static_text(stylesheet))
 
 
 def _module_data_urls() -> dict[str, str]:

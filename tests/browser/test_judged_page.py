@@ -66,6 +66,7 @@ def test_each_command_is_shown_with_what_was_possible_and_what_came(
     for node, state in ((3, "failed"), (7, "failed"), (8, "up")):
         expect(page.locator(f"#stage [data-node='{node}']")).to_have_attribute("data-state", state)
     assert serious_violations(page, axe) == []
+    assert page.evaluate("[...document.fonts].map(({ status }) => status)") == ["loaded"]
 
     page.locator("[data-requests]").get_by_role("button", name="7418 pays 2 to 7419").click()
     expect_answer(page, "7418 pays 2 to 7419", "committed", "committed")

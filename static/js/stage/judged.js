@@ -113,7 +113,7 @@ function possibleOf({ possible, op }) {
 
 /** A request without a place of its own is concurrent, or was asked only for the report. */
 const phaseAt = (place, previous) =>
-  /command (\d+)/.exec(place)?.[1] ??
+  /command \d+/.exec(place)?.[0].replace("c", "C") ??
   (place === AFTERWARDS || previous?.phase === "Afterwards" ? "Afterwards" : "Requests");
 
 function remarksOn(args, ts, requests, previous) {
