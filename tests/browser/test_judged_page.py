@@ -62,6 +62,7 @@ def test_each_command_is_shown_with_what_was_possible_and_what_came(
     page.goto(saved.as_uri())
     expect(page.locator("[data-answer]")).to_have_attribute("data-verdict", "lost", timeout=60_000)
     expect_answer(page, "the balance of 7418", "8", "10")
+    expect(page.locator("[data-cell-of=possible]")).to_contain_text("“7418 pays 2 to 7419” committed")
     expect(page.locator("[data-account='7418']")).to_contain_text("10 ≠ 8")
     for node, state in ((3, "failed"), (7, "failed"), (8, "up")):
         expect(page.locator(f"#stage [data-node='{node}']")).to_have_attribute("data-state", state)

@@ -86,7 +86,7 @@ function requestBeat({ ts, cmd, result, args = {} }, requests, previous) {
   if (tries > 1) came.reason = [came.reason, `${tries} times`].filter(Boolean).join(", ");
   const caption =
     {
-      lost: `This costs a mark: the program answered ${came.main}, not ${possible.main}.`,
+      lost: `Wrong: the program answered ${came.main}, not ${possible.main}. This costs a mark.`,
       wrong: `The program answered ${came.main}, not ${possible.main}. That may pass, so the judge asks again.`,
       right: `${capitalized(asked)}: ${came.main}. A correct bank may say that.`,
     }[verdict] ?? `${capitalized(asked)}: ${came.main}.`;
