@@ -277,7 +277,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) 
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,
-        "subject": stills.SUBJECTS[finished_set.test_set.number] if is_course else "",
+        "point": stills.POINTS[finished_set.test_set.number][1] if is_course else "",
         "report": report,
         "on_show": on_live_bank,
         "deviations": finished_set.deviations,

@@ -61,6 +61,9 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(first_set).to_contain_text("Your prediction: 2 of 4 right")
     expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
     expect(page.locator("#next-set")).to_be_focused()
+    expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_be_visible()
+    expect(first_set.get_by_role("button", name="read 31")).to_be_hidden()  # its turn has not come
+    first_set.get_by_label("Show all commands").check()
     first_set.get_by_text("Balances and figures").click()
     expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
     # The set plays by itself, from its start to its first command.
@@ -154,7 +157,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.get_by_role("button", name="Use the live bank, which resets it").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
-    expect(page.locator("#set-1")).to_contain_text("Within a cluster")
+    expect(page.locator("#set-1")).to_contain_text("What it tests: one round of Paxos")
     page.locator("#set-1 [data-command]").first.click()
     expect(page.locator("[data-picture]")).to_contain_text(" pays ")
     assert {"request", "chosen", "reply"} <= set(beats(page))

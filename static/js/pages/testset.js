@@ -127,9 +127,13 @@ class TestSetPage {
       attribute(button.closest("tr"), "data-playing", button === current && !this.stage.isAtEnd ? "" : null);
     }
     for (const mark of findAll(".set-marks a")) attribute(mark, "aria-current", mark.hash === `#${this.shown.id}` ? "true" : null);
-    // After Run all, only the chosen set is listed. What Print shows belongs to the last one.
-    const isListed = (id) => !find("#run-result li") || id === this.shown.id;
-    for (const section of findAll("[data-set]")) show(section, isListed(section.id));
+    // Only the chosen set is listed. What Print shows belongs to the last one.
+    const isListed = (id) => id === this.shown.id || !(this.shown.id || find("#run-result li"));
+    const isTelling = this.playsOn && Boolean(current ?? (this.shown.index < 0 && this.#commands()[0]));
+    for (const section of findAll("[data-set]")) {
+      show(section, isListed(section.id));
+      attribute(section, "data-telling", isTelling ? "" : null);
+    }
     for (const section of findAll("[aria-labelledby=print-title].panel")) show(section, isListed(this.newest));
     return current;
   }
