@@ -75,9 +75,11 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_moved_ones_have_a_r
     page.get_by_role("button", name="Nets").click()
     for _ in range(6):
         page.keyboard.press(".")
-    expect(page.locator(".chip-of-bucket")).to_have_count(4)
-    expect(page.locator(".buckets")).to_contain_text("8 others stay for now")
-    expect(page.locator(".bucket .remark")).to_have_text(["2 fewer will cross", "have moved already"])
+    expect(page.locator(".chip-of-bucket")).to_have_count(6)
+    expect(page.locator(".buckets")).to_contain_text("loss 1")
+    expect(page.locator(".bucket .remark")).to_have_text(
+        ["2 fewer will cross", "no room in cluster 2", "have moved already"]
+    )
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")
     page.set_viewport_size({"width": 1700, "height": 900})

@@ -14,6 +14,7 @@ const through = (points) => `M${points.map(({ x, y }) => `${x.toFixed(1)} ${y.to
 const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
 /** Two clusters that are six apart would look alike. */
 const hue = (scene, side) => (side === undefined ? null : side && hueOf(scene, 0) === hueOf(scene, 1) ? (hueOf(scene, 0) % 6) + 1 : hueOf(scene, side));
+const worth = (gain) => `${gain < 0 ? "loss" : "gain"} ${Math.abs(gain)}`;
 const tone = (gain) => (gain > 0 ? "is-gain" : "");
 
 /** While a move is chosen, the vertices that share no net with it recede. */
@@ -28,14 +29,16 @@ function distance({ x, y }, a, b) {
   return Math.hypot(x - a.x - share * dx, y - a.y - share * dy);
 }
 
-function layOut({ names }, width, height) {
+function layOut(scene, width, height) {
+  const { names } = scene;
+  const share = isBrief(scene) ? Math.min(0.64, 200 / height) : 0.64;
   const isNarrow = width < 1.15 * height;
   const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.66 : height };
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
   const inner = isNarrow ? rest.height : height;
-  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * 0.61 }, { ...rest, y: inner * 0.64, height: inner * 0.36 }];
+  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * (share - 0.03) }, { ...rest, y: inner * share, height: inner * (1 - share) }];
   const spacing = Math.sqrt(board.width * board.height / names.length);
   return { board, territories, panels, spacing, isNarrow, radius: Math.max(12, Math.min(24, spacing * 0.145)) };
 }
@@ -100,7 +103,7 @@ export class HandPicture extends Picture {
 const shareOf = (room, { x, y }) => ({ x: (x - room.x) / room.width, y: (y - room.y) / room.height });
 const placeIn = (room, { x, y }) => ({ x: room.x + x * room.width, y: room.y + y * room.height });
 
-/** After the first move of a pass, the buckets down to that of the next move are enough. */
+/** After the first move of a pass, the best buckets are enough. */
 const isBrief = ({ chosen, locked }) => Number.isInteger(chosen) && locked.length > 0;
 
 /** Between passes the cut has the room of both panels. Where it is narrow, the buckets have it until FM is under way. */
@@ -232,8 +235,9 @@ function gains({ scene, layout: { radius }, seats }) {
     if (scene.locked.includes(vertex)) {
       return group(key, place, { class: `gain is-locked ${aside(scene, vertex)}` }, padlock());
     }
-    const label = signed(gain);
-    const width = 14 + 9.5 * label.length;
+    const label = vertex === scene.chosen ? worth(gain) : signed(gain);
+    const width = 14 + 8.5 * label.length;
+    place.x += Math.max(0, width / 2 - 20);
     const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
     return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""} ${vertex === scene.chosen || !Number.isInteger(scene.chosen) ? "" : "is-remote"}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, label, "centred", 15));
   }));
@@ -262,17 +266,17 @@ function bucketChip(scene, vertex, place, width, height) {
 /** A row for each gain, one for the vertices in no bucket if there is room, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
   const [top, pitch] = isNarrow ? [26, 38] : [34, 44];
-  const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
-  const next = scene.buckets.findIndex((bucket) => bucket.includes(scene.chosen));
-  const all = isBrief(scene) ? scene.buckets.slice(0, next + 1) : scene.buckets;
+  const rowCount = Math.max(2, Math.min(isBrief(scene) ? 2 : Infinity, Math.floor((panel.height - top) / pitch) - 1));
+  const all = scene.buckets;
+  const isShortened = all.length > rowCount && !isBrief(scene);
   // The bucket of the next move stays in sight.
-  const first = all.length > rowCount ? Math.max(0, next - rowCount + 2) : 0;
-  const shown = all.slice(first, first + (all.length > rowCount ? rowCount - 1 : rowCount));
-  const hidden = scene.buckets.length > shown.length ? scene.members.length - scene.locked.length - shown.flat().length : 0;
-  const left = 14 + 11 * Math.max(2, ...shown.map(([vertex]) => signed(scene.gains[vertex]).length));
+  const first = all.length > rowCount ? Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2 - isBrief(scene)) : 0;
+  const shown = all.slice(first, first + rowCount - isShortened);
+  const hidden = isShortened ? scene.members.length - scene.locked.length - shown.flat().length : 0;
+  const left = 12 + 9 * Math.max(6, ...shown.map(([vertex]) => worth(scene.gains[vertex]).length));
   const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
   const inner = [...scene.members.keys()].filter((vertex) => ![...all.flat(), ...scene.locked].includes(vertex));
-  if (inner.length > 0 && !hidden && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "nothing crosses" });
+  if (inner.length > 0 && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "nothing crosses" });
   if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "have moved already" });
   const size = pitch * 0.73;
   const drawn = rows.map(({ bucket, row, gain, remark }) => {
@@ -287,14 +291,14 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     });
     const ground = group(row, { x: 0, y }, { class: `bucket ${tone(gain)}` },
       box("row", left, 2 - pitch / 2, panel.width - left, pitch - 4, 8),
-      gain === undefined ? row === rowCount && group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, signed(gain), "ended strong", 18),
+      gain === undefined ? row === rowCount && group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, worth(gain), "ended strong", 17),
       needed + 8 * remark.length < room && words("remark", panel.width - 10, 5.5, remark, "ended remark", 16));
     return { chips, ground };
   });
   return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts on a cut net that are not locked, by gain." },
     heading("Whose move gains most?", isNarrow),
     mark("g", "rows", {}, drawn.map(({ ground }) => ground)),
-    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, isBrief(scene) ? `${hidden} other${hidden === 1 ? " stays" : "s stay"} for now` : `and ${hidden} more`, "note", 16),
+    hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, `and ${hidden} more`, "note", 16),
     mark("g", "chips", {}, drawn.flatMap(({ chips }) => chips).sort((a, b) => a.key - b.key)));
 }
 
@@ -346,6 +350,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
+      isRoomy && cuts[index] > cuts[index - 1] && !(cuts[index - 1] > cuts[index - 2]) && index !== best && words("why", point.x, point.y - 28, "no move gained", "centred note", 14),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));
