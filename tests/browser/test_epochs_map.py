@@ -63,7 +63,8 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     expect_places(page, frames[9]["owners"])
     assert problems_by_layout(page, axe) == {}
 
-    page.get_by_role("button", name="2", exact=True).click()
+    page.get_by_role("button", name="1", exact=True).click()
+    page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
     assert float(figure.inner_text().split()[0]) == pytest.approx(shares[0], abs=0.5)
     homes = [now for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True) if was]

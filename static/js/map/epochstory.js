@@ -39,7 +39,7 @@ function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, has
 
 function moveCaption({ epoch, moves }) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `The bank moves ${plural(moves, "account")}, to join partners and even out the work. Does epoch ${epoch} gain by it?`;
+  return `Epoch ${epoch - 1} is over. The bank moves ${plural(moves, "account")}, to join partners and even out the work.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -77,8 +77,8 @@ export function beatsOf(replay) {
     const common = { epoch: index + 1, phase: String(index + 1) };
     const before = epochs[index - 1];
     const move = before && {
-      ...common, ...chartOf(index), kind: "move", caption: moveCaption(figures),
-      figure: percent(before.cross_shard_pct), label: "crossed before these moves",
+      ...common, ...chartOf(index), kind: "move", phase: String(index), caption: moveCaption(figures),
+      figure: percent(before.cross_shard_pct), label: "crossed clusters before the moves",
     };
     const run = {
       ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),

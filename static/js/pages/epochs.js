@@ -67,7 +67,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
-    text(find("[data-size]", this.root), `${count(replay.cast.transfers)} transfers in ${replay.epoch_count} epochs`);
+    text(find("[data-size]", this.root), `in ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
