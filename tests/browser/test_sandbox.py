@@ -142,7 +142,7 @@ def test_the_link_has_every_branch_and_the_keyboard_reaches_the_moves(visit: Vis
     picture, stops = page.locator("[data-picture] > svg").inner_html(), page.locator("[data-stop]")
     page.reload()
     settled(page)
-    expect(stops).to_have_text(["send A", "A commits", "kill n1"])
+    expect(stops).to_have_text(["send A", "End: A commits", "kill n1"])
     assert page.locator("[data-picture] > svg").text_content() == re.sub("<[^>]*>", "", picture)
     page.get_by_role("button", name="End: A commits").click()
     expect(page.locator("[data-node='1'][data-lead]")).to_be_visible()

@@ -170,7 +170,7 @@ function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
       path.length,
       `End: ${end}`,
       { "is-end": true, "is-harmful": end === "broken" },
-      words("label", 14, 5, `ends: ${end}`, "", 14),
+      words("label", 14, 5, `End: ${end}`, "", 14),
     );
   return [...deeds, ending].filter(Boolean);
 }
