@@ -19,7 +19,6 @@ const NO_MAJORITY = "Transfers on its accounts wait or are refused until a major
 const ICONS = { holds: "check", unchecked: "unknown", stalled: "warn", broken: "failed" };
 /** The length of the faults' texts that fits into the bar. */
 const FAULT_LETTERS_MAX = 36;
-/** In these states (a node's `up` field), a node applies no log entries. */
 
 /** This check gets a banner instead of a chip. Each line of its `detail` is one sentence. */
 const DISKS_CHECK = "disks have room";
