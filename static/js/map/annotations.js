@@ -44,26 +44,25 @@ export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
 export function drawFlows(paint, layout, picture, { unit, width: room }) {
   const { air } = paint;
   const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
-  for (const { a, via, b, at, start, end, from, isMutual, count: moved, most = ways[0].count } of ways) {
-    const width = unit * (0.15 + (isMutual ? 0.2 : 0.6) * Math.sqrt(moved / most));
-    air.fillStyle = isMutual ? paint.colours.text : paint.hue(from);
-    paint.way(a, via, b, { stroke: air.fillStyle, alpha: 1, width, start, end });
-    for (const [neck, behind] of [[at(end), at(end - 0.01)], ...(isMutual ? [[at(start), at(start + 0.01)]] : [])]) {
-      const heading = Math.atan2(neck.y - behind.y, neck.x - behind.x);
-      air.beginPath();
-      for (const turn of [0, 1.65, -1.65]) {
-        const reach = (turn ? 0.7 : 1.1) * (width + 0.6 * unit);
-        air.lineTo(neck.x + reach * Math.cos(heading + turn), neck.y + reach * Math.sin(heading + turn));
-      }
-      air.fill();
+  for (const { a, via, b, at, start, end, from, count: moved, most = ways[0].count } of ways) {
+    const width = unit * (0.15 + 0.6 * Math.sqrt(moved / most));
+    paint.way(a, via, b, { stroke: paint.hue(from), alpha: 1, width, start, end });
+    const [neck, behind] = [at(end), at(end - 0.01)];
+    const heading = Math.atan2(neck.y - behind.y, neck.x - behind.x);
+    air.fillStyle = paint.hue(from);
+    air.beginPath();
+    for (const turn of [0, 1.65, -1.65]) {
+      const reach = (turn ? 0.7 : 1.1) * (width + 0.6 * unit);
+      air.lineTo(neck.x + reach * Math.cos(heading + turn), neck.y + reach * Math.sin(heading + turn));
     }
+    air.fill();
   }
-  for (const { at, start, end, count: moved, isUnderWay, isMutual } of picture.dots.length === picture.accounts ? ways : []) {
+  for (const { at, start, end, count: moved, isUnderWay } of picture.dots.length === picture.accounts ? ways : []) {
     const isShort = Math.hypot(at(end).x - at(start).x, at(end).y - at(start).y) < 11 * unit;
     const noun = isUnderWay ? " to go" : isShort ? "" : ` account${moved === 1 ? "" : "s"}`;
     const label = count(moved) + (room < 600 ? "" : noun);
     // Short of the middle, where the label of the opposite arrow may be.
-    const { x, y } = at(start + (isMutual ? 0.5 : isShort ? 0.4 : 0.3) * (end - start));
+    const { x, y } = at(start + (isShort ? 0.4 : 0.3) * (end - start));
     paint.label(label, paint.labelBox(label, { x, y: y - unit, r: 0 }, unit));
   }
 }

@@ -31,7 +31,7 @@ export async function showJudgedSet({ store, moves, actions }) {
     for (const name of CELLS) {
       const [main, reason] = findAll(`[data-cell-of=${name}] dd`, strip);
       text(main, beat[name]?.main ?? "–");
-      text(reason, beat[name]?.reason || (name === "possible" ? causeOf(beat, beats.slice(0, player.index)) : ""));
+      text(reason, beat[name]?.reason ?? "");
     }
     for (const [index, row] of rows.entries()) {
       attribute(row, "aria-current", index === player.index ? "step" : null);
@@ -40,12 +40,6 @@ export async function showJudgedSet({ store, moves, actions }) {
     moves.goto(beat.ts, beat.q);
   });
   stage.play(beats, { index: Math.max(0, beats.findLastIndex(({ q }) => q <= store.view.q)), plays: false });
-}
-
-/** The last payment that the program has reported for the account that `beat` reads. */
-function causeOf({ accounts, amount }, earlier) {
-  const paid = !amount && earlier.findLast((other) => other.came?.main === "committed" && other.accounts.includes(accounts?.[0]));
-  return paid ? `since “${paid.asked.main}” committed` : "";
 }
 
 function rowOf(beat, onPick) {

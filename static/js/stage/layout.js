@@ -3,6 +3,8 @@
  * frame. A cluster is either open, with its nodes on a ring and its logs, or folded into a strip.
  */
 
+import { hueOf } from "./marks.js";
+
 const LAPTOP = { width: 1240, height: 540, window: 1280 };
 const BESIDE_WORDS_WIDTH = 830;
 /** A wide frame that is smaller than this shows the same picture, scaled down. */
@@ -43,7 +45,9 @@ export function withinReach(scene, width) {
   const ends = new Set([...arcs, ...messages].flatMap(({ from, to }) => [from, to]));
   return {
     ...scene,
-    clusters: clusters.filter(({ id, nodes }) => open.includes(id) || nodes.some((node) => ends.has(node.id))),
+    clusters: clusters
+      .map((cluster, index) => ({ ...cluster, hue: hueOf(cluster, index) }))
+      .filter(({ id, nodes }) => open.includes(id) || nodes.some((node) => ends.has(node.id))),
   };
 }
 
