@@ -62,22 +62,26 @@ def test_each_command_is_shown_with_what_was_possible_and_what_came(
     page.goto(saved.as_uri())
     expect(page.locator("[data-answer]")).to_have_attribute("data-verdict", "lost", timeout=60_000)
     expect_answer(page, "the balance of 7418", "8", "10")
-    expect(page.locator("[data-cell-of=possible]")).to_contain_text("“7418 pays 2 to 7419” committed")
+    expect(page.locator("[data-request=A]")).to_contain_text("7418 pays 2 to 7419, committed before")
     expect(page.locator("[data-account='7418']")).to_contain_text("10 ≠ 8")
     for node, state in ((3, "failed"), (7, "failed"), (8, "up")):
         expect(page.locator(f"#stage [data-node='{node}']")).to_have_attribute("data-state", state)
     assert serious_violations(page, axe) == []
     assert page.evaluate("[...document.fonts].map(({ status }) => status)") == ["loaded"]
 
+    page.set_viewport_size({"width": 390, "height": 844})
+    expect(page.locator("[data-cluster]")).to_have_attribute("data-hue", "3")  # alone, it keeps its colour
+    page.set_viewport_size({"width": 1280, "height": 800})
+
     page.locator("[data-requests]").get_by_role("button", name="7418 pays 2 to 7419").click()
     expect_answer(page, "7418 pays 2 to 7419", "committed", "committed")
     expect(page.locator("[data-account='7419']")).to_contain_text("10 → 12")
     expect(page.locator("#stage [data-node='7']")).to_have_attribute("data-state", "up")
-    page.get_by_role("button", name="Next lost mark").click()
+    page.get_by_role("button", name="Next mistake").click()
     expect_answer(page, "the balance of 7418", "8", "10")
     page.keyboard.press(".")
     expect_answer(page, "1 pays 3 to 2", "committed", "committed")
-    page.get_by_role("button", name="Previous lost mark").click()
+    page.get_by_role("button", name="Previous mistake").click()
     expect_answer(page, "the balance of 7418", "8", "10")
     page.keyboard.press("]")
     page.keyboard.press(",")

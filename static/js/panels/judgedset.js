@@ -21,7 +21,7 @@ export async function showJudgedSet({ store, moves, actions }) {
   }));
   find("[data-requests]").replaceChildren(...rows);
   const lost = beats.flatMap(({ verdict }, index) => (verdict === "lost" ? [index] : []));
-  const jumpTo = (index) => (index === undefined ? toast("There is no further lost mark.") : player.step(index - player.index));
+  const jumpTo = (index) => (index === undefined ? toast("There is no further mistake.") : player.step(index - player.index));
   actions.earlier = () => jumpTo(lost.findLast((index) => index < player.index));
   actions.later = () => jumpTo(lost.find((index) => index > player.index));
   player.addEventListener("beat", () => {

@@ -37,13 +37,17 @@ export function judgedBeats(state, events) {
     if (event.k === "agg") for (const [id, status] of Object.entries(event.nodes ?? {})) nodes[id] = status.state;
     if (event.k in FAULTS) [nodes[event.n]] = FAULTS[event.k];
     const beat = beatOf(event, events, requests, beats.at(-1));
+    // The last payment that the program has reported for the account in question.
+    const paid = [...beats, beat].findLast(
+      (one) => one?.came?.main === "committed" && one.accounts.includes(beat?.accounts?.[0]),
+    );
     if (beat)
       beats.push({
         place: "",
         ...beat,
         q: event.q,
         ts: event.ts,
-        scene: sceneOf(state, nodes, event.args ?? {}, beat),
+        scene: sceneOf(state, nodes, event.args ?? {}, beat, paid),
       });
   }
   const runs = [];
@@ -86,7 +90,7 @@ function requestBeat({ ts, cmd, result, args = {} }, requests, previous) {
   if (tries > 1) came.reason = [came.reason, `${tries} times`].filter(Boolean).join(", ");
   const caption =
     {
-      lost: `Wrong: the program answered ${came.main}, not ${possible.main}. This costs a mark.`,
+      lost: `Wrong: ${asked} should be ${possible.main}, but the program answered ${came.main}.`,
       wrong: `The program answered ${came.main}, not ${possible.main}. That may pass, so the judge asks again.`,
       right: `${capitalized(asked)}: ${came.main}. A correct bank may say that.`,
     }[verdict] ?? `${capitalized(asked)}: ${came.main}.`;
@@ -155,7 +159,7 @@ function printCaption({ accounts, printed, may_print: allowed = {}, verdict }) {
   return verdict === "lost" ? `This costs a mark: ${fact}` : `${fact} It may lag, so the judge asks again.`;
 }
 
-function sceneOf(state, nodeStates, args, beat) {
+function sceneOf(state, nodeStates, args, beat, paid) {
   const clusters = Object.values(state.clusters).map(({ id, nodes: ids }) => {
     const nodes = ids.map((node) => nodeOf(node, nodeStates[node], args));
     const hasMajority = 2 * nodes.filter((node) => node.state === "up").length > nodes.length;
@@ -171,10 +175,13 @@ function sceneOf(state, nodeStates, args, beat) {
       ...(!hasMajority && { note: "no majority", tone: "bad" }),
     };
   });
-  const active = clusters.find(
-    ({ nodes, accounts }) => accounts.length > 0 || nodes.some(({ id }) => id === beat.node),
-  )?.id;
-  return { clusters, active };
+  const open = clusters
+    .filter(({ nodes, accounts }) => accounts.length > 0 || nodes.some(({ id }) => id === beat.node))
+    .map(({ id }) => id);
+  const requests = paid && [
+    { tx: "A", text: paid.asked.main, state: paid === beat ? "committed" : "committed before" },
+  ];
+  return { clusters, requests, hasBand: true, ...(open.length > 0 && { open, active: open[0] }) };
 }
 
 function nodeOf(id, state, { printed, may_print: allowed }) {
