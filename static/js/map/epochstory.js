@@ -78,7 +78,8 @@ export function beatsOf(replay) {
     const before = epochs[index - 1];
     const move = before && {
       ...common, ...chartOf(index), kind: "move", phase: String(index), caption: moveCaption(figures),
-      figure: percent(before.cross_shard_pct), label: "crossed clusters before the moves",
+      figure: `${percent(before.cross_shard_pct)} → ?`, label: "of transfers cross clusters",
+      ahead: `The next ${plural(figures.transfers, "transfer")}, epoch ${index + 1}, will show whether these moves help.`,
     };
     const run = {
       ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),

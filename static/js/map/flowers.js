@@ -18,11 +18,6 @@ const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
 /** So pale are the accounts that stay while others move. */
 const STAYING = 0.25;
-
-/** One arrow for each pair of clusters, with two heads if accounts go both ways. */
-const byPair = (flows) => [...Map.groupBy(flows, ({ from, to }) => String([from, to].sort())).values()]
-  .map(([one, back]) => ({ ...one, count: one.count + (back?.count ?? 0), isMutual: Boolean(back) }))
-  .sort((a, b) => b.count - a.count);
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;
@@ -131,12 +126,12 @@ export class Seating {
   /**
    * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
    * Within `spanMs` all newcomers open, and all moves begin. With `showsMoves`, the dots that have come from another
-   * cluster are counted in `flows`, largest first, and the others are pale.
+   * cluster are counted in `flows`, largest first, the others are pale, and no flower has its disc.
    */
   layout(picture, box, owners, { spanMs, showsMoves }) {
     const { cast, spots, before } = this;
     const hasMoved = (dot) => Boolean(showsMoves && before.owners[dot] && before.owners[dot] !== owners[dot]);
-    const flows = showsMoves ? byPair(flowsBetween(before.owners, owners)).slice(0, FLOWS_MAX) : [];
+    const flows = showsMoves ? flowsBetween(before.owners, owners).slice(0, FLOWS_MAX) : [];
     const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
     const pitch = Math.min(pitchMaxOf(box), (0.98 * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
@@ -151,7 +146,7 @@ export class Seating {
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;
       const seated = owners[hub] ? members.findLastIndex((dot) => owners[dot]) + 1 : 0;
-      const r = seated && pitch * (Math.sqrt(core ** 2 + seated) + 0.7);
+      const r = showsMoves ? 0 : seated && pitch * (Math.sqrt(core ** 2 + seated) + 0.7);
       return { ...inLand(flower, cluster || 1), r, cluster, dots: [hub, ...members] };
     });
     const tripOf = (dot, mark, to) => {
