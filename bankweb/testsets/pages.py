@@ -214,17 +214,15 @@ async def _context(run: Run) -> dict[str, Any]:
     upcoming_set = run.upcoming
     command_count = len(upcoming_set.commands) if upcoming_set else 0
     visible_indexes = range(max(0, len(run.finished_sets) - SETS_MAX), len(run.finished_sets))
-    is_course = stills.is_course(run.sets, run.sizes)
     if uncached_indexes := [index for index in visible_indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         html_of_sets = await asyncio.to_thread(
-            lambda: [
-                _render_set(run.finished_sets[index], run.on_show, is_course) for index in uncached_indexes
-            ]
+            lambda: [_render_set(run.finished_sets[index], run.on_show) for index in uncached_indexes]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
     is_unstarted = not run.busy and not any(finished.report for finished in run.finished_sets)
     previewed = upcoming_set.commands[:ROWS_MAX] if is_unstarted and upcoming_set else ()
+    is_course = stills.is_course(run.sets, run.sizes)
     return {
         "run": run,
         "is_course": is_course,
@@ -273,11 +271,10 @@ def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
         return None
 
 
-def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) -> SafeString:
+def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,
-        "point": stills.POINTS[finished_set.test_set.number][1] if is_course else "",
         "report": report,
         "on_show": on_live_bank,
         "deviations": finished_set.deviations,
