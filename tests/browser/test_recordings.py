@@ -88,7 +88,9 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
     page.keyboard.press("Home")
     expect(paused_notice).to_be_visible()
     delayed_requests[0].continue_()
-    page.wait_for_url(lambda url: "q=" in url and int(moment_of(page)["q"]) < event_before_reload)
+    page.wait_for_url(
+        lambda url: "q=" in url and int(dict(parse_qsl(urlsplit(url).query))["q"]) < event_before_reload
+    )
     moment = moment_of(page)
     recorded = page.request.get(f"/api/recordings/{moment['recording']}/state?t={moment['t']}").json()
     expect(watermark).to_have_text(f"{recorded['state']['nodes']['1']['watermark']:,}")
