@@ -70,16 +70,14 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
         assert checked_cut(saved) == cuts["result"]
 
 
-def test_accounts_keep_their_seats_when_the_window_grows_and_moved_ones_have_a_row(visit: Visit) -> None:
+def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_is_explained(
+    visit: Visit,
+) -> None:
     page = visit().open_live_page(PATH)
     page.get_by_role("button", name="Nets").click()
     for _ in range(6):
         page.keyboard.press(".")
-    expect(page.locator(".chip-of-bucket")).to_have_count(6)
-    expect(page.locator(".buckets")).to_contain_text("loss 1")
-    expect(page.locator(".bucket .remark")).to_have_text(
-        ["2 fewer will cross", "no room in cluster 2", "have moved already"]
-    )
+    expect(page.locator(".curve")).to_contain_text("a loss, to get further")
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")
     page.set_viewport_size({"width": 1700, "height": 900})

@@ -29,16 +29,14 @@ function distance({ x, y }, a, b) {
   return Math.hypot(x - a.x - share * dx, y - a.y - share * dy);
 }
 
-function layOut(scene, width, height) {
-  const { names } = scene;
-  const share = isBrief(scene) ? Math.min(0.64, 200 / height) : 0.64;
+function layOut({ names }, width, height) {
   const isNarrow = width < 1.15 * height;
   const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.66 : height };
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
   const inner = isNarrow ? rest.height : height;
-  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * (share - 0.03) }, { ...rest, y: inner * share, height: inner * (1 - share) }];
+  const panels = isNarrow ? territories.map(({ x }) => ({ ...rest, x, height: inner })) : [{ ...rest, y: 0, height: inner * 0.61 }, { ...rest, y: inner * 0.64, height: inner * 0.36 }];
   const spacing = Math.sqrt(board.width * board.height / names.length);
   return { board, territories, panels, spacing, isNarrow, radius: Math.max(12, Math.min(24, spacing * 0.145)) };
 }
@@ -103,17 +101,15 @@ export class HandPicture extends Picture {
 const shareOf = (room, { x, y }) => ({ x: (x - room.x) / room.width, y: (y - room.y) / room.height });
 const placeIn = (room, { x, y }) => ({ x: room.x + x * room.width, y: room.y + y * room.height });
 
-/** After the first move of a pass, the best buckets are enough. */
-const isBrief = ({ chosen, locked }) => Number.isInteger(chosen) && locked.length > 0;
-
-/** Between passes the cut has the room of both panels. Where it is narrow, the buckets have it until FM is under way. */
+/** Between passes, and once FM is under way, the cut has the room of both panels. Else, where it is narrow, the buckets have. */
 function panelsOf(context) {
   const { scene, layout: { panels: [upper, lower], isNarrow } } = context;
   const whole = { ...upper, width: lower.x + lower.width - upper.x, height: lower.y + lower.height - upper.y };
   const cut = scene.curve ? curve : records;
   if (!scene.buckets) return scene.ladder ? [ladder(context, upper), cut(context, lower)] : [cut(context, whole)];
+  if (Number.isInteger(scene.chosen) && scene.locked.length > 0) return [cut(context, whole)];
   if (!isNarrow) return [buckets(context, upper), cut(context, lower)];
-  return [(!isBrief(scene) && scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
+  return [(scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
 }
 
 /** The place of each account. */
@@ -266,11 +262,11 @@ function bucketChip(scene, vertex, place, width, height) {
 /** A row for each gain, one for the vertices in no bucket if there is room, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
   const [top, pitch] = isNarrow ? [26, 38] : [34, 44];
-  const rowCount = Math.max(2, Math.min(isBrief(scene) ? 2 : Infinity, Math.floor((panel.height - top) / pitch) - 1));
+  const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
   const all = scene.buckets;
-  const isShortened = all.length > rowCount && !isBrief(scene);
+  const isShortened = all.length > rowCount;
   // The bucket of the next move stays in sight.
-  const first = all.length > rowCount ? Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2 - isBrief(scene)) : 0;
+  const first = isShortened ? Math.max(0, all.findIndex((bucket) => bucket.includes(scene.chosen)) - rowCount + 2) : 0;
   const shown = all.slice(first, first + rowCount - isShortened);
   const hidden = isShortened ? scene.members.length - scene.locked.length - shown.flat().length : 0;
   const left = 12 + 9 * Math.max(6, ...shown.map(([vertex]) => worth(scene.gains[vertex]).length));
@@ -339,7 +335,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
   const isUndone = kept < names.length;
   const marked = Map.groupBy(scene.records ?? [], ({ cut }) => cut);
   return group("curve", panel, { class: "curve", role: "img", title: `The cut after each move: ${cuts.join(", ")}.` },
-    heading("The cut after each move", isNarrow),
+    heading("Transfers that cross, move by move", isNarrow),
     isUndone && box("undone", points[kept].x, top - 8, panel.width - points[kept].x, bottom - top + 8, 0, "undone"),
     isUndone && panel.width - points[kept].x > 70 && words("word", panel.width - 6, bottom - 7, "undone", "ended note", 14),
     mark("path", "axis", { class: "axis", d: `M${left} ${bottom}H${panel.width}` }),
@@ -350,7 +346,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
-      isRoomy && cuts[index] > cuts[index - 1] && !(cuts[index - 1] > cuts[index - 2]) && index !== best && words("why", point.x, point.y - 28, "no move gained", "centred note", 14),
+      isRoomy && cuts[index] > cuts[index - 1] && !(cuts[index - 1] > cuts[index - 2]) && index !== best && words("why", point.x, point.y - 28, "a loss, to get further", "centred note", 14),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));
