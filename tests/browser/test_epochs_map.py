@@ -66,7 +66,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="1", exact=True).click()
     page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
-    assert float(figure.inner_text().split()[0]) == pytest.approx(shares[0], abs=0.5)
+    assert float(figure.inner_text().split()[0]) == pytest.approx(shares[1], abs=0.5)
     homes = [now for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True) if was]
     expect(page.locator(".map-names p")).to_contain_text(
         [f"{size} → {homes.count(index + 1)} accounts" for index, size in enumerate(frames[0]["sizes"])]

@@ -75,9 +75,9 @@ const legendOf = ({ unit, left }, ends) => ends.flatMap(({ name, look }, index) 
   return [svg("path", { ...look, d: `M${left} ${y}h${1.8 * unit}` }), svg("text", { x: left + 2.3 * unit, y }, name)];
 });
 
-/** @param {{bars: {name?: string, share: number}[], span: string, ahead?: string}} beat our bar has no name; `ahead` covers all bars */
-export function drawBars(list, { bars, span, ahead }) {
-  attribute(list, "aria-label", ahead ?? `Transfers that crossed clusters ${span}`);
+/** @param {{bars: {name?: string, share: number}[], span: string}} beat our bar has no name */
+export function drawBars(list, { bars, span }) {
+  attribute(list, "aria-label", `Transfers across clusters ${span}`);
   list.replaceChildren(...bars.map(({ name, share }) => make(
     "li",
     name ? {} : { class: "is-ours" },

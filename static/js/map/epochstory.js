@@ -75,11 +75,9 @@ export function beatsOf(replay) {
   const chartOf = (epoch) => ({ bars: barsOf(replay, (line) => line[epoch - 1]), span: `in epoch ${epoch}` });
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
-    const before = epochs[index - 1];
-    const move = before && {
-      ...common, ...chartOf(index), kind: "move", phase: String(index), caption: moveCaption(figures),
-      figure: `${percent(before.cross_shard_pct)} → ?`, label: "of transfers cross clusters",
-      ahead: `The next ${plural(figures.transfers, "transfer")}, epoch ${index + 1}, will show whether these moves help.`,
+    const move = index > 0 && {
+      ...common, ...chartOf(index + 1), kind: "move", phase: String(index), caption: moveCaption(figures), span: "after these moves",
+      figure: percent(figures.cross_shard_pct), label: "of transfers will cross clusters",
     };
     const run = {
       ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),
