@@ -120,6 +120,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
 @pytest.mark.controls
 def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) -> None:
     page = visit(width=390, theme="dark").open_live_page("/testsets/")
+    page.get_by_text("Sets for banks of other sizes").click()
     page.get_by_role("button", name="Step through one-node.csv").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed")
@@ -186,6 +187,7 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
 )
 def test_one_click_on_the_list_ends_in_a_verdict(visit: Visit, title: str, sets: int) -> None:
     page = visit().open_live_page("/testsets/")
+    page.get_by_text("Sets for banks of other sizes").click()
     page.get_by_role("listitem").filter(has_text=title).get_by_role("button", name="Run").click()
     verdict = page.get_by_role("region", name="The verdict")
     expect(verdict.get_by_role("link")).to_contain_text(["passed"] * sets, timeout=120_000)
@@ -193,6 +195,7 @@ def test_one_click_on_the_list_ends_in_a_verdict(visit: Visit, title: str, sets:
 
 def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/testsets/")
+    page.get_by_text("Sets for banks of other sizes").click()
     page.get_by_role("button", name="Step through one-node.csv").click()
     expect(page.get_by_role("region", name="Set 1 is next").get_by_role("listitem").first).to_be_visible()
     expect(page.locator("[data-node][data-state=up]")).to_have_count(1)
