@@ -183,5 +183,5 @@ def test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts(visit: Visi
 def test_the_map_leads_to_its_plans_and_a_phone_keeps_its_bar(visit: Visit) -> None:
     page = visit(width=390).open_live_page("/shards/")
     page.get_by_role("link", name="Plans and load").click()
-    expect(page.get_by_role("heading", name="Plans and their results")).to_be_in_viewport()
+    expect(page.get_by_role("heading", name="What did redistributing achieve?")).to_be_in_viewport()
     assert page.evaluate("document.documentElement.scrollHeight <= innerHeight")
