@@ -75,7 +75,12 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
 ) -> None:
     page = visit().open_live_page(PATH)
     page.get_by_role("button", name="Nets").click()
-    for _ in range(6):
+    for _ in range(2):
+        page.keyboard.press(".")
+    expect(page.locator(".bucket").first).to_have_text("gain 33 fewer will cross")
+    page.keyboard.press(".")
+    expect(page.locator(".bucket .remark").last).to_have_text("have moved already")
+    for _ in range(3):
         page.keyboard.press(".")
     expect(page.locator(".curve")).to_contain_text("a loss, to get further")
     before = page.evaluate(SEATS)
