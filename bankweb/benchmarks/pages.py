@@ -39,7 +39,9 @@ from consensus.benchmark.parameters import BY_NAME, LABELS, format_value, label
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
 SHORT_TITLE_MAX: Final = 32
-TINTS: Final = 5
+TINTS: Final = (1, 2, 4, 5, 3)
+"""Tint 3 comes last, since it is close to the red of transfers across clusters."""
+SCALE_FACTOR_MAX: Final = 5
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
@@ -134,10 +136,12 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         for row in map(api.detail, found)
         if row["throughput_tps"] is not None
     ]
-    tints = {row["id"]: index % TINTS + 1 for index, row in enumerate(compared)}
+    tints = {row["id"]: TINTS[index % len(TINTS)] for index, row in enumerate(compared)}
     loads = {row["id"]: _load_of(row["result"]) for row in compared}
-    # The compared runs set the scale, so that a much faster one does not shrink them.
-    highest_rate = max([row["throughput_tps"] for row in compared] or rates.values(), default=0) or 1
+    # A much faster run is left off the scale, so that it does not shrink the compared ones.
+    compared_rates = [row["throughput_tps"] for row in compared]
+    reach = SCALE_FACTOR_MAX * max(compared_rates or rates.values(), default=0)
+    highest_rate = max((rate for rate in (*rates.values(), *compared_rates) if rate <= reach), default=0) or 1
     return {
         "rows": [
             {

@@ -14,7 +14,9 @@ from django.contrib import messages
 from django.contrib.auth import aupdate_session_auth_hash
 from django.contrib.auth.forms import UserCreationForm
 from django.contrib.auth.models import Group
+from django.core.paginator import Paginator
 from django.db import transaction
+from django.db.models import Q
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods, require_POST
@@ -26,7 +28,7 @@ from bankweb.identity.models import Action
 from bankweb.identity.roles import RIGHTS, Role, role_of
 from bankweb.identity.sign_in import people
 
-ACTIONS_SHOWN: Final = 6
+ACTIONS_SHOWN: Final = 20
 ROLE_LABELS: Final = {
     Role.VIEWER: "viewer: watches",
     Role.OPERATOR: "operator: also uses the bank",
@@ -56,6 +58,16 @@ class ChangeForm(forms.Form):
     password = forms.CharField(required=False, strip=False)
 
 
+@sync_to_async
+def _actions(query: str, page_number: str | None) -> dict[str, Any]:
+    """One page of the actions whose person, command, arguments or result contain ``query``."""
+    matches = Q()
+    for field in ("actor", "command", "arguments", "result") if query else ():
+        matches |= Q(**{f"{field}__icontains": query})
+    page = Paginator(Action.objects.filter(matches), ACTIONS_SHOWN).get_page(page_number)
+    return {"query": query, "log": page, "actions": [(one, deed_of(one), remark_on(one)) for one in page]}
+
+
 @require_http_methods(["GET", "HEAD", "POST"])
 async def people_page(request: HttpRequest) -> HttpResponse:
     """``/people/``: everybody who may sign in, and the latest actions. A POST adds a person."""
@@ -72,10 +84,7 @@ async def people_page(request: HttpRequest) -> HttpResponse:
         "bank_actor": settings.BANK_ACTOR,
         "example": _request_with_the_banks_token(request) if actor_of(request) == settings.BANK_ACTOR else "",
         "people": await sync_to_async(_rows)(),
-        "actions": [
-            (action, deed_of(action), remark_on(action))
-            async for action in Action.objects.all()[:ACTIONS_SHOWN]
-        ],
+        **await _actions(request.GET.get("q", "").strip(), request.GET.get("page")),
     }
     return render(request, "people.html", context, status=422 if form.is_bound else 200)
 

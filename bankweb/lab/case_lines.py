@@ -23,6 +23,11 @@ class Cell(NamedTuple):
     found: int | str | None = None
     is_right: bool = False
 
+    @property
+    def values(self) -> tuple[int | str, int | str | None]:
+        """Neighbouring replicas in which these are equal are drawn as one."""
+        return self.required, self.found
+
 
 class Line(NamedTuple):
     """The outcome of a transfer if ``account`` is 0, and else that account's last balance on each replica."""

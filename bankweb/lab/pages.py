@@ -99,10 +99,7 @@ async def _verify_page(
     if latest := next((row for row in context["rows"] if row["verdict"]), None):
         context |= await _checked(api.detail(await records.find(latest["id"])))
     else:
-        context |= {
-            "findings": findings.UNCHECKED,
-            "sketches": [(*one, 0) for one in findings.FAULT_SKETCHES],
-        }
+        context |= {"findings": findings.UNCHECKED, "sketches": findings.FAULT_SKETCHES}
     return render(request, "verify.html", context, status=422 if request.method == "POST" else 200)
 
 
@@ -168,7 +165,6 @@ async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
     sketches = [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts]
     return {
         "row": run_json,
-        "sketches": sketches,
         "findings": findings.findings(run_json),
         "hits": findings.fault_count(run_json),
         "stall": layout and layout["stall"],

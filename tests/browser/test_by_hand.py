@@ -62,6 +62,10 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
 
     page.get_by_role("button", name="Nets").click()
     assert checked_cut(page) == cuts["nets"]
+    rows = page.locator(".cut-sum text.ended")
+    expect(rows).to_have_count(7)
+    *parts, total = (int(text.split()[0]) for text in rows.all_text_contents())
+    assert sum(parts) == total == cuts["nets"]
 
     with browser.new_context(offline=True, reduced_motion="reduce") as context:
         saved = context.new_page()

@@ -67,12 +67,15 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
     assert float(figure.inner_text().split()[0]) == pytest.approx(shares[1], abs=0.5)
-    homes = [now for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True) if was]
+    said = re.search(r"with no move, (\d+)", page.locator("[data-caption]").inner_text())
+    assert int(said[1]) == pytest.approx(lines["if nothing moved"][1], abs=0.5)
+    owners = zip(frames[0]["owners"], frames[1]["owners"], strict=True)
+    homes = [now for was, now in owners if was and was != now]
     expect(page.locator(".map-names p")).to_contain_text(
-        [f"{size} → {homes.count(index + 1)} accounts" for index, size in enumerate(frames[0]["sizes"])]
+        [f"takes in {homes.count(cluster)} account" for cluster in (1, 2, 3)]
     )
-    flows = page.locator(".map-picture").evaluate("(root) => root.map.layout.flows")
-    assert sum(flow["count"] for flow in flows) == told["epochs"][1]["moves"]
+    arrivals = page.locator(".map-picture").evaluate("(root) => root.map.layout.arrivals")
+    assert len(arrivals) == told["epochs"][1]["moves"]
     expect_places(
         page, [now * bool(was) for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True)]
     )

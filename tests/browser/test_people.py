@@ -48,8 +48,25 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
     expect(page.get_by_text("cleo is an operator, with a new password.")).to_be_visible()
     expect(page.locator(".rows > li").first).to_contain_text("changed cleo, who is now operator")
     assert problems_by_layout(page, axe) == {}
-    page.get_by_role("link", name="Search all actions").click()
-    expect(page.locator("#result_list")).to_contain_text("person-change")
+    search = page.get_by_label("Search the actions")
+    search.fill("CLEO")
+    search.press("Enter")
+    expect(page.locator("#log li")).to_contain_text(["changed cleo", "added cleo"])
+    expect(page.locator("#log li")).to_have_count(2)
+    search.fill("nobody's deed")
+    search.press("Enter")
+    expect(page.locator("#log li")).to_have_text("No action matches.")
+
+
+def test_a_search_of_the_log_goes_on_to_earlier_actions(visit: Visit) -> None:
+    visitor = visit()
+    for _ in range(21):
+        api_post(visitor, "/api/faults/heal/")
+    page = visitor.open_live_page("/people/?q=heal")
+    expect(page.locator("#log .deed")).to_have_count(20)
+    page.get_by_role("link", name="Earlier actions").click()
+    expect(page).to_have_url(re.compile(r"\?q=heal&page=2#log$"))
+    expect(page.locator("#log .deed").first).to_contain_text("heal")
 
 
 def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, axe: str) -> None:

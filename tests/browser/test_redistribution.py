@@ -126,6 +126,7 @@ def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
     assert {(flow["from"], flow["to"]): flow["count"] for flow in flows} == to_go
     assert to_go and owners != list(BY_NUMBER), "the moves are under way"
     show_state(page, "plan")
+    expect(page.locator("#live")).to_contain_text("REPLAY")
     flows = page.locator(".map-picture").evaluate("(root) => root.map.scene.flows")
     routes = Counter((was, now) for was, now in zip(BY_NUMBER, sorted_owners, strict=True) if was != now)
     assert {(flow["from"], flow["to"]): flow["count"] for flow in flows} == routes

@@ -126,7 +126,7 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
 
 
 @pytest.mark.parametrize(
-    ("button", "shown"), [("Send the rest", "every row was tried"), ("Drop the rest", "was dropped")]
+    ("button", "shown"), [("Send the rest", "finished"), ("Drop the rest", "was dropped")]
 )
 def test_rest_of_a_file_is_sent_or_dropped(
     visit: Visit, tmp_path: Path, data_folder: Path, button: str, shown: str

@@ -107,7 +107,8 @@ def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Vi
     expect(page.locator("h1")).to_contain_text("Every check held", timeout=RUN_TIMEOUT_MS)
     expect(verdict_panel.locator("ol > li")).to_have_text([re.compile("^crash on n2, from 0.02")])
     page.goto("/lab/verify/")
-    page.get_by_role("region", name="The latest result").get_by_role("link").click()
+    expect(page.locator("h1")).to_contain_text("Every check held")
+    page.locator(".page-head").get_by_role("link").click()
     page.go_back()
     row = page.locator("#verdicts li").first
     row.get_by_role("link", name="play").click()
@@ -218,7 +219,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.goto("/report/")
-    page.locator("#report-title").get_by_role("link", name="cancelled").click()
+    page.locator("#report").get_by_role("link", name="cancelled").click()
     expect(page.locator("#verdict-state .tag").first).to_have_text("cancelled")
     case = {
         "case": 1, "title": "Within a shard", "ok": True, "wrong": [], "inputs": [], "sets": [],
@@ -237,7 +238,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
         page.get_by_text("The whole case").click()
         expect(page.get_by_text("To hand in:")).to_be_visible()
         with page.expect_download() as download:
-            page.get_by_role("link", name="The form (HTML)").click()
+            page.get_by_role("link", name="Download the report").click()
         assert download.value.suggested_filename == f"report-{verdict_id}.html"
         assert "Within a shard" in Path(download.value.path()).read_text(encoding="utf-8")
         with page.expect_download() as download:

@@ -174,7 +174,12 @@ async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:
         common_fields = {"created": now(), "actor": "a", "name": "mine", "bank": "private", "status": DONE}
         await records.add(Benchmark(**common_fields, parameters=run["parameters"], result=run["result"]))
     await site.sign_in()
-    for query, widths, beyond in (("", ["25", "100"], 1), ("?run=", ["1", "5", "100"], 0)):
+    slowest = (await records.newest(1))[0].pk
+    for query, widths, beyond in (
+        ("", ["25", "100"], 1),
+        ("?run=", ["1", "5", "100"], 0),
+        (f"?run={slowest}", ["25", "100"], 1),  # an unticked run that is four times as fast has its bar
+    ):
         page = (await site.get(f"/benchmarks/{query}", token=None)).text
         assert re.findall(r'<rect width="(\d+)%" height="100%" rx="5"', page) == widths
         assert page.count("off the scale") == beyond

@@ -210,7 +210,8 @@ def test_a_case_is_filled_with_what_came_also_if_that_is_wrong() -> None:
     }
     assert case.still is None, "it may not have gone as it is drawn"
     page = render_to_string("partials/report_cases.html", {"cases": [case]})
-    assert [page.count(f'data-kind="{kind}"') for kind in ("good", "bad", "open")] == [5, 1, 1]
+    assert [page.count(f'data-kind="{kind}"') for kind in ("good", "bad", "open")] == [4, 1, 1]
+    assert "10 <small>on n4 n5</small>" in page, "replicas that agree are one cell"
 
 
 def steps_of(*commands: tuple[str, str, str, str]) -> list[str]:

@@ -48,13 +48,14 @@ test("only accounts that move fly, and newcomers come out of their first partner
   assert.deepEqual(tripOf(804).from, { ...second.seat(0, 1), r: 0 });
 });
 
-test("an epoch's moves are counted by their route, and the accounts that stay are pale", () => {
+test("an epoch's arrivals know whence they came, and the accounts that stay are pale", () => {
   const box = { width: 1240, height: 400, unit: 15 };
   const [was, is] = FRAMES.map(({ owners }) => owners);
   const seating = new Seating(cast, FRAMES[1], new Seating(cast, FRAMES[0]));
   const layout = seating.layout({ clusters: [1, 2, 3] }, box, is, { spanMs: 0, showsMoves: true });
   const movers = dots.filter((dot) => was[dot] && was[dot] !== is[dot]);
-  assert.deepEqual(layout.flows, [{ from: 2, to: 3, count: 116 }]);
+  assert.equal(movers.length, 116);
+  assert.deepEqual(layout.arrivals, movers.map((dot) => ({ dot, from: 2 })));
   assert.deepEqual(dots.filter((dot) => layout.seat(dot, is[dot]).alpha === 1), movers);
-  assert.deepEqual(layouts(box)[1].flows, []);
+  assert.deepEqual(layouts(box)[1].arrivals, []);
 });

@@ -44,7 +44,7 @@ export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
 export function drawFlows(paint, layout, picture, { unit, width: room }) {
   const { air } = paint;
   const ways = layout.flows.map((flow) => ({ ...flow, ...wayOf(layout, flow) }));
-  for (const { a, via, b, at, start, end, from, count: moved, most = ways[0].count } of ways) {
+  for (const { a, via, b, at, start, end, from, count: moved, most } of ways) {
     const width = unit * (0.15 + 0.6 * Math.sqrt(moved / most));
     paint.way(a, via, b, { stroke: paint.hue(from), alpha: 1, width, start, end });
     const [neck, behind] = [at(end), at(end - 0.01)];

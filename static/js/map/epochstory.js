@@ -37,9 +37,11 @@ function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, has
   return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
 }
 
-function moveCaption({ epoch, moves }) {
+function moveCaption({ epoch, moves }, [{ share }, ...others]) {
   if (!moves) return `Nothing moves before epoch ${epoch}.`;
-  return `Epoch ${epoch - 1} is over. The bank moves ${plural(moves, "account")}, to join partners and even out the work.`;
+  const unmoved = others.find(({ name }) => name === UNMOVED);
+  const effect = unmoved ? ` Now ${percent(share)} of the transfers will cross; with no move, ${percent(unmoved.share)}.` : "";
+  return `The bank moves ${plural(moves, "account")}.${effect}`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -76,7 +78,7 @@ export function beatsOf(replay) {
   const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
     const common = { epoch: index + 1, phase: String(index + 1) };
     const move = index > 0 && {
-      ...common, ...chartOf(index + 1), kind: "move", phase: String(index), caption: moveCaption(figures), span: "after these moves",
+      ...common, ...chartOf(index + 1), kind: "move", phase: String(index), caption: moveCaption(figures, chartOf(index + 1).bars), span: "after these moves",
       figure: percent(figures.cross_shard_pct), label: "of transfers will cross clusters",
     };
     const run = {

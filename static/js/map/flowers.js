@@ -6,7 +6,6 @@
  */
 
 import { packEnclose } from "../../vendor/d3-hierarchy/d3-hierarchy.min.js";
-import { FLOWS_MAX, flowsBetween } from "./dots.js";
 import { GOLDEN_ANGLE, landsOf, pitchMaxOf, polar, radiusAt } from "./territories.js";
 
 const ORIGIN = { x: 0, y: 0 };
@@ -17,7 +16,7 @@ const LOOSE = 1.35;
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
 /** So pale are the accounts that stay while others move. */
-const STAYING = 0.25;
+const STAYING = 0.18;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;
@@ -126,12 +125,12 @@ export class Seating {
   /**
    * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
    * Within `spanMs` all newcomers open, and all moves begin. With `showsMoves`, the dots that have come from another
-   * cluster are counted in `flows`, largest first, the others are pale, and no flower has its disc.
+   * cluster are the `arrivals`, the others are pale, and no flower has its disc.
    */
   layout(picture, box, owners, { spanMs, showsMoves }) {
     const { cast, spots, before } = this;
     const hasMoved = (dot) => Boolean(showsMoves && before.owners[dot] && before.owners[dot] !== owners[dot]);
-    const flows = showsMoves ? flowsBetween(before.owners, owners).slice(0, FLOWS_MAX) : [];
+    const arrivals = [...owners.keys()].filter(hasMoved).map((dot) => ({ dot, from: before.owners[dot] }));
     const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
     const pitch = Math.min(pitchMaxOf(box), (0.98 * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
@@ -141,7 +140,7 @@ export class Seating {
       const { core, place } = spots[dot];
       const r = core ? pitch * (core - 0.7) : radiusAt(pitch);
       const usual = place === undefined || r > PALE_MAX_PX ? 1 : PALE;
-      return { ...inLand(spots[dot], owner), r, alpha: flows.length === 0 ? usual : hasMoved(dot) ? 1 : STAYING };
+      return { ...inLand(spots[dot], owner), r, alpha: arrivals.length === 0 ? usual : hasMoved(dot) ? 1 : STAYING };
     };
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;
@@ -160,6 +159,6 @@ export class Seating {
       const start = owners[partner] === owners[dot] && !spots[dot].core ? seat(partner, owners[dot]) : to;
       return { from: { ...start, r: 0 }, delay: spanMs * cast.opened[dot], ms: OPENING_MS };
     };
-    return { lands, bend, discs, seat, tripOf, flows };
+    return { lands, bend, discs, seat, tripOf, arrivals };
   }
 }

@@ -3,19 +3,20 @@
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { drawFlows } from "../map/annotations.js";
 import { drawBars, drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
+import { polar } from "../map/territories.js";
 import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";
 
 const POLL_MS = 600;
 /** Whoever steps through the beats waits only so long for the dots. */
 const STEPPED_MS = 250;
+const TAILS_MAX = 300;
 
 /** The hub of each cluster's largest flower. */
 function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
@@ -27,9 +28,24 @@ function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
   }
 }
 
-function annotate(paint, layout, picture, box) {
+/** An account that has landed keeps a tail towards the cluster that it left. */
+function drawTails(paint, { arrivals, lands }, marks, { unit }) {
+  for (let index = 0; index < arrivals.length; index += Math.ceil(arrivals.length / TAILS_MAX)) {
+    const { dot, from } = arrivals[index];
+    const { x, y, r, owner, trip } = marks[dot];
+    if (trip) continue;
+    const back = Math.atan2(lands.get(from).y - y, lands.get(from).x - x);
+    const tip = polar({ x, y }, r + Math.min(2.4 * unit, 7 * r), back);
+    const stroke = paint.air.createLinearGradient(x, y, tip.x, tip.y);
+    stroke.addColorStop(0, paint.hue(owner));
+    stroke.addColorStop(1, paint.hue(owner).replace(")", ", 0)"));
+    paint.way(tip, tip, { x, y }, { stroke, alpha: 0.5, width: 1.6 * r });
+  }
+}
+
+function annotate(paint, layout, picture, box, marks) {
   if (picture.showsNames && box.width >= 600) nameHubs(paint, layout, picture, box);
-  drawFlows(paint, layout, picture, box);
+  drawTails(paint, layout, marks, box);
 }
 
 class EpochsMap {
@@ -96,11 +112,11 @@ class EpochsMap {
     // Plans even out the load, not the number of accounts.
     const loads = last.loads.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
-    const ownedBy = (cluster) => plural(owners.filter((owner) => owner === cluster).length, "account");
+    const arrivedIn = (cluster) => owners.filter((owner, dot) => owner === cluster && last.owners[dot] !== cluster).length;
     const isCounted = kind === "move" && cast.dots.length === cast.accounts;
     const labels = kind === "result"
       ? loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`)
-      : last.sizes.map((size, index) => (isCounted ? `${count(size)} → ${ownedBy(index + 1)}` : `${kind === "move" ? "had" : "has"} ${plural(size, "account")}`));
+      : last.sizes.map((size, index) => (isCounted ? `takes in ${plural(arrivedIn(index + 1), "account")}` : `${kind === "move" ? "had" : "has"} ${plural(size, "account")}`));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes: last.sizes };
   }
 

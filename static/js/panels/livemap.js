@@ -12,6 +12,7 @@ import { Sightings } from "../map/sightings.js";
 import { isOver } from "../map/story.js";
 import { post, read, repeat } from "../base/rest.js";
 import { followWordOfMove, isTracedMove } from "../stage/address.js";
+import { markSlowMotion } from "../shell/frame.js";
 import { toast } from "../shell/toasts.js";
 
 const POLL_MS = 500;
@@ -53,6 +54,7 @@ export class LiveMap extends EventTarget {
     });
     this.map.player.addEventListener("beat", () => {
       writeToUrl({ state: this.map.player.isPlaying || this.map.player.index === this.#home() ? "" : this.map.state });
+      markSlowMotion(isOver(this.tale.run) && this.map.player.index < this.#home() ? "" : null, "an earlier step");
       this.#showButtons();
     });
     actions.save = () => this.#save().catch((error) => toast(`Not saved: ${error.message}`, "bad"));

@@ -4,7 +4,7 @@ import { attribute, find } from "../base/dom.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
-import { netKey, padlock } from "./netkey.js";
+import { cutSum, padlock, transfers } from "./cutsum.js";
 import { isCut, nameOf, partOfGain, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
@@ -66,7 +66,7 @@ export class HandPicture extends Picture {
       height,
       marks: [
         territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context), cutMeaning(context),
-        ...(scene.hasKey ? [netKey(layout, width, height)] : panelsOf(context)),
+        ...(scene.hasKey ? [cutSum(scene, layout, width, height, (side) => hue(scene, side))] : panelsOf(context)),
       ].filter(Boolean),
     };
   }
@@ -181,10 +181,10 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (part !== 0 || ((net.weight > 1 || isHull) && !(isNarrow && Number.isInteger(scene.chosen)))) && group(
+      label: !scene.hasKey && (part !== 0 || ((net.weight > 1 || isHull) && !(isNarrow && Number.isInteger(scene.chosen)))) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
-        words("weight", 0, 5, part ? `${net.weight} ${isNarrow ? effectOf(part) : `transfer${net.weight === 1 ? "" : "s"}`}` : `×${net.weight}`, "centred", 15),
+        words("weight", 0, 5, part ? (isNarrow ? `${net.weight} ${effectOf(part)}` : transfers(net.weight)) : `${net.weight}×`, "centred", 15),
         part !== 0 && !isNarrow && words("effect", 0, 20, `${effectOf(part)} crossing`, "centred effect", 13),
       ),
     };
@@ -346,7 +346,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
-      isRoomy && cuts[index] > cuts[index - 1] && !(cuts[index - 1] > cuts[index - 2]) && index !== best && words("why", point.x, point.y - 28, "a loss, to get further", "centred note", 14),
+      isRoomy && cuts[index] > cuts[index - 1] && !(cuts[index - 1] > cuts[index - 2]) && Math.min(...cuts.slice(index)) < Math.min(...cuts.slice(0, index)) && words("why", point.x, point.y - 28, "a loss, to get further", "centred note", 14),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));

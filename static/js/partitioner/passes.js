@@ -76,7 +76,7 @@ function* beatsOfFm(lesson) {
   const { passes } = lesson.flat;
   const { sides, cut } = passes[0].positions[0];
   const phase = "Nets";
-  yield { phase, kind: "nets", caption: `The goal: move accounts so that fewer transfers cross clusters. Now ${cut} do: that is the cut.`, scene: { ...base, sides, cut, hasKey: true } };
+  yield { phase, kind: "nets", caption: `Lines and bands join accounts that trade. The red ones cross clusters: which moves make them fewer?`, scene: { ...base, sides, cut, hasKey: true } };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;

@@ -39,9 +39,9 @@ export function present(isOn) {
 
 let slowMotionNote = null;
 
-/** Let the mark say REPLAY, in slow motion, and `note`, such as "3.1 of 9.4 ms". Null ends that. */
-export function markSlowMotion(note) {
-  slowMotionNote = note;
+/** Let the mark say REPLAY, its `pace`, and `note`, such as "3.1 of 9.4 ms". Null ends that. */
+export function markSlowMotion(note, pace = "slow motion") {
+  slowMotionNote = note === null ? null : [pace, note].filter(Boolean).join(", ");
   drawMark();
 }
 
@@ -52,7 +52,7 @@ function drawMark() {
   const isSlowed = slowMotionNote !== null && mark.isSound;
   attribute(find("#live"), "data-slowed", isSlowed && "");
   text(find("[data-live=mode]"), isSlowed && mark.label !== MODE_LABELS.sim ? MODE_LABELS.replay : mark.label);
-  text(find("[data-live=note]"), isSlowed ? ["slow motion", slowMotionNote].filter(Boolean).join(", ") : mark.note);
+  text(find("[data-live=note]"), isSlowed ? slowMotionNote : mark.note);
 }
 
 /** Update the mark: whether the page is live or replaying, how old its data is, and how many events it missed. */

@@ -108,24 +108,26 @@ function outsideRing({ x, y }, { width, height }, ends, layout) {
 
 export function arcsOf(context) {
   const { scene, layout } = context;
+  const borders = [];
   const traffic = Object.entries(layout.isPhone ? {} : (scene.rates ?? {})).map(([link, rate]) => {
     const [from, to] = link.split(">").map(Number);
-    const [start, end] = [layout.nodes.get(from), layout.nodes.get(to)];
-    return (
-      start &&
-      end &&
-      start.panel !== end.panel &&
-      rate > 0 &&
-      mark(
-        "g",
-        link,
-        {},
-        mark("path", "line", { class: "arc is-faint", d: curve(wayOf(layout, from, to)) }),
-        dotsOf("dots", wayOf(layout, from, to), rate, "twopc"),
-      )
+    const [start, end] = [layout.nodes.get(from)?.panel, layout.nodes.get(to)?.panel];
+    if (!start || !end || start === end || !rate) return null;
+    borders.push(start.x + start.width, end.x + end.width);
+    const way = wayOf(layout, from, to);
+    return mark(
+      "g",
+      link,
+      {},
+      mark("path", "line", { class: "arc is-faint", d: curve(way) }),
+      dotsOf("dots", way, rate, "twopc"),
     );
   });
-  return [...traffic, ...(scene.arcs ?? []).map((arc, index) => arcOf(arc, index, context))];
+  const name =
+    borders.length > 0 &&
+    !scene.arcs?.length &&
+    words("name", Math.min(...borders), layout.apex + 50, "two-phase commit", "centred arc-name", 14);
+  return [...traffic, name, ...(scene.arcs ?? []).map((arc, index) => arcOf(arc, index, context))];
 }
 
 function arcOf({ from, to, label, fault, isHealed }, index, { layout, pick }) {
