@@ -61,7 +61,8 @@ def _list_rows() -> list[dict[str, Any]]:
                 "begun": _to_datetime(row["start"]),
                 "length": str(timedelta(seconds=length_s)).removeprefix("0:"),
                 "clusters": label.clusters,
-                "hit": label.hit,
+                # Many nodes that were down in turn would be drawn as one dead bank.
+                "hit": label.hit if len(label.hit) <= len(label.clusters) else [],
                 "faults_at": [
                     round(100 * (time - row["start"]) / max(1, row["end"] - row["start"]), 1)
                     for time in label.fault_times or ()

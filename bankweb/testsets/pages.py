@@ -33,6 +33,7 @@ from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
 from bankweb.testsets.words import Outline, in_words, outline, story, tally
 from consensus.course.report.reasons import Reasons, explain
+from consensus.course.testset.agreement import required_outcomes
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
@@ -43,6 +44,12 @@ ROWS_MAX: Final = 60
 UNCOMMITTED_ROWS_MAX: Final = 300
 """After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
+REQUIRED: Final = {
+    "committed": ("it commits", "A majority is up, and the payer has the money."),
+    "aborted": ("it aborts", "The payer has too little money."),
+    "none": ("it does not commit", "A cluster has no majority, or the transfer is invalid."),
+}
+"""For an outcome that the course's rules require: its words, and the reason."""
 """How many accounts of a set are listed with their balances."""
 SETS_MAX: Final = 50
 """How many finished sets a page shows."""
@@ -282,11 +289,20 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
     }
     if report is not None:
         reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations
+        required = reasons.commands
         if len(report.commands) <= EXPLAINED_MAX:
+            required = required_outcomes(report, finished_set.test_set, topology)
             reasons = explain(finished_set.test_set, report.commands, report.balances, topology)
         absent, *deeds = story(finished_set.test_set.commands, report, topology)
         rows = list(
-            zip(report.commands, reasons.commands, deeds, finished_set.test_set.commands, strict=True)
+            zip(
+                report.commands,
+                reasons.commands,
+                deeds,
+                finished_set.test_set.commands,
+                required,
+                strict=True,
+            )
         )
         later_failures = (row for row in rows[ROWS_MAX:] if row[0].outcome not in ("committed", "ok"))
         listed_rows = [*rows[:ROWS_MAX], *islice(later_failures, UNCOMMITTED_ROWS_MAX)]
@@ -296,8 +312,16 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
         ]
         context |= {
             "rows": [
-                (result, deed, why, _plan_of(result, report), command, _parties(topology, command))
-                for result, why, deed, command in listed_rows
+                (
+                    result,
+                    deed,
+                    why,
+                    _plan_of(result, report),
+                    command,
+                    _parties(topology, command),
+                    REQUIRED.get(rule),
+                )
+                for result, why, deed, command, rule in listed_rows
             ],
             "tally": tally(report),
             "absent": absent,

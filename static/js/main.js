@@ -15,7 +15,6 @@ import { withNodeNames, narrator, notability } from "./feed/narrate.js";
 import { startCopy } from "./shell/copy.js";
 import { startDrafts } from "./shell/drafts.js";
 import { closeDrawer } from "./shell/drawer.js";
-import { startExports } from "./shell/exports.js";
 import { showExperiments } from "./shell/experiments.js";
 import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startFrame } from "./shell/frame.js";
 import { startKeyboard } from "./shell/keyboard.js";
@@ -72,7 +71,12 @@ async function startReplay(recordingUrl, narrate) {
   show(find("#held"), true);
   find("[data-live=what]").textContent = "Recording";
   find("[data-live=where]").textContent = "Loading…";
-  startExports(store);
+  const form = find("[data-export]");
+  form?.parentElement.addEventListener("beforetoggle", async () => {
+    form.inert = true;
+    (await import("bank/shell/exports.js")).startExports(store, form);
+    form.inert = false;
+  }, { once: true });
   const { metadata, recorded } = await Recorded.open(recordingUrl);
   const query = new URLSearchParams(location.search);
   // Do not autoplay a "judged" recording, which is a test of an external program. It opens at the first failure and

@@ -65,21 +65,14 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
 
     page.get_by_role("button", name="1", exact=True).click()
     page.get_by_role("button", name="One beat forward").click()
-    expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
+    expect(page.locator("[data-caption]")).to_contain_text(f"after {told['epochs'][1]['moves']} moves")
     assert float(figure.inner_text().split()[0]) == pytest.approx(shares[1], abs=0.5)
-    said = re.search(r"with no move, (\d+)", page.locator("[data-caption]").inner_text())
+    said = re.search(r"without any, (\d+)", page.locator("[data-caption]").inner_text())
     assert int(said[1]) == pytest.approx(lines["if nothing moved"][1], abs=0.5)
-    owners = zip(frames[0]["owners"], frames[1]["owners"], strict=True)
-    homes = [now for was, now in owners if was and was != now]
     expect(page.locator(".map-names p")).to_contain_text(
-        [f"takes in {homes.count(cluster)} account" for cluster in (1, 2, 3)]
+        [f"has {size} account" for size in frames[1]["sizes"]]
     )
-    arrivals = page.locator(".map-picture").evaluate("(root) => root.map.layout.arrivals")
-    assert len(arrivals) == told["epochs"][1]["moves"]
-    expect_places(
-        page, [now * bool(was) for was, now in zip(frames[0]["owners"], frames[1]["owners"], strict=True)]
-    )
-    page.get_by_role("button", name="One beat forward").click()
+    expect_places(page, frames[1]["owners"])
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
     for name, line in lines.items():

@@ -63,6 +63,8 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(page.locator("#next-set")).to_be_focused()
     expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_be_visible()
     expect(first_set.get_by_role("button", name="read 31")).to_be_hidden()  # its turn has not come
+    expect(first_set.locator(".required b:visible")).to_have_text("it commits")
+    expect(first_set.locator(".required b")).to_have_text(["it commits", "it aborts"])
     page.get_by_label("List the whole set").check()
     first_set.get_by_text("Balances and figures").click()
     expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
@@ -109,7 +111,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
     expect(page.locator("[data-verdict=incomplete]")).to_be_visible()
-    expect(page.locator("[data-caption]")).to_contain_text("went as expected")
+    expect(page.locator("[data-caption]")).to_contain_text("passed")
     expect(page.locator("[data-cell=chosen]").first).to_be_visible()
     # The shortcut "g s" opens the test sets page.
     page.keyboard.press("g")

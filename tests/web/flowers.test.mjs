@@ -17,7 +17,7 @@ function layouts(box) {
   let seating;
   return FRAMES.map((frame) => {
     seating = new Seating(cast, frame, seating);
-    return seating.layout({ clusters: [1, 2, 3] }, box, frame.owners, { spanMs: 1_000 });
+    return seating.layout({ clusters: [1, 2, 3] }, box, { departuresMs: 500, leadMs: 2_000, spanMs: 1_000 });
   });
 }
 
@@ -46,16 +46,6 @@ test("only accounts that move fly, and newcomers come out of their first partner
   const tripOf = (dot) => second.tripOf(dot, markOf(dot), second.seat(dot, is[dot]));
   assert.deepEqual(dots.filter((dot) => tripOf(dot).flies), dots.filter((dot) => was[dot] && was[dot] !== is[dot]));
   assert.deepEqual(tripOf(804).from, { ...second.seat(0, 1), r: 0 });
-});
-
-test("an epoch's arrivals know whence they came, and the accounts that stay are pale", () => {
-  const box = { width: 1240, height: 400, unit: 15 };
-  const [was, is] = FRAMES.map(({ owners }) => owners);
-  const seating = new Seating(cast, FRAMES[1], new Seating(cast, FRAMES[0]));
-  const layout = seating.layout({ clusters: [1, 2, 3] }, box, is, { spanMs: 0, showsMoves: true });
-  const movers = dots.filter((dot) => was[dot] && was[dot] !== is[dot]);
-  assert.equal(movers.length, 116);
-  assert.deepEqual(layout.arrivals, movers.map((dot) => ({ dot, from: 2 })));
-  assert.deepEqual(dots.filter((dot) => layout.seat(dot, is[dot]).alpha === 1), movers);
-  assert.deepEqual(layouts(box)[1].arrivals, []);
+  const landed = Math.max(...dots.map(tripOf).filter(({ flies }) => flies).map(({ delay, ms }) => delay + ms));
+  assert.ok(landed < tripOf(804).delay, "the moves come before the epoch");
 });

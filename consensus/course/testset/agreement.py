@@ -29,6 +29,14 @@ def for_oracle(command: Command) -> tuple[str, tuple[int, ...]]:
     return (command.kind, command.accounts or (command.node,))
 
 
+def _as_they_ran(report: SetReport, test_set: TestSet) -> list[tuple[str, tuple[int, ...]]]:
+    # The command "fail the leader" names no node, so take the node from the result of the command.
+    return [
+        ("fail", (result.node,)) if command.is_fault and not command.node else for_oracle(command)
+        for command, result in zip(test_set.commands, report.commands, strict=True)
+    ]
+
+
 def differences(
     report: SetReport, test_set: TestSet, oracle: Oracle | None = None, *, allows_stale_reads: bool = False
 ) -> list[str]:
@@ -36,12 +44,7 @@ def differences(
 
     The report's notes are appended to the messages.
     """
-    # The command "fail the leader" names no node, so take the node from the result of the command.
-    commands = [
-        ("fail", (result.node,)) if command.is_fault and not command.node else for_oracle(command)
-        for command, result in zip(test_set.commands, report.commands, strict=True)
-    ]
-    expected = (oracle or Oracle()).run(test_set.live, commands)
+    expected = (oracle or Oracle()).run(test_set.live, _as_they_ran(report, test_set))
     messages = []
     for command, result, expected_outcome, expected_balance in zip(
         test_set.commands, report.commands, expected.outcomes, expected.reads, strict=True
@@ -81,13 +84,32 @@ def deviations(report: SetReport, test_set: TestSet, topology: Topology) -> list
 
     Reads that may be stale are not judged, and the report's notes do not count.
     """
+    oracle = _oracle_of(topology)
+    if oracle is None:
+        return None
+    return differences(msgspec.structs.replace(report, notes=[]), test_set, oracle, allows_stale_reads=True)
+
+
+def required_outcomes(report: SetReport, test_set: TestSet, topology: Topology) -> list[str]:
+    """For each transfer its key of ``ALLOWED_OUTCOMES``; "" for other commands, and for an uneven bank."""
+    oracle = _oracle_of(topology)
+    if oracle is None:
+        return [""] * len(test_set.commands)
+    outcomes = oracle.run(test_set.live, _as_they_ran(report, test_set)).outcomes
+    return [
+        outcome if command.kind == "transfer" else ""
+        for command, outcome in zip(test_set.commands, outcomes, strict=True)
+    ]
+
+
+def _oracle_of(topology: Topology) -> Oracle | None:
     clusters = topology.clusters
     oracle = Oracle(len(clusters), len(clusters[0].members), topology.accounts, topology.initial_balance)
     for index, cluster in enumerate(clusters):
         owners = {oracle.cluster(cluster.first_account), oracle.cluster(cluster.last_account)}
         if owners != {index} or list(cluster.members) != list(oracle.members[index]):
             return None
-    return differences(msgspec.structs.replace(report, notes=[]), test_set, oracle, allows_stale_reads=True)
+    return oracle
 
 
 class Verdict(NamedTuple):

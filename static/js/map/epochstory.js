@@ -4,11 +4,12 @@
  */
 
 import { count } from "../base/format.js";
+import { FLIGHT_MS } from "./flowers.js";
 import { percent } from "./story.js";
 
 export const RUN_MS = 2_300;
 export const DEPARTURES_MS = 900;
-const LASTS_MS = { run: RUN_MS + 1_100, move: DEPARTURES_MS + 1_800, result: 3_000 };
+const READING_MS = 1_500;
 
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
@@ -31,17 +32,15 @@ const barsOf = ({ epochs, baselines }, shareOf) => [
   ...baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: shareOf(line.slice(0, epochs.length)) })),
 ];
 
-function runCaption({ epoch, transfers, newcomers, cross_shard_pct: share }, hasOpenedBeside) {
-  if (epoch > 1) return `Epoch ${epoch} runs the next ${plural(transfers, "transfer")}. The red ones cross clusters: ${percent(share)}.`;
-  const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
-  return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
-}
-
-function moveCaption({ epoch, moves }, [{ share }, ...others]) {
-  if (!moves) return `Nothing moves before epoch ${epoch}.`;
+function runCaption({ epoch, transfers, newcomers, moves }, [{ share }, ...others], hasOpenedBeside) {
+  if (epoch === 1) {
+    const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
+    return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
+  }
   const unmoved = others.find(({ name }) => name === UNMOVED);
-  const effect = unmoved ? ` Now ${percent(share)} of the transfers will cross; with no move, ${percent(unmoved.share)}.` : "";
-  return `The bank moves ${plural(moves, "account")}.${effect}`;
+  const told = `${plural(moves, `${epoch > 2 ? "more " : ""}move`)}, ${percent(share)} of the transfers cross`;
+  if (!unmoved) return `Epoch ${epoch}: after ${told}.`;
+  return `Moving ${Math.round(share) < Math.round(unmoved.share) ? "helps" : "does not help"} here: after ${told}; without any, ${percent(unmoved.share)}.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
@@ -54,7 +53,7 @@ function resultBeat({ epochs, baselines, status, error }) {
   const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars, span,
+    kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars, span, lasts: 2 * READING_MS,
     label: "of transfers crossed clusters",
     caption: status === "done" ? `${answer} ${moves}, ${percent(share)} of the transfers crossed${against}.` : stopped,
   };
@@ -70,34 +69,26 @@ function opensBeside({ cast, frames: [{ owners }] }) {
   return opened.filter((dot) => owners[dot] === owners[cast.first_partners[dot]]).length > 0.9 * opened.length;
 }
 
-/** The beats of stage/player.js: for each epoch the moves before it and its transfers, and then the result. */
+/** The beats of stage/player.js: one for each epoch, and then the result. */
 export function beatsOf(replay) {
-  const { epochs, frames } = replay;
   const hasOpenedBeside = opensBeside(replay);
-  const chartOf = (epoch) => ({ bars: barsOf(replay, (line) => line[epoch - 1]), span: `in epoch ${epoch}` });
-  const beats = epochs.slice(0, frames.length).flatMap((figures, index) => {
-    const common = { epoch: index + 1, phase: String(index + 1) };
-    const move = index > 0 && {
-      ...common, ...chartOf(index + 1), kind: "move", phase: String(index), caption: moveCaption(figures, chartOf(index + 1).bars), span: "after these moves",
-      figure: percent(figures.cross_shard_pct), label: "of transfers will cross clusters",
+  const beats = replay.epochs.slice(0, replay.frames.length).map((figures, index) => {
+    const { epoch, moves, cross_shard_pct: share } = figures;
+    const bars = barsOf(replay, (line) => line[index]);
+    return {
+      kind: "run", epoch, moves, bars, phase: String(epoch), span: `in epoch ${epoch}`, caption: runCaption(figures, bars, hasOpenedBeside),
+      figure: percent(share), label: "of transfers cross clusters", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
     };
-    const run = {
-      ...common, ...chartOf(index + 1), kind: "run", caption: runCaption(figures, hasOpenedBeside),
-      figure: percent(figures.cross_shard_pct), label: "of transfers cross clusters",
-    };
-    return move ? [move, run] : [run];
   });
-  if (isOver(replay)) beats.push(resultBeat(replay));
-  return beats.map((beat) => ({ ...beat, lasts: LASTS_MS[beat.kind] }));
+  return isOver(replay) ? [...beats, resultBeat(replay)] : beats;
 }
 
 /** The small print beside the phases. */
 export function factsOf({ epochs, frames, cast }, { kind, epoch }) {
-  const { move_s: seconds, moves, throughput_tps: rate } = epochs[epoch - 1];
+  const { throughput_tps: rate } = epochs[epoch - 1];
   const { loads } = frames[epoch - 1];
   const facts = {
     run: [`the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`],
-    move: [moves && rate && `the moves took ${seconds.toFixed(1)} s`],
     result: [!rate && "counted, not run", plural(cast.accounts, "account")],
   }[kind];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;

@@ -15,13 +15,11 @@ const LOOSE = 1.35;
 /** Where they are small, they are also pale, so that the flowers stand out. */
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
-/** So pale are the accounts that stay while others move. */
-const STAYING = 0.18;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;
 const OPENING_MS = 700;
-const FLIGHT_MS = 1_300;
+export const FLIGHT_MS = 1_300;
 
 const distance = (a, b) => Math.sqrt((a.x - b.x) ** 2 + (a.y - b.y) ** 2);
 
@@ -76,7 +74,7 @@ function nearestOf(places, point) {
 export class Seating {
   /** @param {Seating} [before] that of the epoch before */
   constructor(cast, frame, before) {
-    Object.assign(this, { cast, before, owners: frame.owners, spots: [], reach: 1 });
+    Object.assign(this, { cast, owners: frame.owners, spots: [], reach: 1 });
     const followers = new Map(cast.hubs.map((hub) => [hub, []]));
     const loose = frame.sizes.map(() => []);
     frame.owners.forEach((owner, dot) => {
@@ -123,14 +121,11 @@ export class Seating {
   }
 
   /**
-   * The `Layout` (territories.js) in which the dots with an owner in `owners` are seen.
-   * Within `spanMs` all newcomers open, and all moves begin. With `showsMoves`, the dots that have come from another
-   * cluster are the `arrivals`, the others are pale, and no flower has its disc.
+   * The `Layout` (territories.js) of this epoch.
+   * All moves begin within `departuresMs`. After `leadMs`, all newcomers open within `spanMs`.
    */
-  layout(picture, box, owners, { spanMs, showsMoves }) {
-    const { cast, spots, before } = this;
-    const hasMoved = (dot) => Boolean(showsMoves && before.owners[dot] && before.owners[dot] !== owners[dot]);
-    const arrivals = [...owners.keys()].filter(hasMoved).map((dot) => ({ dot, from: before.owners[dot] }));
+  layout(picture, box, { departuresMs = 0, leadMs = 0, spanMs }) {
+    const { cast, spots, owners } = this;
     const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
     const pitch = Math.min(pitchMaxOf(box), (0.98 * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
@@ -139,26 +134,24 @@ export class Seating {
       if (!owner) return { x: 0, y: 0, r: 0 };
       const { core, place } = spots[dot];
       const r = core ? pitch * (core - 0.7) : radiusAt(pitch);
-      const usual = place === undefined || r > PALE_MAX_PX ? 1 : PALE;
-      return { ...inLand(spots[dot], owner), r, alpha: arrivals.length === 0 ? usual : hasMoved(dot) ? 1 : STAYING };
+      return { ...inLand(spots[dot], owner), r, alpha: place === undefined || r > PALE_MAX_PX ? 1 : PALE };
     };
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;
-      const seated = owners[hub] ? members.findLastIndex((dot) => owners[dot]) + 1 : 0;
-      const r = showsMoves ? 0 : seated && pitch * (Math.sqrt(core ** 2 + seated) + 0.7);
+      const r = cluster && members.length && pitch * (Math.sqrt(core ** 2 + members.length) + 0.7);
       return { ...inLand(flower, cluster || 1), r, cluster, dots: [hub, ...members] };
     });
     const tripOf = (dot, mark, to) => {
       if (!owners[dot]) return { from: to };
       if (mark.owner === owners[dot]) return {};
       if (mark.owner) {
-        const delay = spanMs * (((dot * 37) % 101) / 101);
+        const delay = departuresMs * (((dot * 37) % 101) / 101);
         return { via: bend(mark.owner, owners[dot], mark, to), delay, ms: FLIGHT_MS, flies: true };
       }
       const partner = cast.first_partners[dot];
       const start = owners[partner] === owners[dot] && !spots[dot].core ? seat(partner, owners[dot]) : to;
-      return { from: { ...start, r: 0 }, delay: spanMs * cast.opened[dot], ms: OPENING_MS };
+      return { from: { ...start, r: 0 }, delay: leadMs + spanMs * cast.opened[dot], ms: OPENING_MS };
     };
-    return { lands, bend, discs, seat, tripOf, arrivals };
+    return { lands, bend, discs, seat, tripOf };
   }
 }

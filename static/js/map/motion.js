@@ -88,8 +88,8 @@ export class MapPicture extends EventTarget {
   }
 
   /** Draw `pairs` of dots as new ties, one after the other within `withinMs`. The oldest go. */
-  addTies(pairs, withinMs) {
-    const now = performance.now();
+  addTies(pairs, withinMs, afterMs = 0) {
+    const now = performance.now() + afterMs;
     const born = (index) => (reducedMotion.matches ? -Infinity : now + (index * withinMs) / pairs.length);
     this.ties = [...this.ties, ...pairs.map((ends, index) => ({ ends, born: born(index) }))].slice(-TIES_MAX);
     this.#wake();
@@ -376,7 +376,7 @@ export class MapPicture extends EventTarget {
     this.#drawLargeDots();
     if (this.layout.lens && changed === 1 && !focus) drawLens(paint, this.layout.lens, marks, box);
     if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
-    if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box, marks);
+    if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
     else this.#drawNames();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
   }

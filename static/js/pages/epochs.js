@@ -7,45 +7,24 @@ import { drawBars, drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
-import { Seating } from "../map/flowers.js";
+import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
-import { polar } from "../map/territories.js";
 import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";
 
 const POLL_MS = 600;
 /** Whoever steps through the beats waits only so long for the dots. */
 const STEPPED_MS = 250;
-const TAILS_MAX = 300;
 
 /** The hub of each cluster's largest flower. */
-function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
+function annotate(paint, { discs }, { dots, names, showsNames }, { unit, width }) {
+  if (!showsNames || width < 600) return;
   const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
   for (const disc of named.slice(0, width / (20 * unit) + 1)) {
     const label = `account ${shortName(names[dots[disc.dots[0]]])}`;
     paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
   }
-}
-
-/** An account that has landed keeps a tail towards the cluster that it left. */
-function drawTails(paint, { arrivals, lands }, marks, { unit }) {
-  for (let index = 0; index < arrivals.length; index += Math.ceil(arrivals.length / TAILS_MAX)) {
-    const { dot, from } = arrivals[index];
-    const { x, y, r, owner, trip } = marks[dot];
-    if (trip) continue;
-    const back = Math.atan2(lands.get(from).y - y, lands.get(from).x - x);
-    const tip = polar({ x, y }, r + Math.min(2.4 * unit, 7 * r), back);
-    const stroke = paint.air.createLinearGradient(x, y, tip.x, tip.y);
-    stroke.addColorStop(0, paint.hue(owner));
-    stroke.addColorStop(1, paint.hue(owner).replace(")", ", 0)"));
-    paint.way(tip, tip, { x, y }, { stroke, alpha: 0.5, width: 1.6 * r });
-  }
-}
-
-function annotate(paint, layout, picture, box, marks) {
-  if (picture.showsNames && box.width >= 600) nameHubs(paint, layout, picture, box);
-  drawTails(paint, layout, marks, box);
 }
 
 class EpochsMap {
@@ -83,7 +62,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
-    text(find("[data-size]", this.root), `in ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
+    text(find("[data-size]", this.root), `replayed in ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -97,37 +76,35 @@ class EpochsMap {
     return seatings[epoch - 1];
   }
 
-  /** While accounts move, those that the epoch will open are not there yet. */
-  #sceneOf({ kind, epoch }, spanMs) {
+  #sceneOf({ kind, epoch }, timing) {
     const { cast, frames } = this.replay;
-    const [frame, last] = [frames[epoch - 1], frames[this.epochsRun - 1]];
-    const owners = frame.owners.map((owner, dot) => (last.owners[dot] ? owner : 0));
+    const { owners, sizes, ties, hub_loads: hubLoads } = frames[epoch - 1];
     const picture = {
-      ...cast, owners, clusters: frame.sizes.map((_, index) => index + 1), ties: kind === "result" ? frame.ties : [],
+      ...cast, owners, clusters: sizes.map((_, index) => index + 1), ties: kind === "result" ? ties : [],
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
       showsNames: kind === "result",
-      hubs: cast.hubs.map((hub, rank) => [last.hub_loads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
+      hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
-    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, owners, { spanMs, showsMoves: kind === "move" });
+    const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
     // Plans even out the load, not the number of accounts.
-    const loads = last.loads.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
+    const loads = sizes.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
-    const arrivedIn = (cluster) => owners.filter((owner, dot) => owner === cluster && last.owners[dot] !== cluster).length;
-    const isCounted = kind === "move" && cast.dots.length === cast.accounts;
     const labels = kind === "result"
       ? loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`)
-      : last.sizes.map((size, index) => (isCounted ? `takes in ${plural(arrivedIn(index + 1), "account")}` : `${kind === "move" ? "had" : "has"} ${plural(size, "account")}`));
-    return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes: last.sizes };
+      : sizes.map((size) => `has ${plural(size, "account")}`);
+    return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
+  /** An epoch begins with the moves that were planned for it. Its transfers run when those have landed. */
   #draw(beat, isNext) {
     const { view, replay, player } = this;
-    const { kind, epoch } = beat;
-    Object.assign(this, { beat, epochsRun: kind === "move" ? epoch - 1 : epoch });
-    const spanMs = isNext ? { run: RUN_MS, move: DEPARTURES_MS, result: 0 }[kind] : STEPPED_MS;
-    view.show(this.#sceneOf(beat, spanMs));
+    const { kind, epoch, moves } = beat;
+    Object.assign(this, { beat, epochsRun: epoch });
+    const [departuresMs, spanMs] = isNext ? [DEPARTURES_MS, RUN_MS] : [STEPPED_MS, STEPPED_MS];
+    const leadMs = moves ? departuresMs + FLIGHT_MS : 0;
+    view.show(this.#sceneOf(beat, { departuresMs, leadMs, spanMs }));
     view.picture.resetTies();
-    if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs);
+    if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs, leadMs);
     drawBars(find(".epochs-bars", this.root), beat);
     drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
     text(find("[data-figure-value]", this.root), beat.figure);

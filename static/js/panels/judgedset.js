@@ -31,6 +31,7 @@ export async function showJudgedSet({ store, moves, actions }) {
     for (const name of CELLS) {
       const [main, reason] = findAll(`[data-cell-of=${name}] dd`, strip);
       text(main, beat[name]?.main ?? "–");
+      attribute(main, "data-figure", /^\d+$/.test(main.textContent) && !beat[name].reason ? "" : null);
       text(reason, beat[name]?.reason ?? "");
     }
     for (const [index, row] of rows.entries()) {

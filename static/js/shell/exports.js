@@ -16,9 +16,7 @@ export function exportRange(choice, positionUs) {
 }
 
 /** @param {import("../feed/store.js").Store} store */
-export function startExports(store) {
-  const form = find("[data-export]");
-  if (!form) return;
+export function startExports(store, form) {
   const statusLine = find("[data-export-said]");
 
   function fillRangeFields() {
