@@ -121,14 +121,14 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
 
 
 async def _runs_context(request: HttpRequest) -> dict[str, Any]:
-    """The list of runs and the comparison. Until somebody ticks, the two newest are compared."""
+    """The list of runs and the comparison. Until somebody ticks, the three newest are compared."""
     rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
     shared = shared_settings(rows)
     rows = [{**row, "title": title(row, shared)} for row in rows]
     rates = {row["id"]: row["throughput_tps"] for row in rows if row["throughput_tps"] is not None}
     ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal() and len(text) < 19]
     found = await records.find_many(
-        sorted(ids[:COMPARED_MAX], reverse=True) if "run" in request.GET else list(rates)[:2]
+        sorted(ids[:COMPARED_MAX], reverse=True) if "run" in request.GET else list(rates)[:3]
     )
     # A dry run has no rate.
     compared = [
@@ -388,9 +388,13 @@ def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
     if not lowest_tps:
         return f"Run {fastest['id']} did most: {number(highest_tps)} operations a second."
     of_fastest, of_slowest = _sole_difference(fastest, slowest)
+    first, second = (
+        (f"With{of_fastest.removeprefix(' with')}, it", of_slowest.lstrip())
+        if of_fastest
+        else (f"Run {fastest['id']}", f"run {slowest['id']}")
+    )
     return (
-        f"Run {fastest['id']}{of_fastest} did {highest_tps / lowest_tps:.1f} times as much as "
-        f"run {slowest['id']}{of_slowest}: "
+        f"{first} was {highest_tps / lowest_tps:.1f} times as fast as {second}: "
         f"{number(highest_tps)} operations a second against {number(lowest_tps)}."
     )
 

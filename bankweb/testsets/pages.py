@@ -45,9 +45,12 @@ UNCOMMITTED_ROWS_MAX: Final = 300
 """After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
 REQUIRED: Final = {
-    "committed": ("it commits", "A majority is up, and the payer has the money."),
-    "aborted": ("it aborts", "The payer has too little money."),
-    "none": ("it does not commit", "A cluster has no majority, or the transfer is invalid."),
+    "committed": ("it commits", "It must commit: {clusters} a majority, and the payer has the money."),
+    "aborted": ("it aborts", "It must abort: the payer has too little money."),
+    "none": (
+        "it does not commit",
+        "It must not commit: a cluster has no majority, or the transfer is invalid.",
+    ),
 }
 """For an outcome that the course's rules require: its words, and the reason."""
 """How many accounts of a set are listed with their balances."""
@@ -319,7 +322,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
                     _plan_of(result, report),
                     command,
                     _parties(topology, command),
-                    REQUIRED.get(rule),
+                    _requirement(rule, topology, command),
                 )
                 for result, why, deed, command, rule in listed_rows
             ],
@@ -332,6 +335,15 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
             "guess": finished_set.guess and grade_guess(finished_set.guess, report, topology, reasons),
         }
     return render_to_string("partials/testset_set.html", {"set": context})
+
+
+def _requirement(outcome: str, topology: Topology, command: Command) -> tuple[str, str] | None:
+    if outcome not in REQUIRED:
+        return None
+    words, reason = REQUIRED[outcome]
+    clusters = sorted({cluster for _, cluster in _parties(topology, command)})
+    named = f"cluster {clusters[0]} has" if len(clusters) == 1 else "each of its clusters has"
+    return words, reason.format(clusters=named)
 
 
 def _plan_of_set(report: SetReport) -> str:

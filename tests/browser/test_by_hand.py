@@ -44,12 +44,14 @@ def checked_cut(page: Page) -> int:
     assert sign.partition(" → ")[0] == f"cut {cut}"
     for name, (side, gain) in shown.items():
         assert gain is None or int(gain) == cut - cut_of(is_right | {name: not side}), name
-    labels = page.locator(".is-part").all_text_contents()
+    labels = page.locator(".cut-sum text.ended", has_text="crossing").all_text_contents()
     parts = [int(label.split()[0]) * (1 if "stop" in label else -1) for label in labels]
     for chosen in page.locator(".account.is-chosen").all():
         assert sum(parts) == int(shown[chosen.get_attribute("data-account")][1]), "its nets explain its gain"
         assert sign == f"cut {cut} → {cut - sum(parts)}"
-        assert page.locator(".curve > text").last.text_content() == f"next: {cut - sum(parts)}"
+        assert page.locator(".cut-sum .value").last.text_content().startswith(f"{abs(sum(parts))} ")
+        for curve in page.locator(".curve").all():
+            assert curve.locator("> text").last.text_content() == f"next: {cut - sum(parts)}"
     return cut
 
 
@@ -84,9 +86,8 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
     expect(page.locator(".bucket").first).to_have_text("gain 33 fewer will cross")
     page.keyboard.press(".")
     expect(page.locator(".bucket .remark").last).to_have_text("have moved already")
-    for _ in range(3):
-        page.keyboard.press(".")
-    expect(page.locator(".curve")).to_contain_text("a loss, to get further")
+    page.keyboard.press(".")
+    expect(page.locator(".cut-sum")).to_contain_text("The loss1 more will cross")
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")
     page.set_viewport_size({"width": 1700, "height": 900})

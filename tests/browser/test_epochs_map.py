@@ -46,17 +46,18 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="Result").click(timeout=WAIT_MS)
     told = api_get(visitor, f"/api/map/epochs/{url.split('/')[-2]}/")
     shares, frames = [epoch["cross_shard_pct"] for epoch in told["epochs"]], told["frames"]
-    lines = {"this bank": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
+    lines = {"with moves": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
     lines["if nothing moved"] = lines.pop("placed by partner, no moves")
     assert len(lines) >= 3
-    for name, line in lines.items():
+    bars = {name: lines[name] for name in ("with moves", "if nothing moved")}
+    for name, line in bars.items():
         bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
         assert float(bar.inner_text().split()[0]) == pytest.approx(sum(line[1:]) / 9, abs=0.5)
     work = [sum(frame["loads"][cluster] for frame in frames[1:]) for cluster in range(3)]
     expect(page.locator(".map-names p")).to_contain_text(
         [f"did {round(100 * part / sum(work))} % of the work" for part in work]
     )
-    ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("this bank", "if nothing moved"))
+    ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "if nothing moved"))
     expect(page.locator("[data-caption]")).to_contain_text("helped" if ours < unmoved else "did not help")
     figure = page.locator(".epochs-figure strong")
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
@@ -65,17 +66,19 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
 
     page.get_by_role("button", name="1", exact=True).click()
     page.get_by_role("button", name="One beat forward").click()
-    expect(page.locator("[data-caption]")).to_contain_text(f"after {told['epochs'][1]['moves']} moves")
+    expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
     assert float(figure.inner_text().split()[0]) == pytest.approx(shares[1], abs=0.5)
-    said = re.search(r"without any, (\d+)", page.locator("[data-caption]").inner_text())
-    assert int(said[1]) == pytest.approx(lines["if nothing moved"][1], abs=0.5)
+    is_fewer = round(shares[1]) < round(lines["if nothing moved"][1])
+    expect(page.locator("[data-caption]")).to_contain_text("It helps" if is_fewer else "It does not help")
+    owners = zip(frames[0]["owners"], frames[1]["owners"], strict=True)
+    homes = [now for was, now in owners if was and was != now]
     expect(page.locator(".map-names p")).to_contain_text(
-        [f"has {size} account" for size in frames[1]["sizes"]]
+        [f"took in {homes.count(cluster)} account" for cluster in (1, 2, 3)]
     )
     expect_places(page, frames[1]["owners"])
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
-    for name, line in lines.items():
+    for name, line in bars.items():
         bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
         assert float(bar.inner_text().split()[0]) == pytest.approx(line[1], abs=0.5)
     page.get_by_label("All epochs").check()

@@ -63,8 +63,8 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(page.locator("#next-set")).to_be_focused()
     expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_be_visible()
     expect(first_set.get_by_role("button", name="read 31")).to_be_hidden()  # its turn has not come
-    expect(first_set.locator(".required b:visible")).to_have_text("it commits")
-    expect(first_set.locator(".required b")).to_have_text(["it commits", "it aborts"])
+    expect(first_set.locator(".required:visible")).to_have_text("it commits")
+    expect(first_set.locator(".required")).to_have_text(["it commits", "it aborts"])
     page.get_by_label("List the whole set").check()
     first_set.get_by_text("Balances and figures").click()
     expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
@@ -75,9 +75,8 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     assert kinds.index("vote") < kinds.index("tell") and kinds.index("vote") < kinds.index("reply")
     first_set.get_by_role("button", name="31 pays 20 to 2").click()
     expect(page.locator("[data-picture]")).to_contain_text("31 pays 20 to 2")
-    outcome = first_set.locator("tr:has([aria-current]) .tag")
-    shown = [outcome.is_visible() for _ in beats(page)]
-    assert shown == [False] * (len(shown) - 1) + [True], "the list is never ahead of the picture"
+    expect(first_set.locator("tr:has([aria-current]) .tag")).to_have_text("aborted")
+    assert "reply" in list(beats(page))
     expect(page.locator("[data-outcome-shown=aborted]")).to_be_visible()
     use_stage_controls(page, tmp_path)
     first_set.get_by_role("button", name="read 31").click()

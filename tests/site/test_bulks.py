@@ -325,7 +325,7 @@ async def test_a_preview_counts_the_short_payers_beyond_those_that_it_shows(cler
     page = await clerk.read(
         await clerk.preview("".join(f"{payer},40,{5 + payer}\n" for payer in range(1, 13)))
     )
-    assert ">7 payers lack the money" in page and "and others" in page
+    assert ">7 payers lack the money" in page and "The first 5 of 12 payers" in page
     assert page.count("has only 10") == 5
     widths = [int(width) for width in re.findall(r'<rect[^>]*width="(\d+)%"', page)]
     assert widths == [100, 59, 94, 59, 88, 59, 82, 59, 76, 59], "17 to 13, and each one's 10, on one scale"

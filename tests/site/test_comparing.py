@@ -105,7 +105,7 @@ def test_differing_parameters_have_readable_labels_and_values() -> None:
         ([100.0, 103.0], "All did about 103 operations a second."),
         (
             [5_200.0, 2_600.0],
-            "Run 1 did 2.0 times as much as run 2: 5,200 operations a second against 2,600.",
+            "Run 1 was 2.0 times as fast as run 2: 5,200 operations a second against 2,600.",
         ),
         ([0.0, 9.0], "Run 2 did most: 9 operations a second."),
     ],
@@ -123,7 +123,7 @@ def test_comparison_sentence_names_a_parameter_only_if_no_other_differs() -> Non
 
     slow = make_run(1, 100.0, cross_pct=50.0, clients=1)
     assert comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=1)]).startswith(
-        "Run 2 with 10 % across clusters did 2.0 times as much as run 1 with 50 % across clusters:"
+        "With 10 % across clusters, it was 2.0 times as fast as with 50 % across clusters:"
     )
     assert " with " not in comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=9)])
 
@@ -176,7 +176,7 @@ async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:
     await site.sign_in()
     slowest = (await records.newest(1))[0].pk
     for query, widths, beyond in (
-        ("", ["25", "100"], 1),
+        ("", ["1", "5", "100"], 0),
         ("?run=", ["1", "5", "100"], 0),
         (f"?run={slowest}", ["25", "100"], 1),  # an unticked run that is four times as fast has its bar
     ):

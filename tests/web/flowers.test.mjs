@@ -13,11 +13,11 @@ const frameOf = (ownerOf) => ({ owners: dots.map(ownerOf), sizes: [0, 0, 0], hub
 const FRAMES = [(dot) => (dot < 700 ? 1 + (dot % 2) : 0), (dot) => (dot % 6 === 5 ? 3 : 1 + (dot % 2))].map(frameOf);
 const apart = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
 
-function layouts(box) {
+function layouts(box, leadMs = 0) {
   let seating;
   return FRAMES.map((frame) => {
     seating = new Seating(cast, frame, seating);
-    return seating.layout({ clusters: [1, 2, 3] }, box, { departuresMs: 500, leadMs: 2_000, spanMs: 1_000 });
+    return seating.layout({ clusters: [1, 2, 3] }, box, { departuresMs: 500, leadMs, spanMs: 1_000 });
   });
 }
 
@@ -40,12 +40,13 @@ for (const box of [{ width: 1240, height: 400, unit: 15 }, { width: 370, height:
 }
 
 test("only accounts that move fly, and newcomers come out of their first partner", () => {
-  const [first, second] = layouts({ width: 1240, height: 400, unit: 15 });
+  const [first, second] = layouts({ width: 1240, height: 400, unit: 15 }, 2_000);
   const [was, is] = FRAMES.map(({ owners }) => owners);
   const markOf = (dot) => ({ ...first.seat(dot, was[dot]), owner: was[dot] });
   const tripOf = (dot) => second.tripOf(dot, markOf(dot), second.seat(dot, is[dot]));
   assert.deepEqual(dots.filter((dot) => tripOf(dot).flies), dots.filter((dot) => was[dot] && was[dot] !== is[dot]));
   assert.deepEqual(tripOf(804).from, { ...second.seat(0, 1), r: 0 });
+  assert.deepEqual(dots.filter((dot) => second.seat(dot, is[dot]).alpha === 1), dots.filter((dot) => tripOf(dot).flies));
   const landed = Math.max(...dots.map(tripOf).filter(({ flies }) => flies).map(({ delay, ms }) => delay + ms));
   assert.ok(landed < tripOf(804).delay, "the moves come before the epoch");
 });

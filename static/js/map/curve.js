@@ -4,7 +4,7 @@ import { attribute, make, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
 const DASHES = ["2 4", "7 4", "10 4 2 4"];
-const OURS = "this bank";
+const OURS = "with moves";
 const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */
 const LINE = 1.15;

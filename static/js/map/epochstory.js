@@ -26,10 +26,10 @@ export function rivalsOf({ epochs: [first], baselines }) {
     .sort((a, b) => mean(planned(a.cross_shard_pct)) - mean(planned(b.cross_shard_pct)));
 }
 
-/** A bar for the bank and for each baseline. `shareOf` makes one share of those of all epochs. */
+/** A bar for the bank, for the best baseline, and for the one without moves. `shareOf` makes one share of those of all epochs. */
 const barsOf = ({ epochs, baselines }, shareOf) => [
   { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)) },
-  ...baselines.map(({ name, cross_shard_pct: line }) => ({ name, share: shareOf(line.slice(0, epochs.length)) })),
+  ...baselines.filter(({ name }, rank) => rank === 0 || name === UNMOVED).map(({ name, cross_shard_pct: line }) => ({ name, share: shareOf(line.slice(0, epochs.length)) })),
 ];
 
 function runCaption({ epoch, transfers, newcomers, moves }, [{ share }, ...others], hasOpenedBeside) {
@@ -38,9 +38,10 @@ function runCaption({ epoch, transfers, newcomers, moves }, [{ share }, ...other
     return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
   }
   const unmoved = others.find(({ name }) => name === UNMOVED);
-  const told = `${plural(moves, `${epoch > 2 ? "more " : ""}move`)}, ${percent(share)} of the transfers cross`;
-  if (!unmoved) return `Epoch ${epoch}: after ${told}.`;
-  return `Moving ${Math.round(share) < Math.round(unmoved.share) ? "helps" : "does not help"} here: after ${told}; without any, ${percent(unmoved.share)}.`;
+  const [moved, next] = [`bank moves ${plural(moves, "account")}`, `the next ${plural(transfers, "transfer")}`];
+  if (!unmoved) return `The ${moved}, and runs ${next}.`;
+  const helps = Math.round(share) < Math.round(unmoved.share);
+  return `It ${helps ? "helps" : "does not help"} here: the ${moved}, and ${helps ? "" : "no "}fewer of ${next} cross.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {

@@ -15,6 +15,9 @@ import { BeatPlayer } from "../stage/player.js";
 const POLL_MS = 600;
 /** Whoever steps through the beats waits only so long for the dots. */
 const STEPPED_MS = 250;
+/** So many transfers of an epoch are drawn. More would hide the accounts. */
+const TIES_DRAWN = 70;
+const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
 /** The hub of each cluster's largest flower. */
 function annotate(paint, { discs }, { dots, names, showsNames }, { unit, width }) {
@@ -80,7 +83,7 @@ class EpochsMap {
     const { cast, frames } = this.replay;
     const { owners, sizes, ties, hub_loads: hubLoads } = frames[epoch - 1];
     const picture = {
-      ...cast, owners, clusters: sizes.map((_, index) => index + 1), ties: kind === "result" ? ties : [],
+      ...cast, owners, clusters: sizes.map((_, index) => index + 1), ties: kind === "result" ? sampleOf(ties) : [],
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
       showsNames: kind === "result",
       hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
@@ -89,9 +92,11 @@ class EpochsMap {
     // Plans even out the load, not the number of accounts.
     const loads = sizes.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
     const total = loads.reduce((sum, load) => sum + load, 0) || 1;
+    const arrivals = [...this.#seatingOf(epoch).movers].map((dot) => owners[dot]);
     const labels = kind === "result"
       ? loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`)
-      : sizes.map((size) => `has ${plural(size, "account")}`);
+      : sizes.map((size, index) => (timing.leadMs && cast.dots.length === cast.accounts
+        ? `took in ${plural(arrivals.filter((owner) => owner === index + 1).length, "account")}` : `has ${plural(size, "account")}`));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
@@ -104,12 +109,12 @@ class EpochsMap {
     const leadMs = moves ? departuresMs + FLIGHT_MS : 0;
     view.show(this.#sceneOf(beat, { departuresMs, leadMs, spanMs }));
     view.picture.resetTies();
-    if (kind === "run") view.picture.addTies(replay.frames[epoch - 1].ties, spanMs, leadMs);
+    if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     drawBars(find(".epochs-bars", this.root), beat);
     drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
     text(find("[data-figure-value]", this.root), beat.figure);
     text(find("[data-figure-label]", this.root), beat.label);
-    attribute(find(".epochs", this.root), "data-shows", kind);
+    attribute(find(".epochs", this.root), "data-shows", moves ? "moves" : kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();

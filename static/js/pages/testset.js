@@ -54,7 +54,6 @@ class TestSetPage {
     /** The trace of the last set that was read. */
     this.cached = { id: "", trace: null };
     this.stage.onPlayed = () => this.playsOn && this.shown.index < this.#commands().length && this.#play(this.shown.id, this.shown.index + 1, true);
-    this.stage.player.addEventListener("beat", () => this.#markCommand());
     const root = find("#run");
     root.addEventListener("click", ({ target }) => {
       const button = target.closest("[data-command], [data-play-set]");
@@ -124,7 +123,6 @@ class TestSetPage {
     const current = this.#commands()[this.shown.index];
     for (const button of findAll("[data-command]")) {
       attribute(button, "aria-current", button === current ? "step" : null);
-      attribute(button.closest("tr"), "data-playing", button === current && !this.stage.isAtEnd ? "" : null);
     }
     for (const mark of findAll(".set-marks a")) attribute(mark, "aria-current", mark.hash === `#${this.shown.id}` ? "true" : null);
     // Only the chosen set is listed. What Print shows belongs to the last one.

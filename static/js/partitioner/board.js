@@ -4,8 +4,8 @@ import { attribute, find } from "../base/dom.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
-import { cutSum, padlock, transfers } from "./cutsum.js";
-import { isCut, nameOf, partOfGain, signed } from "./passes.js";
+import { cutSum, gainSum, padlock } from "./cutsum.js";
+import { isCut, nameOf, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
 const GAP = 14;
@@ -60,13 +60,13 @@ export class HandPicture extends Picture {
     const { scene } = this;
     const layout = layOut(scene, width, height);
     const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
-    const context = { scene, layout, seats, canPick: "account" in this.onPick };
+    const context = { scene, layout, seats, canPick: "account" in this.onPick, hueOf: (side) => hue(scene, side) };
     return {
       width,
       height,
       marks: [
         territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context), cutMeaning(context),
-        ...(scene.hasKey ? [cutSum(scene, layout, width, height, (side) => hue(scene, side))] : panelsOf(context)),
+        ...panelsOf(context),
       ].filter(Boolean),
     };
   }
@@ -101,14 +101,16 @@ export class HandPicture extends Picture {
 const shareOf = (room, { x, y }) => ({ x: (x - room.x) / room.width, y: (y - room.y) / room.height });
 const placeIn = (room, { x, y }) => ({ x: room.x + x * room.width, y: room.y + y * room.height });
 
-/** Between passes, and once FM is under way, the cut has the room of both panels. Else, where it is narrow, the buckets have. */
+/** Where it is narrow, there is room for one panel only. */
 function panelsOf(context) {
   const { scene, layout: { panels: [upper, lower], isNarrow } } = context;
   const whole = { ...upper, width: lower.x + lower.width - upper.x, height: lower.y + lower.height - upper.y };
   const cut = scene.curve ? curve : records;
+  if (scene.hasKey) return [cutSum(context, whole)];
   if (!scene.buckets) return scene.ladder ? [ladder(context, upper), cut(context, lower)] : [cut(context, whole)];
-  if (Number.isInteger(scene.chosen) && scene.locked.length > 0) return [cut(context, whole)];
-  if (!isNarrow) return [buckets(context, upper), cut(context, lower)];
+  const isChosen = Number.isInteger(scene.chosen);
+  if (isChosen && scene.locked.length > 0) return isNarrow ? [gainSum(context, whole)] : [gainSum(context, upper), cut(context, lower)];
+  if (!isNarrow) return [buckets(context, upper), (isChosen ? gainSum : cut)(context, lower)];
   return [(scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
 }
 
@@ -148,10 +150,8 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
   return scene.sides && words("meaning", board.width / 2, isNarrow ? 54 : 68, `transfer${scene.cut === 1 ? " crosses" : "s cross"}`, "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
-const effectOf = (part) => `${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""}`;
-
 /** Hulls below lines, and the weights on top. */
-function nets({ scene, layout: { radius, isNarrow }, seats }) {
+function nets({ scene, layout: { radius }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
   const lines = scene.nets.filter(({ pins }) => pins.length === 2);
@@ -172,7 +172,6 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
     const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
-    const part = partOfGain(net, scene);
     return {
       isHull,
       shape: mark("path", key, {
@@ -181,11 +180,9 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: !scene.hasKey && (part !== 0 || ((net.weight > 1 || isHull) && !(isNarrow && Number.isInteger(scene.chosen)))) && group(
+      label: !scene.hasKey && !Number.isInteger(scene.chosen) && (net.weight > 1 || isHull) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
-        { class: `weight ${state} ${part ? `is-part ${tone(part)}` : ""}` },
-        words("weight", 0, 5, part ? (isNarrow ? `${net.weight} ${effectOf(part)}` : transfers(net.weight)) : `${net.weight}×`, "centred", 15),
-        part !== 0 && !isNarrow && words("effect", 0, 20, `${effectOf(part)} crossing`, "centred effect", 13),
+        { class: `weight ${state}` }, words("weight", 0, 5, `${net.weight}×`, "centred", 15),
       ),
     };
   });
@@ -193,7 +190,7 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
   return [
     mark("g", "hulls", look, drawn.filter(({ isHull }) => isHull).map(({ shape }) => shape)),
     mark("g", "lines", look, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),
-    mark("g", "weights", look, drawn.map(({ label }) => label)),
+    mark("g", "weights", {}, drawn.map(({ label }) => label)),
   ];
 }
 
@@ -203,7 +200,7 @@ function groups({ scene, layout: { radius }, seats }) {
   }, mark("circle", "ring", { r: radiiOf(members, radius).outer }))));
 }
 
-function accounts({ scene, layout: { radius }, seats, canPick }) {
+function accounts({ scene, layout: { radius, board }, seats, canPick }) {
   return mark("g", "accounts", {}, placesOf(scene, seats, radius).map((place, account) => {
     const { vertex, scale } = place;
     const side = scene.sides?.[vertex];
@@ -217,7 +214,7 @@ function accounts({ scene, layout: { radius }, seats, canPick }) {
       title: [scene.names[account], ...facts.filter(Boolean)].join(", "),
     },
     mark("circle", "focus", { class: "focus", r: radius + 6 }), mark("circle", "body", { class: "body", r: radius }),
-    vertex === scene.chosen && scale === 1 && mark("path", "arrow", { class: "arrow", d: `M${radius + 12} 0h24m-9-8l9 8-9 8`, transform: side ? "scale(-1 1)" : null }),
+    vertex === scene.chosen && scale === 1 && mark("path", "arrow", { class: "arrow", d: `M${radius + 12} 0H${Math.abs(board.width / 2 - place.x) + 2 * radius}m-11-10l11 10-11 10`, transform: side ? "scale(-1 1)" : null }),
     words("name", 0, radius * 0.31, scene.names[account], "centred", Math.max(16, radius * 0.86)),
     scale === 1 && words("number", 0, radius + 15, scene.accounts[account], "centred number", 13));
   }));
@@ -231,11 +228,10 @@ function gains({ scene, layout: { radius }, seats }) {
     if (scene.locked.includes(vertex)) {
       return group(key, place, { class: `gain is-locked ${aside(scene, vertex)}` }, padlock());
     }
-    const label = vertex === scene.chosen ? worth(gain) : signed(gain);
+    const label = signed(gain);
     const width = 14 + 8.5 * label.length;
-    place.x += Math.max(0, width / 2 - 20);
     const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
-    return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""} ${vertex === scene.chosen || !Number.isInteger(scene.chosen) ? "" : "is-remote"}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, label, "centred", 15));
+    return group(key, place, { class: `gain ${tone(gain)} ${changed ? "is-changed" : ""} ${Number.isInteger(scene.chosen) ? "is-remote" : ""}` }, box("badge", -width / 2, -12, width, 24, 12), words("gain", 0, 5.5, label, "centred", 15));
   }));
 }
 
@@ -346,7 +342,6 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       index > 0 && mark("path", "line", { class: "step", d: through([points[index - 1], point]) }),
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
-      isRoomy && cuts[index] > cuts[index - 1] && !(cuts[index - 1] > cuts[index - 2]) && Math.min(...cuts.slice(index)) < Math.min(...cuts.slice(0, index)) && words("why", point.x, point.y - 28, "a loss, to get further", "centred note", 14),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));

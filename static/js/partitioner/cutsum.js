@@ -1,29 +1,46 @@
-/** How the cut adds up: the nets that cross, in the place of the buckets until there are any. */
+/** How the cut adds up, and how a move's gain does: a row for each net that counts, and the sum below them. */
 
 import { box, group, mark, words } from "../stage/marks.js";
-import { isCut } from "./passes.js";
+import { isCut, nameOf, partOfGain } from "./passes.js";
 
 const PINS_MAX = 4;
-export const transfers = (count) => `${count} transfer${count === 1 ? "" : "s"}`;
+const transfers = (count) => `${count} transfer${count === 1 ? "" : "s"}`;
+const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
-export function cutSum({ nets, sides, names, cut }, { panels: [upper], isNarrow }, width, height, hueOf) {
-  const crossing = nets.filter((net) => isCut(net, sides)).sort((a, b) => a.pins.length - b.pins.length);
-  const [room, size] = [height - upper.y, isNarrow ? 14 : 19];
-  const rowCount = Math.min(crossing.length, Math.floor(room / (1.6 * size)) - 2);
-  const pitch = Math.min(64, room / (rowCount + 2));
-  const shown = crossing.slice(0, rowCount - (rowCount < crossing.length)).filter(({ pins }) => pins.length <= PINS_MAX);
-  const rest = shown.reduce((left, { weight }) => left - weight, cut);
-  const [r, right] = [Math.min(16, 0.38 * pitch), width - upper.x - 8];
-  const row = (key, place, weight, look, ...marks) => group(key, { x: 0, y: (place + 1.3) * pitch }, {}, ...marks, words("weight", right, 0.35 * size, transfers(weight), `ended ${look}`, size));
-  const last = shown.length + (rest > 0);
-  return group("sum", upper, { class: "cut-sum" },
-    words("heading", 0, size, "Who trades across the clusters", "strong", size),
-    shown.map(({ pins, weight }, place) => row(place, place, weight, "",
-      mark("path", "net", { class: `net is-cut ${pins.length > 2 ? "is-hull" : ""}`, d: "M22 0h120", "stroke-width": pins.length > 2 ? 2.6 * r : 3 }),
-      pins.toSorted((a, b) => sides[a] - sides[b]).map((pin, index) => group(pin, { x: 22 + 120 * index / (pins.length - 1), y: 0 }, { class: "key-account", "data-hue": hueOf(sides[pin]) },
-        mark("circle", "body", { r }), words("name", 0, 5, names[pin], "centred", 14))))),
-    rest > 0 && row("rest", shown.length, rest, "", words("name", 0, 0.35 * size, "others", "", size)),
-    row("all", last, cut, "value", mark("path", "axis", { class: "axis", d: `M0 ${-0.45 * pitch}H${right}` }), words("name", 0, 0.35 * size, "The cut, in all", "value", size)));
+function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total }) {
+  const { sides } = scene;
+  const nets = scene.nets.filter(valueOf).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
+  const size = isNarrow ? 14 : 19;
+  const rowCount = Math.min(nets.length, Math.floor(panel.height / (1.6 * size)) - 2);
+  const pitch = Math.min(isNarrow ? 44 : 64, panel.height / (rowCount + 2));
+  const shown = nets.slice(0, rowCount - (rowCount < nets.length)).filter(({ pins }) => pins.length <= PINS_MAX);
+  const rest = nets.filter((net) => !shown.includes(net)).reduce((sum, net) => sum + valueOf(net), 0);
+  const [r, right] = [Math.min(16, 0.38 * pitch), panel.width - 8];
+  const row = (place, said, look, ...marks) => group(place, { x: 0, y: (place + 1.3) * pitch }, {}, ...marks, words("value", right, 0.35 * size, said, `ended ${look}`, size));
+  const pin = (vertex, index, all) => group(vertex, { x: 22 + 120 * index / (all.length - 1), y: 0 }, { class: "key-account", "data-hue": hueOf(sides[vertex]) },
+    mark("circle", "body", { r }), words("name", 0, 5, nameOf(scene, vertex).replace(/(.).{2,}/, "$1…"), "centred", 14));
+  return group(heading, panel, { class: "cut-sum" },
+    words("heading", 0, size, heading, "strong", size),
+    shown.map((net, place) => row(place, say(valueOf(net)), "",
+      mark("path", "net", { class: `net is-touched ${isCut(net, sides) ? "is-cut" : ""} ${net.pins.length > 2 ? "is-hull" : ""}`, d: "M22 0h120", "stroke-width": net.pins.length > 2 ? 2.6 * r : 3 }),
+      net.pins.toSorted((a, b) => sides[a] - sides[b]).map(pin))),
+    rest !== 0 && row(shown.length, say(rest), "", words("name", 0, 0.35 * size, "others", "", size)),
+    row(shown.length + (rest !== 0), total[1], "value", mark("path", "axis", { class: "axis", d: `M0 ${-0.45 * pitch}H${right}` }), words("name", 0, 0.35 * size, total[0], "value", size)));
+}
+
+export const cutSum = (context, panel) => sumOf(context, panel, {
+  heading: "Who trades across the clusters", say: transfers, total: ["The cut, in all", transfers(context.scene.cut)],
+  valueOf: (net) => net.weight * isCut(net, context.scene.sides),
+});
+
+export function gainSum(context, panel) {
+  const { scene } = context;
+  const { chosen, gains, clusters, sides } = scene;
+  const gain = gains[chosen];
+  return sumOf(context, panel, {
+    heading: `If ${nameOf(scene, chosen)} moves to cluster ${clusters[1 - sides[chosen]]}`, say: effect, valueOf: (net) => partOfGain(net, scene),
+    total: [gain < 0 ? "The loss" : "The gain", `${Math.abs(gain)} ${gain < 0 ? "more" : "fewer"} will cross`],
+  });
 }
 
 export const padlock = () => [mark("circle", "disc", { r: 12 }), box("case", -5.5, -2, 11, 8.5, 2), mark("path", "bow", { d: "M-3.2-2v-2a3.2 3.2 0 0 1 6.4 0v2" })];

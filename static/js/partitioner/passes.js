@@ -51,7 +51,7 @@ function whyChosen(scene) {
     const why = broken ? `${gain + broken} transfers stop crossing and ${broken} start${broken === 1 ? "s" : ""}, so the cut falls by ${gain}` : `it ${effect}`;
     return `Moving ${name} gains most: ${why}.`;
   }
-  return `No move gains. FM goes on all the same: moving ${name} ${effect}.`;
+  return `No move gains. FM goes on, since a later one may: moving ${name} ${effect}.`;
 }
 
 function* beatsOfPass(base, pass, explains) {
