@@ -44,15 +44,8 @@ ROWS_MAX: Final = 60
 UNCOMMITTED_ROWS_MAX: Final = 300
 """After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
-REQUIRED: Final = {
-    "committed": ("it commits", "It must commit: {clusters} a majority, and the payer has the money."),
-    "aborted": ("it aborts", "It must abort: the payer has too little money."),
-    "none": (
-        "it does not commit",
-        "It must not commit: a cluster has no majority, or the transfer is invalid.",
-    ),
-}
-"""For an outcome that the course's rules require: its words, and the reason."""
+REQUIRED: Final = {"committed": "must commit", "aborted": "must abort", "none": "must not commit"}
+"""The words for an outcome that the course's rules require."""
 """How many accounts of a set are listed with their balances."""
 SETS_MAX: Final = 50
 """How many finished sets a page shows."""
@@ -223,16 +216,18 @@ async def _render_run(request: HttpRequest, run: Run, printed: dict[str, Any] | 
 async def _context(run: Run) -> dict[str, Any]:
     upcoming_set = run.upcoming
     command_count = len(upcoming_set.commands) if upcoming_set else 0
+    is_course = stills.is_course(run.sets, run.sizes)
     visible_indexes = range(max(0, len(run.finished_sets) - SETS_MAX), len(run.finished_sets))
     if uncached_indexes := [index for index in visible_indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         html_of_sets = await asyncio.to_thread(
-            lambda: [_render_set(run.finished_sets[index], run.on_show) for index in uncached_indexes]
+            lambda: [
+                _render_set(run.finished_sets[index], run.on_show, is_course) for index in uncached_indexes
+            ]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
     is_unstarted = not run.busy and not any(finished.report for finished in run.finished_sets)
     previewed = upcoming_set.commands[:ROWS_MAX] if is_unstarted and upcoming_set else ()
-    is_course = stills.is_course(run.sets, run.sizes)
     return {
         "run": run,
         "is_course": is_course,
@@ -281,10 +276,11 @@ def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
         return None
 
 
-def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
+def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) -> SafeString:
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,
+        "subject": stills.SUBJECTS[finished_set.test_set.number] if is_course else "",
         "report": report,
         "on_show": on_live_bank,
         "deviations": finished_set.deviations,
@@ -292,7 +288,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
     }
     if report is not None:
         reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations
-        required = reasons.commands
+        required: list[tuple[str, bool] | None] = [None] * len(report.commands)
         if len(report.commands) <= EXPLAINED_MAX:
             required = required_outcomes(report, finished_set.test_set, topology)
             reasons = explain(finished_set.test_set, report.commands, report.balances, topology)
@@ -322,7 +318,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
                     _plan_of(result, report),
                     command,
                     _parties(topology, command),
-                    _requirement(rule, topology, command),
+                    rule and (REQUIRED[rule[0]], rule[1]),
                 )
                 for result, why, deed, command, rule in listed_rows
             ],
@@ -335,15 +331,6 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
             "guess": finished_set.guess and grade_guess(finished_set.guess, report, topology, reasons),
         }
     return render_to_string("partials/testset_set.html", {"set": context})
-
-
-def _requirement(outcome: str, topology: Topology, command: Command) -> tuple[str, str] | None:
-    if outcome not in REQUIRED:
-        return None
-    words, reason = REQUIRED[outcome]
-    clusters = sorted({cluster for _, cluster in _parties(topology, command)})
-    named = f"cluster {clusters[0]} has" if len(clusters) == 1 else "each of its clusters has"
-    return words, reason.format(clusters=named)
 
 
 def _plan_of_set(report: SetReport) -> str:

@@ -41,14 +41,14 @@ def checked_cut(page: Page) -> int:
     is_right = {name: side for name, (side, _) in shown.items()}
     cut = cut_of(is_right)
     sign = page.locator(".cut-sign text").text_content()
-    assert sign.partition(" → ")[0] == f"cut {cut}"
+    assert sign.split()[0] == str(cut)
     for name, (side, gain) in shown.items():
         assert gain is None or int(gain) == cut - cut_of(is_right | {name: not side}), name
-    labels = page.locator(".cut-sum text.ended", has_text="crossing").all_text_contents()
+    labels = page.locator(".cut-sum text.sum", has_text="crossing").all_text_contents()
     parts = [int(label.split()[0]) * (1 if "stop" in label else -1) for label in labels]
     for chosen in page.locator(".account.is-chosen").all():
         assert sum(parts) == int(shown[chosen.get_attribute("data-account")][1]), "its nets explain its gain"
-        assert sign == f"cut {cut} → {cut - sum(parts)}"
+        assert sign.startswith(f"{cut} → {cut - sum(parts)} ")
         assert page.locator(".cut-sum .value").last.text_content().startswith(f"{abs(sum(parts))} ")
         for curve in page.locator(".curve").all():
             assert curve.locator("> text").last.text_content() == f"next: {cut - sum(parts)}"
@@ -62,9 +62,9 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("free", "fuse")}
     assert cuts["nets"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
 
-    page.get_by_role("button", name="Nets").click()
+    page.get_by_role("button", name="Start", exact=True).click()
     assert checked_cut(page) == cuts["nets"]
-    rows = page.locator(".cut-sum text.ended")
+    rows = page.locator(".cut-sum text.sum")
     expect(rows).to_have_count(7)
     *parts, total = (int(text.split()[0]) for text in rows.all_text_contents())
     assert sum(parts) == total == cuts["nets"]
@@ -80,7 +80,7 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
     visit: Visit,
 ) -> None:
     page = visit().open_live_page(PATH)
-    page.get_by_role("button", name="Nets").click()
+    page.get_by_role("button", name="Start", exact=True).click()
     for _ in range(2):
         page.keyboard.press(".")
     expect(page.locator(".bucket").first).to_have_text("gain 33 fewer will cross")

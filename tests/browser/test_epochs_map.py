@@ -49,17 +49,15 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     lines = {"with moves": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
     lines["if nothing moved"] = lines.pop("placed by partner, no moves")
     assert len(lines) >= 3
-    bars = {name: lines[name] for name in ("with moves", "if nothing moved")}
-    for name, line in bars.items():
-        bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
-        assert float(bar.inner_text().split()[0]) == pytest.approx(sum(line[1:]) / 9, abs=0.5)
-    work = [sum(frame["loads"][cluster] for frame in frames[1:]) for cluster in range(3)]
-    expect(page.locator(".map-names p")).to_contain_text(
-        [f"did {round(100 * part / sum(work))} % of the work" for part in work]
+    figure, other = (page.locator(f".epochs-figure [data-{name}] strong") for name in ("ours", "other"))
+    assert float(other.inner_text().split()[0]) == pytest.approx(
+        sum(lines["if nothing moved"][1:]) / 9, abs=0.5
     )
+    work = [sum(frame["loads"][cluster] for frame in frames[1:]) for cluster in range(3)]
+    expect(page.locator(".map-facts")).to_contain_text(f"cluster does {round(100 * max(work) / sum(work))} %")
+    expect(page.locator("#live")).to_contain_text("on a private bank")
     ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "if nothing moved"))
     expect(page.locator("[data-caption]")).to_contain_text("helped" if ours < unmoved else "did not help")
-    figure = page.locator(".epochs-figure strong")
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
     expect_places(page, frames[9]["owners"])
     assert problems_by_layout(page, axe) == {}
@@ -78,10 +76,8 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     expect_places(page, frames[1]["owners"])
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
-    for name, line in bars.items():
-        bar = page.locator(".epochs-bars li", has_text=name).locator("strong")
-        assert float(bar.inner_text().split()[0]) == pytest.approx(line[1], abs=0.5)
-    page.get_by_label("All epochs").check()
+    assert float(other.inner_text().split()[0]) == pytest.approx(lines["if nothing moved"][1], abs=0.5)
+    page.get_by_label("Curve").check()
     for name, line in lines.items():
         end = page.locator(".epochs-curve text", has_text=f"{name}:")
         assert float(end.text_content().split()[-2]) == pytest.approx(line[1], abs=0.5)

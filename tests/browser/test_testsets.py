@@ -62,10 +62,11 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
     expect(page.locator("#next-set")).to_be_focused()
     expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_be_visible()
-    expect(first_set.get_by_role("button", name="read 31")).to_be_hidden()  # its turn has not come
-    expect(first_set.locator(".required:visible")).to_have_text("it commits")
-    expect(first_set.locator(".required")).to_have_text(["it commits", "it aborts"])
-    page.get_by_label("List the whole set").check()
+    expect(first_set.get_by_text("it holds")).to_be_hidden()  # the read's turn has not come
+    expect(first_set.locator(".required")).to_contain_text(["must commit", "must abort"])
+    expect(first_set.locator(".required .mark-right")).to_have_count(2)
+    expect(first_set.locator(".required .mark").last).to_be_hidden()
+    page.get_by_label("Show all results").check()
     first_set.get_by_text("Balances and figures").click()
     expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
     # The set plays by itself, from its start to its first command.
@@ -75,8 +76,9 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     assert kinds.index("vote") < kinds.index("tell") and kinds.index("vote") < kinds.index("reply")
     first_set.get_by_role("button", name="31 pays 20 to 2").click()
     expect(page.locator("[data-picture]")).to_contain_text("31 pays 20 to 2")
-    expect(first_set.locator("tr:has([aria-current]) .tag")).to_have_text("aborted")
-    assert "reply" in list(beats(page))
+    row = first_set.locator("tr:has([aria-current])")
+    ahead = [row.get_attribute("data-ahead") is not None for _ in beats(page)]
+    assert ahead == [True] * (len(ahead) - 1) + [False], "the list is never ahead of the picture"
     expect(page.locator("[data-outcome-shown=aborted]")).to_be_visible()
     use_stage_controls(page, tmp_path)
     first_set.get_by_role("button", name="read 31").click()
@@ -126,7 +128,7 @@ def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) 
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed")
     expect(page.locator("[data-picture]")).to_be_in_viewport(ratio=1)
-    page.get_by_label("List the whole set").check()
+    page.get_by_label("Show all results").check()
     page.get_by_text("Print what the bank holds").click()
     page.get_by_role("button", name="PrintView").click()
     expect(page.locator("#printed")).to_contain_text("c1 led by")

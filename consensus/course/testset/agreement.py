@@ -90,15 +90,20 @@ def deviations(report: SetReport, test_set: TestSet, topology: Topology) -> list
     return differences(msgspec.structs.replace(report, notes=[]), test_set, oracle, allows_stale_reads=True)
 
 
-def required_outcomes(report: SetReport, test_set: TestSet, topology: Topology) -> list[str]:
-    """For each transfer its key of ``ALLOWED_OUTCOMES``; "" for other commands, and for an uneven bank."""
+def required_outcomes(
+    report: SetReport, test_set: TestSet, topology: Topology
+) -> list[tuple[str, bool] | None]:
+    """For each transfer its key of ``ALLOWED_OUTCOMES``, and whether it ended so.
+
+    None for other commands, and for all commands if the bank's clusters are uneven.
+    """
     oracle = _oracle_of(topology)
     if oracle is None:
-        return [""] * len(test_set.commands)
+        return [None] * len(test_set.commands)
     outcomes = oracle.run(test_set.live, _as_they_ran(report, test_set)).outcomes
     return [
-        outcome if command.kind == "transfer" else ""
-        for command, outcome in zip(test_set.commands, outcomes, strict=True)
+        (outcome, _is_as_expected(result, outcome)) if command.kind == "transfer" else None
+        for command, result, outcome in zip(test_set.commands, report.commands, outcomes, strict=True)
     ]
 
 

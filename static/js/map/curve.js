@@ -1,6 +1,6 @@
-/** The share across clusters. Epoch by epoch, the bank's is a line that grows, and the baselines are dashed. For one beat, each is a bar. */
+/** The share across clusters. Epoch by epoch, the bank's is a line that grows, and the baselines are dashed. */
 
-import { attribute, make, svg } from "../base/dom.js";
+import { attribute, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
 const DASHES = ["2 4", "7 4", "10 4 2 4"];
@@ -74,18 +74,6 @@ const legendOf = ({ unit, left }, ends) => ends.flatMap(({ name, look }, index) 
   const y = (0.5 + LINE * (index + 1)) * unit;
   return [svg("path", { ...look, d: `M${left} ${y}h${1.8 * unit}` }), svg("text", { x: left + 2.3 * unit, y }, name)];
 });
-
-/** @param {{bars: {name?: string, share: number}[], span: string}} beat our bar has no name */
-export function drawBars(list, { bars, span }) {
-  attribute(list, "aria-label", `Transfers across clusters ${span}`);
-  list.replaceChildren(...bars.map(({ name, share }) => make(
-    "li",
-    name ? {} : { class: "is-ours" },
-    make("span", {}, name ?? OURS),
-    svg("svg", { "aria-hidden": "true" }, svg("rect", { width: `${share}%`, height: "100%", rx: 4 })),
-    make("strong", {}, percent(share)),
-  )));
-}
 
 /** The lines end at `epoch`. */
 export function drawCurve(drawing, replay, epoch, grows) {

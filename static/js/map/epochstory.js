@@ -14,7 +14,7 @@ const READING_MS = 1_500;
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
 /** The first epoch had no plan before it, so it counts only if it is alone. */
-export const planned = (values) => (values.length > 1 ? values.slice(1) : values);
+const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
 const UNMOVED = "if nothing moved";
 
@@ -26,37 +26,34 @@ export function rivalsOf({ epochs: [first], baselines }) {
     .sort((a, b) => mean(planned(a.cross_shard_pct)) - mean(planned(b.cross_shard_pct)));
 }
 
-/** A bar for the bank, for the best baseline, and for the one without moves. `shareOf` makes one share of those of all epochs. */
-const barsOf = ({ epochs, baselines }, shareOf) => [
-  { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)) },
-  ...baselines.filter(({ name }, rank) => rank === 0 || name === UNMOVED).map(({ name, cross_shard_pct: line }) => ({ name, share: shareOf(line.slice(0, epochs.length)) })),
-];
+/** The bank's share, and that without moves, or else that of the best baseline. `shareOf` makes one of those of all epochs. */
+function sharesOf({ epochs, baselines }, shareOf) {
+  const rival = baselines.find(({ name }) => name === UNMOVED) ?? baselines[0];
+  const other = rival && { name: rival.name, share: shareOf(rival.cross_shard_pct.slice(0, epochs.length)) };
+  return { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)), other };
+}
 
-function runCaption({ epoch, transfers, newcomers, moves }, [{ share }, ...others], hasOpenedBeside) {
+function runCaption({ epoch, transfers, newcomers, moves }, { share, other }, hasOpenedBeside) {
   if (epoch === 1) {
     const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
     return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
   }
-  const unmoved = others.find(({ name }) => name === UNMOVED);
   const [moved, next] = [`bank moves ${plural(moves, "account")}`, `the next ${plural(transfers, "transfer")}`];
-  if (!unmoved) return `The ${moved}, and runs ${next}.`;
-  const helps = Math.round(share) < Math.round(unmoved.share);
+  if (other?.name !== UNMOVED) return `The ${moved}, and runs ${next}.`;
+  const helps = Math.round(share) < Math.round(other.share);
   return `It ${helps ? "helps" : "does not help"} here: the ${moved}, and ${helps ? "" : "no "}fewer of ${next} cross.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
-  const bars = barsOf({ epochs, baselines }, (line) => mean(planned(line)));
-  const [{ share }, best] = bars;
+  const { share, other } = sharesOf({ epochs, baselines }, (line) => mean(planned(line)));
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  const isUnmoved = best?.name === UNMOVED;
-  const answer = isUnmoved ? `Moving ${Math.round(share) < Math.round(best.share) ? "helped" : "did not help"}: with` : "With";
-  const against = best ? `; ${isUnmoved ? "without them" : "in the best other placement"}, ${percent(best.share)}` : "";
-  const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
+  const helped = other?.name === UNMOVED && `Moving ${Math.round(share) < Math.round(other.share) ? "helped" : "did not help"}`;
+  const span = epochs.length > 1 ? `epochs 2 to ${epochs.length}` : "its one epoch";
+  const against = other ? `, against ${percent(other.share)} ${helped ? "without" : `if ${other.name}`}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, figure: percent(share), bars, span, lasts: 2 * READING_MS,
-    label: "of transfers crossed clusters",
-    caption: status === "done" ? `${answer} ${moves}, ${percent(share)} of the transfers crossed${against}.` : stopped,
+    kind: "result", phase: "Result", epoch: epochs.length, share, other, label: `of transfers crossed in ${span}`, lasts: 2 * READING_MS,
+    caption: status === "done" ? `${helped ? `${helped}: with` : "With"} ${moves}, ${percent(share)} of the transfers crossed clusters${against}.` : stopped,
   };
 }
 
@@ -74,11 +71,11 @@ function opensBeside({ cast, frames: [{ owners }] }) {
 export function beatsOf(replay) {
   const hasOpenedBeside = opensBeside(replay);
   const beats = replay.epochs.slice(0, replay.frames.length).map((figures, index) => {
-    const { epoch, moves, cross_shard_pct: share } = figures;
-    const bars = barsOf(replay, (line) => line[index]);
+    const { epoch, moves } = figures;
+    const shares = sharesOf(replay, (line) => line[index]);
     return {
-      kind: "run", epoch, moves, bars, phase: String(epoch), span: `in epoch ${epoch}`, caption: runCaption(figures, bars, hasOpenedBeside),
-      figure: percent(share), label: "of transfers cross clusters", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
+      kind: "run", epoch, moves, ...shares, other: index > 0 && shares.other, phase: String(epoch), caption: runCaption(figures, shares, hasOpenedBeside),
+      label: index > 0 ? "of transfers cross, with moves" : "of transfers cross clusters", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
     };
   });
   return isOver(replay) ? [...beats, resultBeat(replay)] : beats;
@@ -87,11 +84,10 @@ export function beatsOf(replay) {
 /** The small print beside the phases. */
 export function factsOf({ epochs, frames, cast }, { kind, epoch }) {
   const { throughput_tps: rate } = epochs[epoch - 1];
-  const { loads } = frames[epoch - 1];
-  const facts = {
-    run: [`the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`],
-    result: [!rate && "counted, not run", plural(cast.accounts, "account")],
-  }[kind];
+  const counted = kind === "run" ? [frames[epoch - 1]] : planned(frames);
+  const loads = frames[0].loads.map((_, index) => mean(counted.map((frame) => frame.loads[index])));
+  const busiest = `the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`;
+  const facts = [!rate && "counted, not run", busiest];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
   return [...facts, sampled].filter(Boolean).join(" · ");
 }

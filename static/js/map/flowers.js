@@ -143,7 +143,7 @@ export class Seating {
     };
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;
-      const r = !leadMs && cluster && members.length && pitch * (Math.sqrt(core ** 2 + members.length) + 0.7);
+      const r = cluster && members.length && pitch * (Math.sqrt(core ** 2 + members.length) + 0.7);
       return { ...inLand(flower, cluster || 1), r, cluster, dots: [hub, ...members] };
     });
     const tripOf = (dot, mark, to) => {

@@ -262,6 +262,7 @@ export class MapPicture extends EventTarget {
       paint.circle(ground, this.onScreen({ ...land, r: land.r + 3 }), { fill: paint.hue(cluster), alpha: 0.1 * landShare });
     }
     const drawDisc = (disc, cluster, alpha) => {
+      if (this.scene.arrange) return;
       paint.circle(ground, this.onScreen(disc), { fill: paint.colours.surface, alpha });
       paint.circle(ground, this.onScreen(disc), { stroke: cluster ? paint.hue(cluster) : paint.colours.line, alpha: 0.6 * alpha });
     };

@@ -3,12 +3,14 @@
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { drawBars, drawCurve } from "../map/curve.js";
+import { drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, planned, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
+import { percent } from "../map/story.js";
+import { markSlowMotion } from "../shell/frame.js";
 import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";
 
@@ -25,7 +27,7 @@ function annotate(paint, { discs }, { dots, names, showsNames }, { unit, width }
   const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
   for (const disc of named.slice(0, width / (20 * unit) + 1)) {
-    const label = `account ${shortName(names[dots[disc.dots[0]]])}`;
+    const label = `busy account ${shortName(names[dots[disc.dots[0]]])}`;
     paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
   }
 }
@@ -89,14 +91,9 @@ class EpochsMap {
       hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
-    // Plans even out the load, not the number of accounts.
-    const loads = sizes.map((_, index) => planned(frames).reduce((sum, one) => sum + one.loads[index], 0));
-    const total = loads.reduce((sum, load) => sum + load, 0) || 1;
     const arrivals = [...this.#seatingOf(epoch).movers].map((dot) => owners[dot]);
-    const labels = kind === "result"
-      ? loads.map((load) => `did ${Math.round((100 * load) / total)} % of the work`)
-      : sizes.map((size, index) => (timing.leadMs && cast.dots.length === cast.accounts
-        ? `took in ${plural(arrivals.filter((owner) => owner === index + 1).length, "account")}` : `has ${plural(size, "account")}`));
+    const labels = sizes.map((size, index) => (timing.leadMs && cast.dots.length === cast.accounts
+      ? `took in ${plural(arrivals.filter((owner) => owner === index + 1).length, "account")}` : plural(size, "account")));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
@@ -110,10 +107,10 @@ class EpochsMap {
     view.show(this.#sceneOf(beat, { departuresMs, leadMs, spanMs }));
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
-    drawBars(find(".epochs-bars", this.root), beat);
     drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
-    text(find("[data-figure-value]", this.root), beat.figure);
-    text(find("[data-figure-label]", this.root), beat.label);
+    const { share, label, other } = beat;
+    const words = [other ? `${percent(other.share)} →` : "", other ? other.name : "", percent(share), label];
+    findAll(".epochs-figure > * > *", this.root).forEach((part, index) => text(part, words[index]));
     attribute(find(".epochs", this.root), "data-shows", moves ? "moves" : kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
@@ -125,6 +122,7 @@ export function start() {
   const root = find("#stage");
   const map = new EpochsMap(root);
   startDrop(root);
+  markSlowMotion("", "on a private bank");
   const showError = (error) => text(map.player.parts.note, `The map is not up to date: ${error.message}`);
   repeat(() => map.poll(), POLL_MS, showError);
 }

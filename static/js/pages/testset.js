@@ -20,7 +20,7 @@ const CAPTIONS = {
 const FIRST_CAPTION = "Watch the next set in slow motion, or run all for a verdict.";
 const WHOLE_CAPTION = "The sets run at full speed, each on a fresh bank.";
 
-const nameOf = (section) => find("h2", section).textContent.trim();
+const nameOf = (section) => find("h2 > :first-child", section).textContent;
 
 function commandBeats(trace, set, command) {
   const { kind, from, to, tx, node, outcome, resolved } = command;
@@ -54,6 +54,10 @@ class TestSetPage {
     /** The trace of the last set that was read. */
     this.cached = { id: "", trace: null };
     this.stage.onPlayed = () => this.playsOn && this.shown.index < this.#commands().length && this.#play(this.shown.id, this.shown.index + 1, true);
+    this.stage.player.addEventListener("beat", () => {
+      this.shown.hasEnded = this.stage.isAtEnd;
+      this.#markCommand();
+    });
     const root = find("#run");
     root.addEventListener("click", ({ target }) => {
       const button = target.closest("[data-command], [data-play-set]");
@@ -121,7 +125,9 @@ class TestSetPage {
 
   #markCommand() {
     const current = this.#commands()[this.shown.index];
+    const played = this.#commands().slice(0, Math.max(0, this.shown.index + Boolean(this.shown.hasEnded)));
     for (const button of findAll("[data-command]")) {
+      attribute(button.closest("tr"), "data-ahead", played.includes(button) ? null : "");
       attribute(button, "aria-current", button === current ? "step" : null);
     }
     for (const mark of findAll(".set-marks a")) attribute(mark, "aria-current", mark.hash === `#${this.shown.id}` ? "true" : null);

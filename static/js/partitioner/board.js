@@ -139,15 +139,16 @@ function territories({ scene, layout }) {
 }
 
 function cutSign({ scene, layout: { board, isNarrow } }) {
-  const size = isNarrow ? 17 : 26;
+  const size = isNarrow ? 16 : 23;
   const figure = Number.isInteger(scene.chosen) ? `${scene.cut} → ${scene.cut - scene.gains[scene.chosen]}` : String(scene.cut);
-  const width = size * (3.1 + 0.55 * figure.length);
+  const said = `${figure} ${isNarrow ? "" : `transfer${figure === "1" ? "" : "s"} `}cross${figure === "1" ? "es" : ""}`;
+  const width = size * (1.4 + 0.53 * said.length);
   return scene.sides && group("cut", { x: board.width / 2, y: 10 }, { class: "cut-sign", title: "The cut: the weight of the nets that cross clusters." },
-    box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, `cut ${figure}`, "centred", size));
+    box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, said, "centred", size));
 }
 
 function cutMeaning({ scene, layout: { board, isNarrow } }) {
-  return scene.sides && words("meaning", board.width / 2, isNarrow ? 54 : 68, `transfer${scene.cut === 1 ? " crosses" : "s cross"}`, "centred cut-meaning", isNarrow ? 13 : 15);
+  return scene.sides && words("meaning", board.width / 2, isNarrow ? 50 : 63, "the cut", "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
 /** Hulls below lines, and the weights on top. */
@@ -180,9 +181,9 @@ function nets({ scene, layout: { radius }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: !scene.hasKey && !Number.isInteger(scene.chosen) && (net.weight > 1 || isHull) && group(
+      label: (scene.hasKey ? crossing : !Number.isInteger(scene.chosen) && (net.weight > 1 || isHull)) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
-        { class: `weight ${state}` }, words("weight", 0, 5, `${net.weight}×`, "centred", 15),
+        { class: `weight ${state}` }, mark("circle", "disc", { r: 12 }), words("weight", 0, 5, String(net.weight), "centred", 15),
       ),
     };
   });

@@ -7,7 +7,7 @@ const PINS_MAX = 4;
 const transfers = (count) => `${count} transfer${count === 1 ? "" : "s"}`;
 const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
-function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total }) {
+function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total, look = "" }) {
   const { sides } = scene;
   const nets = scene.nets.filter(valueOf).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
   const size = isNarrow ? 14 : 19;
@@ -16,20 +16,21 @@ function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf
   const shown = nets.slice(0, rowCount - (rowCount < nets.length)).filter(({ pins }) => pins.length <= PINS_MAX);
   const rest = nets.filter((net) => !shown.includes(net)).reduce((sum, net) => sum + valueOf(net), 0);
   const [r, right] = [Math.min(16, 0.38 * pitch), panel.width - 8];
-  const row = (place, said, look, ...marks) => group(place, { x: 0, y: (place + 1.3) * pitch }, {}, ...marks, words("value", right, 0.35 * size, said, `ended ${look}`, size));
+  const row = (place, said, look, ...marks) => group(place, { x: 0, y: (place + 1.3) * pitch }, {}, ...marks, words("value", right, 0.35 * size, said, `ended sum ${look}`, size));
   const pin = (vertex, index, all) => group(vertex, { x: 22 + 120 * index / (all.length - 1), y: 0 }, { class: "key-account", "data-hue": hueOf(sides[vertex]) },
     mark("circle", "body", { r }), words("name", 0, 5, nameOf(scene, vertex).replace(/(.).{2,}/, "$1…"), "centred", 14));
-  return group(heading, panel, { class: "cut-sum" },
+  return group(heading, panel, { class: `cut-sum ${look}` },
     words("heading", 0, size, heading, "strong", size),
     shown.map((net, place) => row(place, say(valueOf(net)), "",
       mark("path", "net", { class: `net is-touched ${isCut(net, sides) ? "is-cut" : ""} ${net.pins.length > 2 ? "is-hull" : ""}`, d: "M22 0h120", "stroke-width": net.pins.length > 2 ? 2.6 * r : 3 }),
-      net.pins.toSorted((a, b) => sides[a] - sides[b]).map(pin))),
+      net.pins.toSorted((a, b) => sides[a] - sides[b]).map(pin),
+      net.pins.length > 2 && pitch > 55 && scene.hasKey && words("note", right, 1.25 * size, `of ${net.pins.length} accounts each`, "ended note", 14))),
     rest !== 0 && row(shown.length, say(rest), "", words("name", 0, 0.35 * size, "others", "", size)),
     row(shown.length + (rest !== 0), total[1], "value", mark("path", "axis", { class: "axis", d: `M0 ${-0.45 * pitch}H${right}` }), words("name", 0, 0.35 * size, total[0], "value", size)));
 }
 
 export const cutSum = (context, panel) => sumOf(context, panel, {
-  heading: "Who trades across the clusters", say: transfers, total: ["The cut, in all", transfers(context.scene.cut)],
+  heading: "These cross clusters now", say: transfers, total: ["The cut, in all", transfers(context.scene.cut)],
   valueOf: (net) => net.weight * isCut(net, context.scene.sides),
 });
 
@@ -39,7 +40,7 @@ export function gainSum(context, panel) {
   const gain = gains[chosen];
   return sumOf(context, panel, {
     heading: `If ${nameOf(scene, chosen)} moves to cluster ${clusters[1 - sides[chosen]]}`, say: effect, valueOf: (net) => partOfGain(net, scene),
-    total: [gain < 0 ? "The loss" : "The gain", `${Math.abs(gain)} ${gain < 0 ? "more" : "fewer"} will cross`],
+    look: gain > 0 ? "gains" : "", total: [gain < 0 ? "The loss" : "The gain", `${Math.abs(gain)} ${gain < 0 ? "more" : "fewer"} will cross`],
   });
 }
 

@@ -75,8 +75,8 @@ function* beatsOfFm(lesson) {
   const base = baseOf(lesson, lesson.flat);
   const { passes } = lesson.flat;
   const { sides, cut } = passes[0].positions[0];
-  const phase = "Nets";
-  yield { phase, kind: "nets", caption: `Lines and bands join accounts that trade. The red ones cross clusters: which moves make them fewer?`, scene: { ...base, sides, cut, hasKey: true } };
+  const phase = "Start";
+  yield { phase, kind: "nets", caption: `The goal: move accounts between the clusters, so that ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene: { ...base, sides, cut, hasKey: true } };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
@@ -91,23 +91,23 @@ function* beatsOfLevels(lesson) {
   const { levels } = lesson;
   const [alone, multilevel] = recordsOf(lesson);
   const baseAt = (depth) => ({ ...baseOf(lesson, levels[depth]), ladder: levels.map(({ members }) => members), depth, records: [alone] });
-  yield { phase: "Fuse", kind: "free", caption: "Single moves hardly shift a whole group. So forget the clusters, and look for groups first.", scene: baseAt(0) };
+  yield { phase: "Group", kind: "free", caption: "Single moves hardly shift a whole group. So forget the clusters, and look for groups first.", scene: baseAt(0) };
   for (let depth = 1; depth < levels.length; depth += 1) {
     const [from, to] = [levels[depth - 1].members.length, levels[depth].members.length];
     const caption = depth === 1 ? `Accounts fuse along their heaviest nets: ${from} become ${to}. Nets inside a group vanish.` : `The groups fuse again: ${from} become ${to}.`;
-    yield { phase: "Fuse", kind: "fuse", caption, scene: baseAt(depth) };
+    yield { phase: "Group", kind: "fuse", caption, scene: baseAt(depth) };
   }
   for (let depth = levels.length - 1; depth >= 0; depth -= 1) {
     const [base, { passes }] = [baseAt(depth), levels[depth]];
     const { sides, cut } = passes[0].positions[0];
     const isCoarsest = depth === levels.length - 1;
-    const phase = isCoarsest ? "Divide" : "Unfold";
+    const phase = isCoarsest ? "Divide" : "Refine";
     const useful = passes.filter(({ kept }) => kept > 0);
     const caption = isCoarsest
       ? `A graph this small is quickly divided. The best of a few tries has a cut of ${cut}.`
       : `It unfolds to ${base.members.length} ${depth ? "groups" : "accounts"}, and FM refines it${useful.length ? "" : `: no pass gets below ${cut}`}.`;
     const scene = useful.length || isCoarsest ? { ...base, sides, cut } : woundBack(base, passes[0]);
-    yield { phase, kind: phase.toLowerCase(), caption, scene };
+    yield { phase, kind: isCoarsest ? "divide" : "unfold", caption, scene };
     for (const pass of useful) for (const beat of beatsOfPass(base, pass, false)) yield { ...beat, phase };
   }
   const start = lesson.flat.passes[0].positions[0].cut;

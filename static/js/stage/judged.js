@@ -41,6 +41,10 @@ export function judgedBeats(state, events) {
     const paid = [...beats, beat].findLast(
       (one) => one?.came?.main === "committed" && one.accounts.includes(beat?.accounts?.[0]),
     );
+    if (beat?.verdict === "lost" && beat.asked && beats.includes(paid)) {
+      const causes = beats.slice(beats.indexOf(paid)).filter((one) => one === paid || one.node);
+      beat.asked.reason = `after ${causes.map(({ asked }) => `“${asked.main}”`).join(" and ")}`;
+    }
     if (beat)
       beats.push({
         place: "",
