@@ -136,7 +136,10 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         for row in map(api.detail, found)
         if row["throughput_tps"] is not None
     ]
-    tints = {row["id"]: TINTS[index % len(TINTS)] for index, row in enumerate(compared)}
+    # Among the newest runs, each keeps its tint whichever others are ticked.
+    ticked, newest = [row["id"] for row in compared], list(rates)[: len(TINTS)]
+    order = newest if set(ticked) <= set(newest) else ticked
+    tints = {run: TINTS[order.index(run) % len(TINTS)] for run in ticked}
     loads = {row["id"]: _load_of(row["result"]) for row in compared}
     # A much faster run is left off the scale, so that it does not shrink the compared ones.
     compared_rates = [row["throughput_tps"] for row in compared]

@@ -31,9 +31,9 @@ from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
-from bankweb.testsets.words import Outline, in_words, outline, story, tally
+from bankweb.testsets.words import Outline, demand, in_words, outline, story, tally
 from consensus.course.report.reasons import Reasons, explain
-from consensus.course.testset.agreement import required_outcomes
+from consensus.course.testset.agreement import Requirement, requirements
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
@@ -44,8 +44,6 @@ ROWS_MAX: Final = 60
 UNCOMMITTED_ROWS_MAX: Final = 300
 """After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
-REQUIRED: Final = {"committed": "must commit", "aborted": "must abort", "none": "must not commit"}
-"""The words for an outcome that the course's rules require."""
 """How many accounts of a set are listed with their balances."""
 SETS_MAX: Final = 50
 """How many finished sets a page shows."""
@@ -222,7 +220,8 @@ async def _context(run: Run) -> dict[str, Any]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         html_of_sets = await asyncio.to_thread(
             lambda: [
-                _render_set(run.finished_sets[index], run.on_show, is_course) for index in uncached_indexes
+                _render_set(run.finished_sets[index], run.on_show, is_course, len(run.sets))
+                for index in uncached_indexes
             ]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
@@ -276,11 +275,12 @@ def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
         return None
 
 
-def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) -> SafeString:
+def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool, set_count: int) -> SafeString:
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,
         "subject": stills.SUBJECTS[finished_set.test_set.number] if is_course else "",
+        "of": set_count if is_course else None,
         "report": report,
         "on_show": on_live_bank,
         "deviations": finished_set.deviations,
@@ -288,9 +288,9 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) 
     }
     if report is not None:
         reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations
-        required: list[tuple[str, bool] | None] = [None] * len(report.commands)
+        required: list[Requirement | None] = [None] * len(report.commands)
         if len(report.commands) <= EXPLAINED_MAX:
-            required = required_outcomes(report, finished_set.test_set, topology)
+            required = requirements(report, finished_set.test_set, topology)
             reasons = explain(finished_set.test_set, report.commands, report.balances, topology)
         absent, *deeds = story(finished_set.test_set.commands, report, topology)
         rows = list(
@@ -318,7 +318,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) 
                     _plan_of(result, report),
                     command,
                     _parties(topology, command),
-                    rule and (REQUIRED[rule[0]], rule[1]),
+                    rule and (*demand(command, rule, topology), rule.is_met),
                 )
                 for result, why, deed, command, rule in listed_rows
             ],

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from django.template.defaultfilters import pluralize
 
+from consensus.course.testset.agreement import Requirement
 from consensus.course.testset.commands import Command
 from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
@@ -86,3 +87,16 @@ def tally(report: SetReport) -> str:
     parts = [f"{count:,} {outcome}" for outcome, count in transfers.most_common()]
     parts += [f"{count:,} read{pluralize(count)} {outcome}" for outcome, count in reads.most_common()]
     return ", ".join(parts).replace("unknown", "unanswered") or "no transfers"
+
+
+def demand(command: Command, required: Requirement, topology: Topology) -> tuple[str, str]:
+    """What the course's rules require of a transfer or a read, and why."""
+    if required.outcome == "none":
+        words = "must not commit" if command.kind == "transfer" else "must fail"
+        return words, "A cluster has no majority, or the command is invalid."
+    if required.outcome == "aborted":
+        return "must abort", "The payer has too little money."
+    clusters = {owner.id for account in command.accounts if (owner := topology.initial_owner(account))}
+    reason = f"Cluster {min(clusters)} still has" if len(clusters) == 1 else "Both clusters still have"
+    words = "must commit" if command.kind == "transfer" else f"must be {required.balance}"
+    return words, f"{reason} a majority."

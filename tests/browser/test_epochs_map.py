@@ -71,7 +71,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     owners = zip(frames[0]["owners"], frames[1]["owners"], strict=True)
     homes = [now for was, now in owners if was and was != now]
     expect(page.locator(".map-names p")).to_contain_text(
-        [f"took in {homes.count(cluster)} account" for cluster in (1, 2, 3)]
+        [f" {homes.count(cluster)} moved in" for cluster in (1, 2, 3)]
     )
     expect_places(page, frames[1]["owners"])
     page.reload()

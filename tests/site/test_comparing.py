@@ -183,3 +183,6 @@ async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:
         page = (await site.get(f"/benchmarks/{query}", token=None)).text
         assert re.findall(r'<rect width="(\d+)%" height="100%" rx="5"', page) == widths
         assert page.count("off the scale") == beyond
+    for query in ("", f"?run={slowest - 1}"):
+        page = (await site.get(f"/benchmarks/{query}", token=None)).text
+        assert re.search(rf'<li data-tint="2">\s*<input type="checkbox"\s*id="choose-{slowest - 1}"', page)

@@ -49,8 +49,7 @@ def differences(
     for command, result, expected_outcome, expected_balance in zip(
         test_set.commands, report.commands, expected.outcomes, expected.reads, strict=True
     ):
-        may_be_stale = command.kind == "read" and command.level not in (Level.LINEARIZABLE, Level.LEASE)
-        if may_be_stale and allows_stale_reads:
+        if _may_be_stale(command) and allows_stale_reads:
             continue
         if not _is_as_expected(result, expected_outcome):
             actual_outcome = f"{result.outcome} ({result.resolved}, {result.reason})"
@@ -90,21 +89,31 @@ def deviations(report: SetReport, test_set: TestSet, topology: Topology) -> list
     return differences(msgspec.structs.replace(report, notes=[]), test_set, oracle, allows_stale_reads=True)
 
 
-def required_outcomes(
-    report: SetReport, test_set: TestSet, topology: Topology
-) -> list[tuple[str, bool] | None]:
-    """For each transfer its key of ``ALLOWED_OUTCOMES``, and whether it ended so.
+class Requirement(NamedTuple):
+    """``outcome`` is a key of ``ALLOWED_OUTCOMES``, and ``balance`` what a read must return."""
 
-    None for other commands, and for all commands if the bank's clusters are uneven.
-    """
+    outcome: str
+    balance: int | None
+    is_met: bool
+
+
+def requirements(report: SetReport, test_set: TestSet, topology: Topology) -> list[Requirement | None]:
+    """One for each command; None for those that :func:`deviations` does not judge, and for faults."""
     oracle = _oracle_of(topology)
     if oracle is None:
         return [None] * len(test_set.commands)
-    outcomes = oracle.run(test_set.live, _as_they_ran(report, test_set)).outcomes
+    expected = oracle.run(test_set.live, _as_they_ran(report, test_set))
+    rows = zip(test_set.commands, report.commands, expected.outcomes, expected.reads, strict=True)
     return [
-        (outcome, _is_as_expected(result, outcome)) if command.kind == "transfer" else None
-        for command, result, outcome in zip(test_set.commands, report.commands, outcomes, strict=True)
+        Requirement(outcome, balance, _is_as_expected(result, outcome) and result.balance == balance)
+        if command.kind in ("transfer", "read") and not _may_be_stale(command)
+        else None
+        for command, result, outcome, balance in rows
     ]
+
+
+def _may_be_stale(command: Command) -> bool:
+    return command.kind == "read" and command.level not in (Level.LINEARIZABLE, Level.LEASE)
 
 
 def _oracle_of(topology: Topology) -> Oracle | None:

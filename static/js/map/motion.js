@@ -325,7 +325,7 @@ export class MapPicture extends EventTarget {
   }
 
   #emphasisOf(payer, payee, crosses) {
-    if (this.scene.arrange) return crosses ? 1.3 : 0.4;
+    if (this.scene.arrange) return crosses ? 0.7 : 0.2;
     const ofHubs = this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6;
     return (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : ofHubs);
   }

@@ -18,7 +18,7 @@ const POLL_MS = 600;
 /** Whoever steps through the beats waits only so long for the dots. */
 const STEPPED_MS = 250;
 /** So many transfers of an epoch are drawn. More would hide the accounts. */
-const TIES_DRAWN = 70;
+const TIES_DRAWN = 45;
 const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
 /** The hub of each cluster's largest flower. */
@@ -67,7 +67,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
-    text(find("[data-size]", this.root), `, in ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
+    text(find("[data-size]", this.root), `, cut into ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -93,7 +93,7 @@ class EpochsMap {
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
     const arrivals = [...this.#seatingOf(epoch).movers].map((dot) => owners[dot]);
     const labels = sizes.map((size, index) => (timing.leadMs && cast.dots.length === cast.accounts
-      ? `took in ${plural(arrivals.filter((owner) => owner === index + 1).length, "account")}` : plural(size, "account")));
+      ? `${count(arrivals.filter((owner) => owner === index + 1).length)} moved in` : plural(size, "account")));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
