@@ -63,14 +63,19 @@ def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:
     }
 
 
-def how_it_went(predicted: dict[str, Any] | None, observed: dict[str, Any] | None, rate_differs: bool) -> str:
-    """A headline that compares the result with the prediction; empty until there are both."""
-    if not predicted or not observed or 0 in (predicted.get("window"), observed.get("window")):
+def how_it_went(
+    before: dict[str, Any] | None, predicted: dict[str, Any] | None, observed: dict[str, Any] | None
+) -> str:
+    """A headline with the result, and how it met the prediction; empty until all three are known."""
+    if not before or not predicted or not observed:
         return ""
-    excess_pct = observed["cross_shard_pct"] - predicted["cross_shard_pct"]
-    if abs(excess_pct) >= SHARE_TOLERANCE_PCT:
-        return f"{'More' if excess_pct > 0 else 'Fewer'} transfers cross than predicted."
-    return f"The share across clusters is as predicted{'; the throughput is not' if rate_differs else ''}."
+    if any(one.get("window") == 0 for one in (before, predicted, observed)):
+        return ""
+    was, expected, now = (one["cross_shard_pct"] for one in (before, predicted, observed))
+    verdict = (
+        "as predicted" if abs(now - expected) < SHARE_TOLERANCE_PCT else f"not {expected:.0f} % as predicted"
+    )
+    return f"Transfers across clusters went from {was:.0f} % to {now:.0f} %, {verdict}."
 
 
 def why_not_as_predicted(

@@ -301,7 +301,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
         "row": summary,
         "over": row.ended is not None or (row.status == PLANNED and not summary["continues"]),
         "differs": differs,
-        "headline": how_it_went(row.predicted, row.observed, bool(differs)),
+        "headline": how_it_went(row.before, row.predicted, row.observed),
         "figures": known,
         "bars": _bars(known),
     }

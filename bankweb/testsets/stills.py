@@ -11,7 +11,7 @@ from consensus.course.testset.parser import Command, TestSet, parse
 
 SUBJECTS: Final = {
     1: "Within a cluster",
-    2: "A majority is lost",
+    2: "Only a majority commits",
     3: "A new leader",
     4: "Too little money",
     5: "Across clusters",

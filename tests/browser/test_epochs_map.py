@@ -47,16 +47,12 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     told = api_get(visitor, f"/api/map/epochs/{url.split('/')[-2]}/")
     shares, frames = [epoch["cross_shard_pct"] for epoch in told["epochs"]], told["frames"]
     lines = {"with moves": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
-    lines["if nothing moved"] = lines.pop("placed by partner, no moves")
+    lines["without moves"] = lines.pop("placed by partner, no moves")
     assert len(lines) >= 3
     figure, other = (page.locator(f".epochs-figure [data-{name}] strong") for name in ("ours", "other"))
-    assert float(other.inner_text().split()[0]) == pytest.approx(
-        sum(lines["if nothing moved"][1:]) / 9, abs=0.5
-    )
-    work = [sum(frame["loads"][cluster] for frame in frames[1:]) for cluster in range(3)]
-    expect(page.locator(".map-facts")).to_contain_text(f"cluster does {round(100 * max(work) / sum(work))} %")
+    assert float(other.inner_text().split()[0]) == pytest.approx(sum(lines["without moves"][1:]) / 9, abs=0.5)
     expect(page.locator("#live")).to_contain_text("on a private bank")
-    ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "if nothing moved"))
+    ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "without moves"))
     expect(page.locator("[data-caption]")).to_contain_text("helped" if ours < unmoved else "did not help")
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
     expect_places(page, frames[9]["owners"])
@@ -66,17 +62,19 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
     assert float(figure.inner_text().split()[0]) == pytest.approx(shares[1], abs=0.5)
-    is_fewer = round(shares[1]) < round(lines["if nothing moved"][1])
+    work = frames[1]["loads"]
+    expect(page.locator(".map-facts")).to_contain_text(f"cluster does {round(100 * max(work) / sum(work))} %")
+    is_fewer = round(shares[1]) < round(lines["without moves"][1])
     expect(page.locator("[data-caption]")).to_contain_text("It helps" if is_fewer else "It does not help")
     owners = zip(frames[0]["owners"], frames[1]["owners"], strict=True)
     homes = [now for was, now in owners if was and was != now]
     expect(page.locator(".map-names p")).to_contain_text(
-        [f" {homes.count(cluster)} moved in" for cluster in (1, 2, 3)]
+        [f"took in {homes.count(cluster)} account" for cluster in (1, 2, 3)]
     )
     expect_places(page, frames[1]["owners"])
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
-    assert float(other.inner_text().split()[0]) == pytest.approx(lines["if nothing moved"][1], abs=0.5)
+    assert float(other.inner_text().split()[0]) == pytest.approx(lines["without moves"][1], abs=0.5)
     page.get_by_label("Curve").check()
     for name, line in lines.items():
         end = page.locator(".epochs-curve text", has_text=f"{name}:")

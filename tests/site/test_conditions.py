@@ -31,14 +31,15 @@ def test_no_explanation_if_throughput_is_near_the_prediction_or_unknown() -> Non
     assert why_not_as_predicted(BEFORE, {**PREDICTED, "throughput_tps": None}, BEFORE, 0) == []
 
 
-def test_headline_says_which_prediction_held() -> None:
-    def headline(share: float, rate_differs: bool = False) -> str:
-        return how_it_went(PREDICTED, {"cross_shard_pct": share}, rate_differs)
+def test_headline_has_the_result_and_says_whether_the_prediction_held() -> None:
+    before = {"cross_shard_pct": 66.0}
 
-    assert headline(15.0) == "The share across clusters is as predicted."
-    assert headline(15.0, rate_differs=True).endswith("the throughput is not.")
-    assert (headline(40.0).split()[0], headline(2.0).split()[0]) == ("More", "Fewer")
-    assert how_it_went(PREDICTED, None, False) == how_it_went(PREDICTED, {"window": 0}, False) == ""
+    def headline(share: float) -> str:
+        return how_it_went(before, PREDICTED, {"cross_shard_pct": share})
+
+    assert headline(15.0) == "Transfers across clusters went from 66 % to 15 %, as predicted."
+    assert headline(40.0).endswith("to 40 %, not 14 % as predicted.")
+    assert how_it_went(before, PREDICTED, None) == how_it_went(before, PREDICTED, {"window": 0}) == ""
 
 
 def test_each_cause_is_named_with_its_figures() -> None:

@@ -16,7 +16,7 @@ const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.
 /** The first epoch had no plan before it, so it counts only if it is alone. */
 const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
-const UNMOVED = "if nothing moved";
+const UNMOVED = "without moves";
 
 /** The baselines, with the best first. One that begins as the bank does, and never moves an account, is named for that. */
 export function rivalsOf({ epochs: [first], baselines }) {
@@ -48,11 +48,11 @@ function resultBeat({ epochs, baselines, status, error }) {
   const { share, other } = sharesOf({ epochs, baselines }, (line) => mean(planned(line)));
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
   const helped = other?.name === UNMOVED && `Moving ${Math.round(share) < Math.round(other.share) ? "helped" : "did not help"}`;
-  const span = epochs.length > 1 ? `epochs 2 to ${epochs.length}` : "its one epoch";
+  const span = epochs.length > 1 ? `over epochs 2 to ${epochs.length}` : "in its one epoch";
   const against = other ? `, against ${percent(other.share)} ${helped ? "without" : `if ${other.name}`}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, share, other, label: `of transfers crossed in ${span}`, lasts: 2 * READING_MS,
+    kind: "result", phase: "Result", epoch: epochs.length, share, other, span, label: "with moves", lasts: 2 * READING_MS,
     caption: status === "done" ? `${helped ? `${helped}: with` : "With"} ${moves}, ${percent(share)} of the transfers crossed clusters${against}.` : stopped,
   };
 }
@@ -75,19 +75,18 @@ export function beatsOf(replay) {
     const shares = sharesOf(replay, (line) => line[index]);
     return {
       kind: "run", epoch, moves, ...shares, other: index > 0 && shares.other, phase: String(epoch), caption: runCaption(figures, shares, hasOpenedBeside),
-      label: index > 0 ? "of transfers cross, with moves" : "of transfers cross clusters", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
+      label: index > 0 ? "with moves" : "before any move", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
     };
   });
   return isOver(replay) ? [...beats, resultBeat(replay)] : beats;
 }
 
 /** The small print beside the phases. */
-export function factsOf({ epochs, frames, cast }, { kind, epoch }) {
+export function factsOf({ epochs, frames, cast }, { epoch, span }) {
   const { throughput_tps: rate } = epochs[epoch - 1];
-  const counted = kind === "run" ? [frames[epoch - 1]] : planned(frames);
-  const loads = frames[0].loads.map((_, index) => mean(counted.map((frame) => frame.loads[index])));
+  const { loads } = frames[epoch - 1];
   const busiest = `the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`;
-  const facts = [!rate && "counted, not run", busiest];
+  const facts = [!rate && "counted, not run", span ?? busiest];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
   return [...facts, sampled].filter(Boolean).join(" · ");
 }

@@ -21,15 +21,20 @@ const STEPPED_MS = 250;
 const TIES_DRAWN = 45;
 const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
-/** The hub of each cluster's largest flower. */
-function annotate(paint, { discs }, { dots, names, showsNames }, { unit, width }) {
-  if (!showsNames || width < 600) return;
+/** Names the hub of each cluster's largest flower, and the largest account that has landed in each. */
+function annotate(paint, { discs, lands }, { dots, names, movers, hubs }, { unit, width }, marks) {
+  const name = (label, mark) => paint.label(label, paint.labelBox(label, mark, 0.85 * unit));
+  if (width < 600) return;
+  if (movers.length > 0) {
+    const landed = movers.map((dot) => marks[dot]).filter(({ trip }) => !trip);
+    const lowest = (cluster) => landed.filter(({ owner }) => owner === cluster).sort((a, b) => b.r - a.r || b.y - a.y)[0];
+    for (const mark of [...lands.keys()].map(lowest).filter(Boolean)) name("just moved here", mark);
+    if (hubs.length > 0 && !movers.includes(hubs[0])) name("a busy account", marks[hubs[0]]);
+    return;
+  }
   const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
-  for (const disc of named.slice(0, width / (20 * unit) + 1)) {
-    const label = `busy account ${shortName(names[dots[disc.dots[0]]])}`;
-    paint.label(label, paint.labelBox(label, { ...disc, r: 0.9 * unit }, 0.85 * unit));
-  }
+  for (const disc of named.slice(0, width / (20 * unit) + 1)) name(`busy account ${shortName(names[dots[disc.dots[0]]])}`, { ...disc, r: 0.9 * unit });
 }
 
 class EpochsMap {
@@ -87,13 +92,13 @@ class EpochsMap {
     const picture = {
       ...cast, owners, clusters: sizes.map((_, index) => index + 1), ties: kind === "result" ? sampleOf(ties) : [],
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
-      showsNames: kind === "result",
+      movers: timing.leadMs ? [...this.#seatingOf(epoch).movers] : [],
       hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
-    const arrivals = [...this.#seatingOf(epoch).movers].map((dot) => owners[dot]);
+    const arrivals = picture.movers.map((dot) => owners[dot]);
     const labels = sizes.map((size, index) => (timing.leadMs && cast.dots.length === cast.accounts
-      ? `${count(arrivals.filter((owner) => owner === index + 1).length)} moved in` : plural(size, "account")));
+      ? `took in ${plural(arrivals.filter((owner) => owner === index + 1).length, "account")}` : plural(size, "account")));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
@@ -108,10 +113,13 @@ class EpochsMap {
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
-    const { share, label, other } = beat;
-    const words = [other ? `${percent(other.share)} →` : "", other ? other.name : "", percent(share), label];
-    findAll(".epochs-figure > * > *", this.root).forEach((part, index) => text(part, words[index]));
-    attribute(find(".epochs", this.root), "data-shows", moves ? "moves" : kind);
+    for (const [role, bar] of [["other", beat.other], ["ours", { ...beat, name: beat.label }]]) {
+      const [name, figure, drawing] = find(`[data-${role}]`, this.root).children;
+      text(name, bar?.name ?? "");
+      attribute(drawing.firstElementChild, "width", `${bar?.share ?? 0}%`);
+      text(figure, bar ? percent(bar.share) : "");
+    }
+    attribute(find(".epochs", this.root), "data-shows", kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
