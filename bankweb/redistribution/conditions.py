@@ -66,16 +66,13 @@ def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:
 def how_it_went(
     before: dict[str, Any] | None, predicted: dict[str, Any] | None, observed: dict[str, Any] | None
 ) -> str:
-    """A headline with the result, and how it met the prediction; empty until all three are known."""
+    """A headline with the result, beside the prediction; empty until all three are known."""
     if not before or not predicted or not observed:
         return ""
     if any(one.get("window") == 0 for one in (before, predicted, observed)):
         return ""
     was, expected, now = (one["cross_shard_pct"] for one in (before, predicted, observed))
-    verdict = (
-        "as predicted" if abs(now - expected) < SHARE_TOLERANCE_PCT else f"not {expected:.0f} % as predicted"
-    )
-    return f"Transfers across clusters went from {was:.0f} % to {now:.0f} %, {verdict}."
+    return f"Transfers across clusters went from {was:.0f} % to {now:.0f} %; the plan said {expected:.0f} %."
 
 
 def why_not_as_predicted(

@@ -139,6 +139,7 @@ def test_the_link_has_every_branch_and_the_keyboard_reaches_the_moves(visit: Vis
         page.keyboard.press(key)
     expect(page.locator("[data-node='1']")).to_have_attribute("data-state", "down")
     settled(page)
+    expect(page.get_by_text("not played to its end")).to_be_attached()
     picture, stops = page.locator("[data-picture] > svg").inner_html(), page.locator("[data-stop]")
     page.reload()
     settled(page)

@@ -63,7 +63,9 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(page.locator("#next-set")).to_be_focused()
     expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_be_visible()
     expect(first_set.get_by_text("it holds")).to_be_hidden()  # the read's turn has not come
-    expect(first_set.locator(".required:visible")).to_contain_text(["must commit", "must abort", "must be 13"])
+    expect(first_set.locator(".required:visible")).to_contain_text(
+        ["must commit", "must abort", "must be 13"]
+    )
     expect(first_set.locator(".required .mark-right")).to_have_count(3)
     expect(first_set.locator(".required .mark").last).to_be_hidden()
     page.get_by_label("Show all results").check()

@@ -31,14 +31,13 @@ def test_no_explanation_if_throughput_is_near_the_prediction_or_unknown() -> Non
     assert why_not_as_predicted(BEFORE, {**PREDICTED, "throughput_tps": None}, BEFORE, 0) == []
 
 
-def test_headline_has_the_result_and_says_whether_the_prediction_held() -> None:
+def test_headline_has_the_result_and_the_prediction() -> None:
     before = {"cross_shard_pct": 66.0}
 
     def headline(share: float) -> str:
         return how_it_went(before, PREDICTED, {"cross_shard_pct": share})
 
-    assert headline(15.0) == "Transfers across clusters went from 66 % to 15 %, as predicted."
-    assert headline(40.0).endswith("to 40 %, not 14 % as predicted.")
+    assert headline(15.0) == "Transfers across clusters went from 66 % to 15 %; the plan said 14 %."
     assert how_it_went(before, PREDICTED, None) == how_it_went(before, PREDICTED, {"window": 0}) == ""
 
 

@@ -52,13 +52,20 @@ function layOut(branches, width) {
       return [...xs, index === 0 ? LEFT : Math.max(xs.at(-1) + (label ? Math.max(beat, 22) : beat), label ? clear : 0)];
     }, []);
   const rightOf = (row, beat) =>
-    xsOf(row, beat).at(-1) + Math.max(100, widthOf(row.branch.beats.at(-1).end ?? "", 14) + 62);
+    xsOf(row, beat).at(-1) + Math.max(rows.length > 1 ? 210 : 100, widthOf(row.branch.beats.at(-1).end ?? "", 14) + 62);
   let beat = BEAT.most;
   while (beat > BEAT.least && rows.some((row) => rightOf(row, beat) > width)) beat -= 2;
   return {
     rows: rows.map((row) => ({ ...row, y: TOP + ROW * row.row, xs: xsOf(row, beat) })),
     width: Math.max(width, ...rows.map((row) => rightOf(row, beat))),
   };
+}
+
+/** A branch without a deed of its own is named after the one that it leaves out. */
+function openEndOf({ labels, fork, parent }, rows) {
+  const deedAfter = (all) => all.slice(fork + 1).find(Boolean);
+  const leftOut = parent >= 0 && !deedAfter(labels) && deedAfter(rows[parent].labels);
+  return leftOut ? `without “${leftOut}”: not played` : "not played to its end";
 }
 
 /** The line of a row from its fork up to its beat `last`. */
@@ -121,7 +128,7 @@ export class TimeLine {
       ...rows.flatMap((row) => stopsOf(row, reached[row.row])),
       ...rows
         .filter(({ end }) => !end && rows.length > 1)
-        .map(({ row, xs, y }) => words(`open ${row}`, xs.at(-1) + 8, y + 5, "play to see", "", 14)),
+        .map((row) => words(`open ${row.row}`, row.xs.at(-1) + 8, row.y + 5, openEndOf(row, rows), "", 14)),
       ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
       group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 })),
     ]);

@@ -41,10 +41,7 @@ export function judgedBeats(state, events) {
     const paid = [...beats, beat].findLast(
       (one) => one?.came?.main === "committed" && one.accounts.includes(beat?.accounts?.[0]),
     );
-    if (beat?.verdict === "lost" && beat.asked && beats.includes(paid)) {
-      const causes = beats.slice(beats.indexOf(paid)).filter((one) => one === paid || one.node);
-      beat.asked.reason = `after ${causes.map(({ asked }) => `“${asked.main}”`).join(" and ")}`;
-    }
+    if (beats.includes(paid)) nameCauses(beat, beats.slice(beats.indexOf(paid)));
     if (beat)
       beats.push({
         place: "",
@@ -62,6 +59,12 @@ export function judgedBeats(state, events) {
   return runs.flatMap((run) =>
     run.some(({ verdict }) => verdict === "lost") ? run.map((beat) => ({ ...beat, phase: `${beat.phase} ✗` })) : run,
   );
+}
+
+/** A wrong answer names the payment with which `since` begins, and the faults that followed. */
+function nameCauses({ verdict, asked }, since) {
+  const causes = since.filter(({ node }, index) => node || index === 0);
+  if (verdict === "lost") asked.reason = `after ${causes.map((cause) => `“${cause.asked.main}”`).join(" and ")}`;
 }
 
 function beatOf(event, events, requests, previous) {
