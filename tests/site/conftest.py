@@ -105,6 +105,7 @@ async def site(
     experiments.experiments.cache_clear()
     ambient.ambient.cache_clear()
     spared.spared.cache_clear()
+    steps.steps.cache_clear()  # one that is left over listens to the forgotten connections
     traffic.gatherer.cache_clear()
     traffic.loads.cache_clear()
     live.forget()
