@@ -1,4 +1,4 @@
-/** A replay in epochs: the map above, the curve below. It follows the run, and never gets ahead of it. */
+/** A replay in epochs: two bars and the map. It follows the run, and never gets ahead of it. */
 
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
