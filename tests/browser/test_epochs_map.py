@@ -24,6 +24,14 @@ DRAG_JS = """(stage, [type, name, content]) => {
 }"""
 PLACES_JS = """({ map: { marks, layout } }) => marks.map(({ x, y, r }) => (
   r ? [...layout.lands].find(([, land]) => Math.hypot(land.x - x, land.y - y) <= land.r)?.[0] : 0))"""
+# Each line of the curve, read off its axis.
+SHARES_JS = """(curve) => {
+  const [zero, next] = [...curve.querySelectorAll(".curve-grid")].map((line) => (
+    { y: line.y1.baseVal.value, share: parseInt(line.nextSibling.textContent) }));
+  const shareAt = ({ y }) => (next.share * (zero.y - y)) / (zero.y - next.y);
+  return Object.fromEntries([...curve.querySelectorAll("polyline")].map((line) => (
+    [line.textContent, [...line.points].map(shareAt)])));
+}"""
 
 
 def expect_places(page: Page, owners: list[int]) -> None:
@@ -65,20 +73,17 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     work = frames[1]["loads"]
     expect(page.locator(".map-facts")).to_contain_text(f"cluster does {round(100 * max(work) / sum(work))} %")
     is_fewer = round(shares[1]) < round(lines["without moves"][1])
-    expect(page.locator("[data-caption]")).to_contain_text("It helps" if is_fewer else "It does not help")
-    owners = zip(frames[0]["owners"], frames[1]["owners"], strict=True)
-    homes = [now for was, now in owners if was and was != now]
-    expect(page.locator(".map-names p")).to_contain_text(
-        [f"took in {homes.count(cluster)} account" for cluster in (1, 2, 3)]
-    )
+    expect(page.locator("[data-caption]")).to_contain_text("and fewer" if is_fewer else "and no fewer")
+    expect(page.locator(".map-names p")).to_contain_text([f"{size} accounts" for size in frames[1]["sizes"]])
     expect_places(page, frames[1]["owners"])
     page.reload()
     expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
     assert float(other.inner_text().split()[0]) == pytest.approx(lines["without moves"][1], abs=0.5)
-    page.get_by_label("Curve").check()
-    for name, line in lines.items():
-        end = page.locator(".epochs-curve text", has_text=f"{name}:")
-        assert float(end.text_content().split()[-2]) == pytest.approx(line[1], abs=0.5)
+    expect(page.locator(".epochs-curve .is-now")).to_have_text("2")
+    expect(page.locator(".epochs-curve polyline")).to_have_count(2)
+    page.get_by_label("Baselines").check()
+    drawn = page.locator(".epochs-curve").evaluate(SHARES_JS)
+    assert drawn == {name: pytest.approx(line, abs=0.1) for name, line in lines.items()}
     expect_places(page, frames[1]["owners"])
 
     page.goto(f"{url}?epoch=10")

@@ -1,11 +1,8 @@
-/** The share across clusters. Epoch by epoch, the bank's is a line that grows, and the baselines are dashed. */
+/** The share across clusters in all epochs that have run: the bank's line, its rival's, and other placements, which are dashed. */
 
 import { attribute, svg } from "../base/dom.js";
 import { percent } from "./story.js";
 
-const DASHES = ["2 4", "7 4", "10 4 2 4"];
-const OURS = "with moves";
-const TITLE = "Transfers that cross clusters";
 /** The height of a line of text, in em. */
 const LINE = 1.15;
 
@@ -16,80 +13,55 @@ function spread(labels, gap, top, bottom) {
   labels.reduceRight((most, label) => (label.y = Math.min(label.y, most)) - gap, bottom);
 }
 
-/** Where it is narrow, the names of the lines stand in a legend above them, and not to their right. */
-function scalesOf(drawing, { epoch_count: total, epochs, baselines }) {
+/** Where it is narrow, the names stand on their lines, and not to their right. */
+function scalesOf(drawing, total, lines) {
   const { clientWidth: width, clientHeight: height } = drawing;
   const unit = parseFloat(getComputedStyle(drawing).fontSize);
-  const isNarrow = width < 45 * unit;
-  const shares = [...baselines, ...epochs].flatMap((one) => one.cross_shard_pct);
-  const most = Math.min(100, Math.ceil(Math.max(10, ...shares) / 10 + 0.2) * 10);
-  const letters = Math.max(OURS.length, ...baselines.map(({ name }) => name.length));
-  const [left, right] = [3.4 * unit, width - (isNarrow ? 0.8 : 4.4 + 0.5 * letters) * unit];
-  const [top, bottom] = [(isNarrow ? 1 + LINE * (baselines.length + 2) : 2.2) * unit, height - 1.7 * unit];
-  const x = (epoch) => left + ((right - left) * (epoch - 1)) / Math.max(1, total - 1);
-  const y = (share) => bottom - ((bottom - top) * Math.min(share, most)) / most;
-  const path = (line, first = 1) => `M${line.map((share, index) => `${x(first + index)} ${y(share)}`).join("L")}`;
-  return { total, unit, isNarrow, most, left, right, bottom, x, y, path };
+  const isNarrow = width < 36 * unit;
+  const most = Math.min(100, Math.ceil(Math.max(10, ...lines.flatMap(({ shares }) => shares)) / 10 + 0.2) * 10);
+  const [left, right] = [3.2 * unit, width - (isNarrow ? 0 : 1 + 0.53 * Math.max(...lines.map(({ name }) => name.length))) * unit];
+  const [top, bottom, pitch] = [0.5 * unit, height - 2 * unit, (right - left) / total];
+  const x = (epoch) => left + pitch * (epoch - 0.5);
+  const y = (share) => bottom - ((bottom - top) * share) / most;
+  return { total, unit, isNarrow, most, left, right, top, bottom, pitch, x, y };
 }
 
-function axes({ total, x, y, most, left, right, bottom, unit }, current) {
+function axes({ total, x, y, most, left, right, bottom, pitch, unit }, current) {
   const step = most > 30 ? 20 : 10;
   const shares = Array.from({ length: Math.floor(most / step) + 1 }, (_, index) => index * step);
-  const every = Math.ceil((2.2 * unit * total) / (right - left));
+  const every = Math.ceil((1.6 * unit) / pitch);
   const epochs = Array.from({ length: Math.ceil(total / every) }, (_, index) => 1 + index * every);
+  const below = bottom + 1.3 * unit;
   return [
     ...shares.flatMap((share) => [
-      svg("line", { class: "curve-grid", x1: left, x2: share ? x(current) : right, y1: y(share), y2: y(share) }),
-      svg("text", { x: left - 0.7 * unit, y: y(share), "text-anchor": "end" }, `${share} %`),
+      svg("line", { class: "curve-grid", x1: left, x2: right, y1: y(share), y2: y(share) }),
+      svg("text", { x: left - 0.5 * unit, y: y(share), "text-anchor": "end" }, `${share} %`),
     ]),
-    ...epochs.map((epoch) => svg("text", {
-      x: x(epoch) - (epoch === 1 ? 1.5 * unit : 0), y: bottom + 1.15 * unit,
-      "text-anchor": "middle", class: epoch === current ? "is-now" : "",
-    }, epoch === 1 ? "epoch 1" : String(epoch))),
+    svg("text", { y: below }, "epoch"),
+    ...epochs.map((epoch) => svg("text", { x: x(epoch), y: below, "text-anchor": "middle", class: epoch === current ? "is-now" : "" }, epoch)),
   ];
 }
 
-const baselineLook = (index) => ({ class: "curve-baseline", "stroke-dasharray": DASHES[index % DASHES.length] });
-
-function lineOf({ x, y, unit, path }, shares, grows) {
-  const settled = grows && shares.length > 1 ? shares.slice(0, -1) : shares;
-  const newest = path(shares.slice(settled.length - 1), settled.length);
-  const end = { cx: x(shares.length), cy: y(shares.at(-1)), r: 0.38 * unit };
-  return [
-    svg("path", { class: "curve-line", d: path(settled) }),
-    svg("path", { class: "curve-line is-growing", d: newest, pathLength: 1 }),
-    svg("circle", { class: `curve-end${grows ? " is-growing" : ""}`, ...end }),
-  ];
-}
-
-/** @param {{name: string, share: number, look: object}[]} ends of the lines, with the bank's last */
-function namesOf({ x, y, unit, bottom }, ends, epoch, grows) {
-  const labels = ends.map(({ name, share }) => ({ name, y: y(share) }));
-  labels.at(-1).class = `curve-name${grows ? " is-growing" : ""}`;
-  spread(labels, LINE * unit, 2.2 * unit, bottom);
-  return labels.map(({ name, ...label }) => svg("text", { x: x(epoch) + unit, ...label }, name));
-}
-
-const legendOf = ({ unit, left }, ends) => ends.flatMap(({ name, look }, index) => {
-  const y = (0.5 + LINE * (index + 1)) * unit;
-  return [svg("path", { ...look, d: `M${left} ${y}h${1.8 * unit}` }), svg("text", { x: left + 2.3 * unit, y }, name)];
-});
-
-/** The lines end at `epoch`. */
-export function drawCurve(drawing, replay, epoch, grows) {
-  if (drawing.clientWidth === 0) return;
-  const scales = scalesOf(drawing, replay);
-  const shares = replay.epochs.slice(0, epoch).map((one) => one.cross_shard_pct);
-  const endOf = (name, line, look) => ({ name: `${name}: ${percent(line.at(-1))}`, share: line.at(-1), line, look });
-  const others = replay.baselines.toReversed().map((one, index) => endOf(one.name, one.cross_shard_pct.slice(0, epoch), baselineLook(index)));
-  const own = endOf(OURS, shares, { class: "curve-line" });
+/**
+ * @param {{name: string, shares: number[], role: "ours" | "other" | "more"}[]} lines the bank's first, then its rival's
+ * @param {number} [epoch] the one to mark
+ */
+export function drawCurve(drawing, lines, total, epoch) {
+  const scales = scalesOf(drawing, total, lines);
+  const { x, y, unit, top, bottom, pitch, isNarrow } = scales;
+  const pointsOf = ({ shares }) => shares.map((share, index) => [x(index + 1), y(share)]);
+  const names = lines.map(({ name, shares, role }) => ({ name, [`data-${role}`]: "", y: y(shares.at(-1)) - (isNarrow ? unit : 0) }));
+  spread(names, LINE * unit, top, bottom);
+  const end = x(lines[0].shares.length);
   drawing.replaceChildren(
-    svg("text", { class: "is-now", x: scales.left, y: (scales.isNarrow ? 0.5 : 1.2) * scales.unit }, TITLE),
+    svg("rect", { x: x(epoch ?? 1) - pitch / 2, width: epoch ? pitch : 0, height: "100%", rx: 6 }),
     ...axes(scales, epoch),
-    ...others.map(({ line, look }) => svg("path", { ...look, d: scales.path(line) })),
-    ...lineOf(scales, shares, grows),
-    ...(scales.isNarrow ? legendOf : namesOf)(scales, [...others, own], epoch, grows),
+    svg("polygon", { points: [...pointsOf(lines[0]), ...pointsOf(lines[1] ?? lines[0]).reverse()] }),
+    ...lines.toReversed().map((line) => svg("g", { [`data-${line.role}`]: "" },
+      svg("polyline", { points: pointsOf(line) }, svg("title", {}, line.name)),
+      ...pointsOf(line).map(([cx, cy], index) => svg("circle", { cx, cy, r: (index + 1 === epoch ? 0.45 : 0.2) * unit })))),
+    ...names.map(({ name, ...label }) => svg("text", isNarrow && end > 12 * unit ? { ...label, x: end, "text-anchor": "end" } : { ...label, x: end + unit }, name)),
   );
-  const told = shares.map((share, index) => `epoch ${index + 1}: ${percent(share)}`).join(", ");
-  attribute(drawing, "aria-label", `Transfers across clusters in ${told}; ${[...others, own].map(({ name }) => name).join("; ")}`);
+  const told = lines.map(({ name, shares }) => `${name}: ${shares.map((share) => percent(share)).join(", ")}`);
+  attribute(drawing, "aria-label", `Transfers across clusters, epoch by epoch; ${told.join("; ")}`);
 }

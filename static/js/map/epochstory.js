@@ -18,17 +18,22 @@ const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
 const UNMOVED = "without moves";
 
-/** The baselines, with the best first. One that begins as the bank does, and never moves an account, is named for that. */
+/** The baselines, with the bank's rival first: the one that begins as the bank does and never moves an account, or else the best. */
 export function rivalsOf({ epochs: [first], baselines }) {
   const isUnmoved = ({ name, cross_shard_pct: [share] }) => name.endsWith("no moves") && Math.abs(share - first.cross_shard_pct) < 0.05;
   return baselines
     .map((one) => (isUnmoved(one) ? { ...one, name: UNMOVED } : one))
-    .sort((a, b) => mean(planned(a.cross_shard_pct)) - mean(planned(b.cross_shard_pct)));
+    .sort((a, b) => (b.name === UNMOVED) - (a.name === UNMOVED) || mean(planned(a.cross_shard_pct)) - mean(planned(b.cross_shard_pct)));
 }
 
-/** The bank's share, and that without moves, or else that of the best baseline. `shareOf` makes one of those of all epochs. */
-function sharesOf({ epochs, baselines }, shareOf) {
-  const rival = baselines.find(({ name }) => name === UNMOVED) ?? baselines[0];
+/** The lines of curve.js. */
+export function linesOf({ epochs, baselines }, hasAll) {
+  const others = baselines.map(({ name, cross_shard_pct: shares }, index) => ({ name, shares: shares.slice(0, epochs.length), role: index ? "more" : "other" }));
+  return [{ name: "with moves", shares: epochs.map((epoch) => epoch.cross_shard_pct), role: "ours" }, ...(hasAll ? others : others.slice(0, 1))];
+}
+
+/** The bank's share and its rival's. `shareOf` makes one of those of all epochs. */
+function sharesOf({ epochs, baselines: [rival] }, shareOf) {
   const other = rival && { name: rival.name, share: shareOf(rival.cross_shard_pct.slice(0, epochs.length)) };
   return { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)), other };
 }
@@ -38,17 +43,16 @@ function runCaption({ epoch, transfers, newcomers, moves }, { share, other }, ha
     const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
     return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
   }
-  const [moved, next] = [`bank moves ${plural(moves, "account")}`, `the next ${plural(transfers, "transfer")}`];
-  if (other?.name !== UNMOVED) return `The ${moved}, and runs ${next}.`;
-  const helps = Math.round(share) < Math.round(other.share);
-  return `It ${helps ? "helps" : "does not help"} here: the ${moved}, and ${helps ? "" : "no "}fewer of ${next} cross.`;
+  const moved = `The bank moves ${plural(moves, "account")}`;
+  if (other?.name !== UNMOVED) return `${moved}. Then ${percent(share)} of the transfers cross clusters.`;
+  return `${moved}, and ${Math.round(share) < Math.round(other.share) ? "" : "no "}fewer transfers cross than if it had moved none.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
   const { share, other } = sharesOf({ epochs, baselines }, (line) => mean(planned(line)));
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
   const helped = other?.name === UNMOVED && `Moving ${Math.round(share) < Math.round(other.share) ? "helped" : "did not help"}`;
-  const span = epochs.length > 1 ? `over epochs 2 to ${epochs.length}` : "in its one epoch";
+  const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
   const against = other ? `, against ${percent(other.share)} ${helped ? "without" : `if ${other.name}`}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
@@ -74,7 +78,7 @@ export function beatsOf(replay) {
     const { epoch, moves } = figures;
     const shares = sharesOf(replay, (line) => line[index]);
     return {
-      kind: "run", epoch, moves, ...shares, other: index > 0 && shares.other, phase: String(epoch), caption: runCaption(figures, shares, hasOpenedBeside),
+      kind: "run", epoch, moves, ...shares, other: index > 0 && shares.other, phase: String(epoch), span: `in epoch ${epoch}`, caption: runCaption(figures, shares, hasOpenedBeside),
       label: index > 0 ? "with moves" : "before any move", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
     };
   });
@@ -82,13 +86,11 @@ export function beatsOf(replay) {
 }
 
 /** The small print beside the phases. */
-export function factsOf({ epochs, frames, cast }, { epoch, span }) {
-  const { throughput_tps: rate } = epochs[epoch - 1];
+export function factsOf({ epochs, frames, cast }, { epoch, kind }) {
   const { loads } = frames[epoch - 1];
   const busiest = `the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`;
-  const facts = [!rate && "counted, not run", span ?? busiest];
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
-  return [...facts, sampled].filter(Boolean).join(" · ");
+  return [!epochs[epoch - 1].throughput_tps && "counted, not run", kind === "run" && busiest, sampled].filter(Boolean).join(" · ");
 }
 
 /** What the page says until the first epoch has run. */

@@ -377,7 +377,7 @@ export class MapPicture extends EventTarget {
     this.#drawLargeDots();
     if (this.layout.lens && changed === 1 && !focus) drawLens(paint, this.layout.lens, marks, box);
     if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
-    if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box, marks);
+    if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
     else this.#drawNames();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
   }

@@ -1,4 +1,4 @@
-/** A replay in epochs: two bars and the map. It follows the run, and never gets ahead of it. */
+/** A replay in epochs: two figures, their curve, and the map. It follows the run, and never gets ahead of it. */
 
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
@@ -6,7 +6,7 @@ import { count } from "../base/format.js";
 import { drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, linesOf, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
 import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { percent } from "../map/story.js";
@@ -21,17 +21,10 @@ const STEPPED_MS = 250;
 const TIES_DRAWN = 45;
 const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
-/** Names the hub of each cluster's largest flower, and the largest account that has landed in each. */
-function annotate(paint, { discs, lands }, { dots, names, movers, hubs }, { unit, width }, marks) {
+/** Names the hub of each cluster's largest flower. */
+function annotate(paint, { discs }, { dots, names }, { unit, width }) {
   const name = (label, mark) => paint.label(label, paint.labelBox(label, mark, 0.85 * unit));
   if (width < 600) return;
-  if (movers.length > 0) {
-    const landed = movers.map((dot) => marks[dot]).filter(({ trip }) => !trip);
-    const lowest = (cluster) => landed.filter(({ owner }) => owner === cluster).sort((a, b) => b.r - a.r || b.y - a.y)[0];
-    for (const mark of [...lands.keys()].map(lowest).filter(Boolean)) name("just moved here", mark);
-    if (hubs.length > 0 && !movers.includes(hubs[0])) name("a busy account", marks[hubs[0]]);
-    return;
-  }
   const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
   for (const disc of named.slice(0, width / (20 * unit) + 1)) name(`busy account ${shortName(names[dots[disc.dots[0]]])}`, { ...disc, r: 0.9 * unit });
@@ -43,15 +36,22 @@ class EpochsMap {
     this.path = `map/epochs/${find("[data-run]", root).dataset.run}/`;
     this.replay = { frames: [] };
     this.seatings = [];
-    this.curve = find(".epochs-curve svg", root);
+    this.curve = find(".epochs-curve", root);
     this.view = new MapView(find(".epochs-map", root), {
-      partners: (account) => read(`${this.path}accounts/${account}/?epoch=${this.epochsRun}`),
+      partners: (account) => read(`${this.path}accounts/${account}/?epoch=${this.beat.epoch}`),
       onChoice: (account) => writeToUrl({ account }),
     });
     this.player = new BeatPlayer(root, (beat, isNext) => this.#draw(beat, isNext));
     this.facts = make("span", { class: "map-facts" });
     this.player.parts.controls.append(this.facts);
-    new ResizeObserver(() => this.beat && drawCurve(this.curve, this.replay, this.epochsRun, false)).observe(this.curve);
+    this.baselines = find("#baselines", root);
+    this.baselines.addEventListener("change", () => this.#drawCurve());
+    new ResizeObserver(() => this.#drawCurve()).observe(this.curve);
+  }
+
+  #drawCurve() {
+    const { beat, replay } = this;
+    if (beat) drawCurve(this.curve, linesOf(replay, this.baselines.checked), replay.epoch_count, beat.kind === "run" ? beat.epoch : undefined);
   }
 
   async poll() {
@@ -67,6 +67,7 @@ class EpochsMap {
     if (isWaiting) player.say(waitingCaption(replay));
     else if (player.isOpen) player.extend(beatsOf(replay), !isOver(replay));
     else if (wanted <= replay.frames.length || replay.frames.length === replay.epochs.length) this.#open(wanted);
+    this.#drawCurve();
     return !isOver(replay);
   }
 
@@ -92,13 +93,10 @@ class EpochsMap {
     const picture = {
       ...cast, owners, clusters: sizes.map((_, index) => index + 1), ties: kind === "result" ? sampleOf(ties) : [],
       names: Object.fromEntries(cast.hubs.map((hub, rank) => [cast.dots[hub], cast.hub_names[rank]])),
-      movers: timing.leadMs ? [...this.#seatingOf(epoch).movers] : [],
       hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
-    const arrivals = picture.movers.map((dot) => owners[dot]);
-    const labels = sizes.map((size, index) => (timing.leadMs && cast.dots.length === cast.accounts
-      ? `took in ${plural(arrivals.filter((owner) => owner === index + 1).length, "account")}` : plural(size, "account")));
+    const labels = sizes.map((size) => plural(size, "account"));
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
@@ -106,20 +104,20 @@ class EpochsMap {
   #draw(beat, isNext) {
     const { view, replay, player } = this;
     const { kind, epoch, moves } = beat;
-    Object.assign(this, { beat, epochsRun: epoch });
+    this.beat = beat;
     const [departuresMs, spanMs] = isNext ? [DEPARTURES_MS, RUN_MS] : [STEPPED_MS, STEPPED_MS];
     const leadMs = moves ? departuresMs + FLIGHT_MS : 0;
     view.show(this.#sceneOf(beat, { departuresMs, leadMs, spanMs }));
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
-    drawCurve(this.curve, replay, this.epochsRun, isNext && kind === "run");
-    for (const [role, bar] of [["other", beat.other], ["ours", { ...beat, name: beat.label }]]) {
-      const [name, figure, drawing] = find(`[data-${role}]`, this.root).children;
-      text(name, bar?.name ?? "");
-      attribute(drawing.firstElementChild, "width", `${bar?.share ?? 0}%`);
-      text(figure, bar ? percent(bar.share) : "");
+    this.#drawCurve();
+    text(find("[data-span]", this.root), `Transfers that cross clusters, ${beat.span}`);
+    for (const [role, one] of [["other", beat.other], ["ours", { ...beat, name: beat.label }]]) {
+      const [figure, name] = find(`p[data-${role}]`, this.root).children;
+      show(figure.parentNode, Boolean(one));
+      text(figure, one ? percent(one.share) : "");
+      text(name, one?.name ?? "");
     }
-    attribute(find(".epochs", this.root), "data-shows", kind);
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
