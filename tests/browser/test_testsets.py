@@ -61,13 +61,18 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     expect(first_set).to_contain_text("Your prediction: 2 of 4 right")
     expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
     expect(page.locator("#next-set")).to_be_focused()
-    expect(first_set.get_by_role("button", name="1 pays 3 to 31")).to_be_visible()
-    expect(first_set.get_by_text("it holds")).to_be_hidden()  # the read's turn has not come
-    expect(first_set.locator(".required:visible")).to_contain_text(
-        ["must commit", "must abort", "must be 13"]
-    )
-    expect(first_set.locator(".required .mark-right")).to_have_count(3)
-    expect(first_set.locator(".required .mark").last).to_be_hidden()
+    for place, test in enumerate(["must commit", "must abort", "must be 13"], 1):
+        if place > 1:
+            page.get_by_role("button", name="Next command").click()
+        expect(first_set.locator("[data-place]")).to_have_text(f"Command {place} of 3")
+        card = first_set.locator(".required:visible")
+        expect(card).to_contain_text(test)
+        told = ["Passed" in card.inner_text() for _ in beats(page)]
+        assert told == [False] * (len(told) - 1) + [True], "the verdict waits for the last beat"
+    page.get_by_role("button", name="Next command").press("Enter")
+    expect(first_set.get_by_role("button", name="Set 1", exact=True)).to_be_focused()
+    expect(first_set.get_by_text("it holds")).to_be_visible()
+    page.keyboard.press("Enter")
     page.get_by_label("Show all results").check()
     first_set.get_by_text("Balances and figures").click()
     expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
@@ -163,7 +168,8 @@ def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None
     page.goto("/testsets/")
     page.get_by_role("button", name="Use the live bank, which resets it").click()
     page.get_by_role("button", name="Next").click()
-    expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
+    page.get_by_label("Show all results").check(timeout=60_000)
+    expect(page.locator("#set-1")).to_contain_text("committed")
     page.locator("#set-1 [data-command]").first.click()
     expect(page.locator("[data-picture]")).to_contain_text(" pays ")
     assert {"request", "chosen", "reply"} <= set(beats(page))
@@ -219,6 +225,7 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     page.get_by_role("link", name="Set 1: right").click()
     expect(page.locator("#set-1-title")).to_be_in_viewport()
     assert serious_violations(page, axe) == []
+    page.get_by_label("Show all results").check()
     page.locator("#set-1 [data-command]").first.click()
     assert "reply" in list(beats(page))
 

@@ -3,7 +3,7 @@
  * command. Their `data-set` and `data-command` come from bankweb/testsets/pages.py.
  */
 
-import { attribute, find, findAll, show } from "../base/dom.js";
+import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { parseJson } from "../base/json.js";
 import { StoryStage } from "../panels/storystage.js";
 import { Recorded } from "../feed/recorded.js";
@@ -53,13 +53,14 @@ class TestSetPage {
     this.shown = { id: "", index: -1 };
     /** The trace of the last set that was read. */
     this.cached = { id: "", trace: null };
-    this.stage.onPlayed = () => this.playsOn && this.shown.index < this.#commands().length && this.#play(this.shown.id, this.shown.index + 1, true);
+    this.stage.onPlayed = () => this.playsOn && this.shown.index < this.#commands().length && this.#playNext();
     this.stage.player.addEventListener("beat", () => {
       this.shown.hasEnded = this.stage.isAtEnd;
       this.#markCommand();
     });
     const root = find("#run");
     root.addEventListener("click", ({ target }) => {
+      if (target.matches("[data-next]")) this.#playNext();
       const button = target.closest("[data-command], [data-play-set]");
       const section = button?.closest("[data-set]");
       if (!section) return;
@@ -72,6 +73,13 @@ class TestSetPage {
     addEventListener("hashchange", () => this.#onAddress());
     this.#onRun(0);
     this.#onAddress();
+  }
+
+  #playNext() {
+    const { id, index } = this.shown;
+    const hadFocus = find("[data-next]:focus");
+    this.#play(id, index + 1, true);
+    if (hadFocus && !find("[data-telling]")) find(`#${id} [data-play-set]`).focus();
   }
 
   #onAddress() {
@@ -137,6 +145,9 @@ class TestSetPage {
     for (const section of findAll("[data-set]")) {
       show(section, isListed(section.id));
       attribute(section, "data-telling", isTelling ? "" : null);
+      const bar = find("progress", section);
+      bar.value = current?.closest("tr").rowIndex ?? 0;
+      text(bar.nextElementSibling, current ? `Command ${bar.value} of ${bar.max}` : "Before the first command");
     }
     for (const section of findAll("[aria-labelledby=print-title].panel")) show(section, isListed(this.newest));
     return current;
