@@ -47,6 +47,13 @@ def _to_datetime(time_us: int) -> datetime:
     return datetime.fromtimestamp(time_us / 1e6, UTC)
 
 
+def drawn_as_hit(label: labels.Label) -> list[int]:
+    """Many nodes that were down in turn would look like a dead bank, so each cluster shows one."""
+    if len(label.hit) <= len(label.clusters):
+        return label.hit
+    return [min(hit) for nodes in label.clusters if (hit := set(nodes).intersection(label.hit))]
+
+
 def _list_rows() -> list[dict[str, Any]]:
     rows = []
     for row in sorted(recordings.list_summaries(), key=lambda row: row["id"] != live_feed().run):
@@ -61,8 +68,7 @@ def _list_rows() -> list[dict[str, Any]]:
                 "begun": _to_datetime(row["start"]),
                 "length": str(timedelta(seconds=length_s)).removeprefix("0:"),
                 "clusters": label.clusters,
-                # Many nodes that were down in turn would be drawn as one dead bank.
-                "hit": label.hit if len(label.hit) <= len(label.clusters) else [],
+                "hit": drawn_as_hit(label),
                 "faults_at": [
                     round(100 * (time - row["start"]) / max(1, row["end"] - row["start"]), 1)
                     for time in label.fault_times or ()

@@ -6,6 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+from bankweb.observatory.labels import Label
+from bankweb.observatory.recording_pages import drawn_as_hit
 from consensus.course.judge.marks import Lost, SetMarks
 from consensus.course.judge.program import now_us
 from consensus.course.judge.protocol import Reply, ResetAnswer, TransferAnswer
@@ -137,3 +139,9 @@ def test_a_shown_name_has_no_id_and_no_count_that_a_simulation_would_get_wrong()
     assert without_ids(Contents(0, titles, faults=2).name) == "Redistribution, 2 faults"
     assert without_ids("Benchmark 20261227") == "Benchmark 20261227"
     assert Contents(0, faults=50, elections=22, seed=1).name == "Simulated run, seed 1, 22 elections"
+
+
+def test_picture_of_many_faults_is_neither_healthy_nor_dead() -> None:
+    clusters = [[1, 2, 3], [4, 5, 6], [7, 8, 9]]
+    assert drawn_as_hit(Label(clusters=clusters, hit=[1, 2])) == [1, 2]
+    assert drawn_as_hit(Label(clusters=clusters, hit=[2, 3, 7, 8, 9])) == [2, 7]
