@@ -73,7 +73,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
-    text(find("[data-size]", this.root), `, cut into ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
+    text(find("[data-size]", this.root), `, in ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
