@@ -41,6 +41,12 @@ def expect_places(page: Page, owners: list[int]) -> None:
     )
 
 
+def expect_work(page: Page, frames: list[dict]) -> None:
+    loads = [sum(of_cluster) for of_cluster in zip(*(frame["loads"] for frame in frames), strict=True)]
+    said = [float(words.split()[0]) for words in page.locator(".map-names span").all_inner_texts()]
+    assert said == pytest.approx([100 * load / sum(loads) for load in loads], abs=0.5)
+
+
 def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tmp_path: Path) -> None:
     trace = tmp_path / "trade.csv"
     generated.write(trace, generated.generate(3_000, regulars=250))
@@ -57,33 +63,32 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     lines = {"with moves": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
     lines["without moves"] = lines.pop("placed by partner, no moves")
     assert len(lines) >= 3
-    figure, other = (page.locator(f".epochs-figure [data-{name}] strong") for name in ("ours", "other"))
+    figure, other = (page.locator(f".epochs-head [data-{name}]") for name in ("is", "was"))
     assert float(other.inner_text().split()[0]) == pytest.approx(sum(lines["without moves"][1:]) / 9, abs=0.5)
     expect(page.locator("#live")).to_contain_text("on a private bank")
     ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "without moves"))
     expect(page.locator("[data-caption]")).to_contain_text("helped" if ours < unmoved else "did not help")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("Yes." if ours < unmoved else "No.")
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
+    expect_work(page, frames[1:])
+    expect(page.locator(".epochs-curve polyline")).to_have_count(2)
+    page.get_by_label("Baselines").check()
+    drawn = page.locator(".epochs-curve").evaluate(SHARES_JS)
+    assert drawn == {name: pytest.approx(line, abs=0.1) for name, line in lines.items()}
     expect_places(page, frames[9]["owners"])
     assert problems_by_layout(page, axe) == {}
 
     page.get_by_role("button", name="1", exact=True).click()
     page.get_by_role("button", name="One beat forward").click()
-    expect(page.locator("[data-caption]")).to_contain_text(f"moves {told['epochs'][1]['moves']} accounts")
-    assert float(figure.inner_text().split()[0]) == pytest.approx(shares[1], abs=0.5)
-    work = frames[1]["loads"]
-    expect(page.locator(".map-facts")).to_contain_text(f"cluster does {round(100 * max(work) / sum(work))} %")
-    is_fewer = round(shares[1]) < round(lines["without moves"][1])
-    expect(page.locator("[data-caption]")).to_contain_text("and fewer" if is_fewer else "and no fewer")
-    expect(page.locator(".map-names p")).to_contain_text([f"{size} accounts" for size in frames[1]["sizes"]])
+    expect(page.locator("[data-caption]")).to_contain_text(f"{told['epochs'][1]['moves']} accounts moved")
+    expect(page.locator("[data-span]")).to_contain_text(f"the {sum(frames[1]['sizes'])} accounts")
+    expect_work(page, frames[1:2])
     expect_places(page, frames[1]["owners"])
     page.reload()
-    expect(figure).to_have_text(re.compile(rf"^({int(shares[1])}|{int(shares[1]) + 1})"))
-    assert float(other.inner_text().split()[0]) == pytest.approx(lines["without moves"][1], abs=0.5)
-    expect(page.locator(".epochs-curve .is-now")).to_have_text("2")
-    expect(page.locator(".epochs-curve polyline")).to_have_count(2)
-    page.get_by_label("Baselines").check()
-    drawn = page.locator(".epochs-curve").evaluate(SHARES_JS)
-    assert drawn == {name: pytest.approx(line, abs=0.1) for name, line in lines.items()}
+    for role, name in (("ours", "with moves"), ("other", "without moves")):
+        marked = page.locator(f".epochs-curve g[data-{role}] text").text_content()
+        assert float(marked.split()[0]) == pytest.approx(lines[name][1], abs=0.5)
+        expect(page.locator("[data-caption]")).to_contain_text(marked)
     expect_places(page, frames[1]["owners"])
 
     page.goto(f"{url}?epoch=10")
@@ -102,6 +107,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     for button in ("One beat back", "Play the beats", "Pause the beats"):
         page.get_by_role("button", name=button).click()
 
+    page.get_by_role("button", name="Result").click()
     with page.expect_download():
         page.get_by_role("link", name="CSV").click()
     page.get_by_role("link", name="Table").click()
@@ -109,5 +115,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     for address, label in ((url, "Another file"), ("/shards/", "Replay my file")):
         page.goto(address)
         expect(page.locator("[data-following]")).to_be_visible()
+        if address == url:
+            page.get_by_role("button", name="Result").click()
         page.get_by_label(label).set_input_files(letter)
         expect(page.locator("[data-toast]")).to_contain_text("letter.txt: ")

@@ -20,18 +20,18 @@ function scalesOf(drawing, total, lines) {
   const isNarrow = width < 36 * unit;
   const most = Math.min(100, Math.ceil(Math.max(10, ...lines.flatMap(({ shares }) => shares)) / 10 + 0.2) * 10);
   const [left, right] = [3.2 * unit, width - (isNarrow ? 0 : 1 + 0.53 * Math.max(...lines.map(({ name }) => name.length))) * unit];
-  const [top, bottom, pitch] = [0.5 * unit, height - 2 * unit, (right - left) / total];
+  const [top, bottom, pitch] = [2.4 * unit, height - 1.8 * unit, (right - left) / total];
   const x = (epoch) => left + pitch * (epoch - 0.5);
   const y = (share) => bottom - ((bottom - top) * share) / most;
   return { total, unit, isNarrow, most, left, right, top, bottom, pitch, x, y };
 }
 
 function axes({ total, x, y, most, left, right, bottom, pitch, unit }, current) {
-  const step = most > 30 ? 20 : 10;
+  const step = most > 30 ? 30 : 10;
   const shares = Array.from({ length: Math.floor(most / step) + 1 }, (_, index) => index * step);
   const every = Math.ceil((1.6 * unit) / pitch);
   const epochs = Array.from({ length: Math.ceil(total / every) }, (_, index) => 1 + index * every);
-  const below = bottom + 1.3 * unit;
+  const below = bottom + 1.1 * unit;
   return [
     ...shares.flatMap((share) => [
       svg("line", { class: "curve-grid", x1: left, x2: right, y1: y(share), y2: y(share) }),
@@ -52,14 +52,24 @@ export function drawCurve(drawing, lines, total, epoch) {
   const pointsOf = ({ shares }) => shares.map((share, index) => [x(index + 1), y(share)]);
   const names = lines.map(({ name, shares, role }) => ({ name, [`data-${role}`]: "", y: y(shares.at(-1)) - (isNarrow ? unit : 0) }));
   spread(names, LINE * unit, top, bottom);
+  // The higher of the two figures stands above its line.
+  const marksOf = ({ shares: { [epoch - 1]: share }, role }) => {
+    const [ours, other = -1] = lines.map(({ shares }) => shares[epoch - 1]);
+    const isBelow = (role === "ours") === ours < other;
+    const dot = svg("circle", { cx: x(epoch), cy: y(share), r: 0.4 * unit });
+    if (role === "other" && percent(ours) === percent(other)) return [dot];
+    const at = y(share) + (isBelow ? 1.4 : -1.3) * unit;
+    return [dot, svg("text", at < bottom ? { x: x(epoch), y: at } : { x: x(epoch) + 2.6 * unit, y: bottom - 0.7 * unit }, percent(share))];
+  };
   const end = x(lines[0].shares.length);
   drawing.replaceChildren(
-    svg("rect", { x: x(epoch ?? 1) - pitch / 2, width: epoch ? pitch : 0, height: "100%", rx: 6 }),
+    svg("rect", { x: x(epoch ?? 1) - pitch / 2, y: top - unit, width: epoch ? pitch : 0, height: bottom - top + 2.8 * unit, rx: 6 }),
+    svg("text", { y: 0.6 * unit, class: "is-now" }, "Transfers that cross clusters"),
     ...axes(scales, epoch),
     svg("polygon", { points: [...pointsOf(lines[0]), ...pointsOf(lines[1] ?? lines[0]).reverse()] }),
     ...lines.toReversed().map((line) => svg("g", { [`data-${line.role}`]: "" },
       svg("polyline", { points: pointsOf(line) }, svg("title", {}, line.name)),
-      ...pointsOf(line).map(([cx, cy], index) => svg("circle", { cx, cy, r: (index + 1 === epoch ? 0.45 : 0.2) * unit })))),
+      ...(epoch && line.role !== "more" ? marksOf(line) : []))),
     ...names.map(({ name, ...label }) => svg("text", isNarrow && end > 12 * unit ? { ...label, x: end, "text-anchor": "end" } : { ...label, x: end + unit }, name)),
   );
   const told = lines.map(({ name, shares }) => `${name}: ${shares.map((share) => percent(share)).join(", ")}`);

@@ -43,20 +43,20 @@ function runCaption({ epoch, transfers, newcomers, moves }, { share, other }, ha
     const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
     return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
   }
-  const moved = `The bank moves ${plural(moves, "account")}`;
-  if (other?.name !== UNMOVED) return `${moved}. Then ${percent(share)} of the transfers cross clusters.`;
-  return `${moved}, and ${Math.round(share) < Math.round(other.share) ? "" : "no "}fewer transfers cross than if it had moved none.`;
+  const moved = `Epoch ${epoch}: ${plural(moves, "account")} moved, and ${percent(share)} of the transfers cross clusters`;
+  return other?.name === UNMOVED ? `${moved}, instead of ${percent(other.share)}.` : `${moved}.`;
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
   const { share, other } = sharesOf({ epochs, baselines }, (line) => mean(planned(line)));
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  const helped = other?.name === UNMOVED && `Moving ${Math.round(share) < Math.round(other.share) ? "helped" : "did not help"}`;
-  const span = epochs.length > 1 ? `in epochs 2 to ${epochs.length}` : "in its one epoch";
+  const helps = other && Math.round(share) < Math.round(other.share);
+  const helped = other?.name === UNMOVED && `Moving ${helps ? "helped" : "did not help"}`;
   const against = other ? `, against ${percent(other.share)} ${helped ? "without" : `if ${other.name}`}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, share, other, span, label: "with moves", lasts: 2 * READING_MS,
+    kind: "result", phase: "Result", epoch: epochs.length, shares: helped ? [`${percent(other.share)} → `, percent(share)] : [],
+    answer: helped && status === "done" ? (helps ? "Yes." : "No.") : "", lasts: 2 * READING_MS,
     caption: status === "done" ? `${helped ? `${helped}: with` : "With"} ${moves}, ${percent(share)} of the transfers crossed clusters${against}.` : stopped,
   };
 }
@@ -76,21 +76,23 @@ export function beatsOf(replay) {
   const hasOpenedBeside = opensBeside(replay);
   const beats = replay.epochs.slice(0, replay.frames.length).map((figures, index) => {
     const { epoch, moves } = figures;
-    const shares = sharesOf(replay, (line) => line[index]);
-    return {
-      kind: "run", epoch, moves, ...shares, other: index > 0 && shares.other, phase: String(epoch), span: `in epoch ${epoch}`, caption: runCaption(figures, shares, hasOpenedBeside),
-      label: index > 0 ? "with moves" : "before any move", lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS,
-    };
+    const caption = runCaption(figures, sharesOf(replay, (line) => line[index]), hasOpenedBeside);
+    return { kind: "run", epoch, moves, phase: String(epoch), caption, lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS };
   });
   return isOver(replay) ? [...beats, resultBeat(replay)] : beats;
 }
 
+/** Each cluster's share of the accesses: in `epoch`, or in a result in all epochs but the first. */
+export function workOf(frames, kind, epoch) {
+  const counted = kind === "run" ? [frames[epoch - 1]] : planned(frames);
+  const loads = frames[0].loads.map((_, cluster) => mean(counted.map((frame) => frame.loads[cluster])));
+  return loads.map((load) => (100 * load) / (loads.length * mean(loads) || 1));
+}
+
 /** The small print beside the phases. */
-export function factsOf({ epochs, frames, cast }, { epoch, kind }) {
-  const { loads } = frames[epoch - 1];
-  const busiest = `the busiest cluster does ${percent((100 * Math.max(...loads)) / (loads.length * mean(loads) || 1))} of the work`;
+export function factsOf({ epochs, cast }, { epoch, kind }) {
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
-  return [!epochs[epoch - 1].throughput_tps && "counted, not run", kind === "run" && busiest, sampled].filter(Boolean).join(" · ");
+  return [!epochs[epoch - 1].throughput_tps && "counted, not run", kind === "result" && epoch > 1 && `over epochs 2 to ${epoch}`, sampled].filter(Boolean).join(" · ");
 }
 
 /** What the page says until the first epoch has run. */

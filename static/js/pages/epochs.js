@@ -1,12 +1,11 @@
-/** A replay in epochs: two figures, their curve, and the map. It follows the run, and never gets ahead of it. */
+/** A replay in epochs: its curve and the map. It follows the run, and never gets ahead of it. */
 
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
-import { count } from "../base/format.js";
 import { drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, linesOf, plural, rivalsOf, RUN_MS, waitingCaption } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, linesOf, plural, rivalsOf, RUN_MS, waitingCaption, workOf } from "../map/epochstory.js";
 import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { percent } from "../map/story.js";
@@ -19,15 +18,17 @@ const POLL_MS = 600;
 const STEPPED_MS = 250;
 /** So many transfers of an epoch are drawn. More would hide the accounts. */
 const TIES_DRAWN = 45;
+/** Among so few accounts, a name would cover too many of them. */
+const UNNAMED_MAX = 1_000;
 const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
 /** Names the hub of each cluster's largest flower. */
 function annotate(paint, { discs }, { dots, names }, { unit, width }) {
   const name = (label, mark) => paint.label(label, paint.labelBox(label, mark, 0.85 * unit));
   if (width < 600) return;
-  const bySize = discs.filter(({ r }) => r > 2 * unit).sort((a, b) => b.r - a.r);
+  const bySize = discs.filter(({ r }) => r > 2 * unit && dots.length > UNNAMED_MAX).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
-  for (const disc of named.slice(0, width / (20 * unit) + 1)) name(`busy account ${shortName(names[dots[disc.dots[0]]])}`, { ...disc, r: 0.9 * unit });
+  for (const disc of named.slice(0, width / (20 * unit) + 1)) name(shortName(names[dots[disc.dots[0]]]), { ...disc, r: 0.9 * unit });
 }
 
 class EpochsMap {
@@ -67,13 +68,13 @@ class EpochsMap {
     if (isWaiting) player.say(waitingCaption(replay));
     else if (player.isOpen) player.extend(beatsOf(replay), !isOver(replay));
     else if (wanted <= replay.frames.length || replay.frames.length === replay.epochs.length) this.#open(wanted);
+    text(find("[data-answer]", this.root), player.beats.at(-1)?.answer ?? "");
     this.#drawCurve();
     return !isOver(replay);
   }
 
   #open(epoch) {
     const { replay } = this;
-    text(find("[data-size]", this.root), `, in ${replay.epoch_count} epochs of about ${count(replay.cast.transfers / replay.epoch_count)} transfers`);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -96,7 +97,7 @@ class EpochsMap {
       hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
-    const labels = sizes.map((size) => plural(size, "account"));
+    const labels = workOf(frames, kind, epoch).map((share) => `${percent(share)} of the work`);
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
 
@@ -111,13 +112,9 @@ class EpochsMap {
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     this.#drawCurve();
-    text(find("[data-span]", this.root), `Transfers that cross clusters, ${beat.span}`);
-    for (const [role, one] of [["other", beat.other], ["ours", { ...beat, name: beat.label }]]) {
-      const [figure, name] = find(`p[data-${role}]`, this.root).children;
-      show(figure.parentNode, Boolean(one));
-      text(figure, one ? percent(one.share) : "");
-      text(name, one?.name ?? "");
-    }
+    const accounts = plural(replay.frames[epoch - 1].sizes.reduce((sum, size) => sum + size), "account");
+    text(find("[data-span]", this.root), kind === "run" ? `In epoch ${epoch}: the ${accounts} seen so far` : `In the end: all ${accounts}`);
+    findAll("[data-was], [data-is]", this.root).forEach((part, index) => text(part, beat.shares?.[index] ?? ""));
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
