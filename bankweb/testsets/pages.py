@@ -31,7 +31,7 @@ from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
-from bankweb.testsets.words import Outline, demand, in_words, outline, story, tally
+from bankweb.testsets.words import Outline, demand, in_words, moments_of, outline, story, tally
 from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.agreement import Requirement, requirements
 from consensus.course.testset.commands import Command
@@ -220,8 +220,7 @@ async def _context(run: Run) -> dict[str, Any]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         html_of_sets = await asyncio.to_thread(
             lambda: [
-                _render_set(run.finished_sets[index], run.on_show, is_course, len(run.sets))
-                for index in uncached_indexes
+                _render_set(run.finished_sets[index], run.on_show, is_course) for index in uncached_indexes
             ]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
@@ -275,12 +274,11 @@ def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
         return None
 
 
-def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool, set_count: int) -> SafeString:
+def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) -> SafeString:
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,
         "subject": stills.SUBJECTS[finished_set.test_set.number] if is_course else "",
-        "of": set_count if is_course else None,
         "report": report,
         "on_show": on_live_bank,
         "deviations": finished_set.deviations,
@@ -300,6 +298,7 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool, 
                 deeds,
                 finished_set.test_set.commands,
                 required,
+                moments_of(report)[:-1],
                 strict=True,
             )
         )
@@ -318,9 +317,9 @@ def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool, 
                     _plan_of(result, report),
                     command,
                     _parties(topology, command),
-                    rule and (*demand(command, rule, topology), rule.is_met),
+                    rule and (*demand(command, rule, topology, up), rule.is_met),
                 )
-                for result, why, deed, command, rule in listed_rows
+                for result, why, deed, command, rule, up in listed_rows
             ],
             "tally": tally(report),
             "absent": absent,

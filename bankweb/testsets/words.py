@@ -26,14 +26,19 @@ class Outline(NamedTuple):
     tally: str
 
 
-def outline(report: SetReport, topology: Topology) -> Outline:
+def moments_of(report: SetReport) -> list[set[int]]:
+    """The nodes that are up before each command, and in the end."""
     moments = [set(report.live)]
     for result in report.commands:
+        up = moments[-1]
         if result.kind in ("fail", "recover") and result.outcome == "ok":
-            moments.append(
-                moments[-1] - {result.node} if result.kind == "fail" else moments[-1] | {result.node}
-            )
-    up = max(reversed(moments), key=lambda live: (len(_stalled(topology, live)), -len(live)))
+            up = up - {result.node} if result.kind == "fail" else up | {result.node}
+        moments.append(up)
+    return moments
+
+
+def outline(report: SetReport, topology: Topology) -> Outline:
+    up = max(reversed(moments_of(report)), key=lambda live: (len(_stalled(topology, live)), -len(live)))
     down = set(topology.nodes) - up
     hardship = f"{len(down)} node{pluralize(len(down))} down" if down else "all nodes up"
     clusters = [cluster.members for cluster in topology.clusters]
@@ -89,14 +94,21 @@ def tally(report: SetReport) -> str:
     return ", ".join(parts).replace("unknown", "unanswered") or "no transfers"
 
 
-def demand(command: Command, required: Requirement, topology: Topology) -> tuple[str, str]:
+def demand(command: Command, required: Requirement, topology: Topology, up: set[int]) -> tuple[str, str]:
     """What the course's rules require of a transfer or a read, and why."""
+    owners = {owner.id: owner for account in command.accounts if (owner := topology.initial_owner(account))}
+    down = [f"n{node}" for owner in owners.values() for node in owner.members if node not in up]
+    absent = f"{', '.join(down)} {pluralize(len(down), 'has,have')} failed"
     if required.outcome == "none":
         words = "must not commit" if command.kind == "transfer" else "must fail"
-        return words, "A cluster has no majority, or the command is invalid."
+        stalled = owners.keys() & _stalled(topology, up)
+        return (
+            words,
+            f"{absent}: cluster {min(stalled)} has no majority."
+            if stalled
+            else "It is invalid, or finds no majority.",
+        )
     if required.outcome == "aborted":
         return "must abort", "The payer has too little money."
-    clusters = {owner.id for account in command.accounts if (owner := topology.initial_owner(account))}
-    reason = f"Cluster {min(clusters)} still has" if len(clusters) == 1 else "Both clusters still have"
     words = "must commit" if command.kind == "transfer" else f"must be {required.balance}"
-    return words, f"{reason} a majority."
+    return words, f"{absent}, but a majority is left." if down else "All of its nodes are up."

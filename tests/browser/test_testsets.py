@@ -60,19 +60,19 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     first_set = page.locator("#set-1")
     expect(first_set).to_contain_text("Your prediction: 2 of 4 right")
     expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
-    expect(page.locator("#next-set")).to_be_focused()
+    expect(page.get_by_role("button", name="Next command")).to_be_focused()
     for place, test in enumerate(["must commit", "must abort", "must be 13"], 1):
         if place > 1:
             page.get_by_role("button", name="Next command").click()
-        expect(first_set.locator("[data-place]")).to_have_text(f"Command {place} of 3")
+        expect(first_set.locator(".set-place")).to_have_text(f"Command {place} of 3")
         card = first_set.locator(".required:visible")
         expect(card).to_contain_text(test)
         told = ["Passed" in card.inner_text() for _ in beats(page)]
         assert told == [False] * (len(told) - 1) + [True], "the verdict waits for the last beat"
     page.get_by_role("button", name="Next command").press("Enter")
-    expect(first_set.get_by_role("button", name="Set 1", exact=True)).to_be_focused()
+    expect(page.locator("#next-set")).to_be_focused()
     expect(first_set.get_by_text("it holds")).to_be_visible()
-    page.keyboard.press("Enter")
+    first_set.get_by_role("button", name="Set 1", exact=True).click()
     page.get_by_label("Show all results").check()
     first_set.get_by_text("Balances and figures").click()
     expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()

@@ -79,7 +79,13 @@ class TestSetPage {
     const { id, index } = this.shown;
     const hadFocus = find("[data-next]:focus");
     this.#play(id, index + 1, true);
-    if (hadFocus && !find("[data-telling]")) find(`#${id} [data-play-set]`).focus();
+    if (hadFocus) this.#focusNext();
+  }
+
+  /** The next command, the next set, or else the set's title. */
+  #focusNext() {
+    const buttons = ["[data-next]", "#next-set", "[data-play-set]"].flatMap((selector) => findAll(selector));
+    buttons.find((button) => button.checkVisibility())?.focus({ preventScroll: true });
   }
 
   #onAddress() {
@@ -114,9 +120,9 @@ class TestSetPage {
     else if (!this.shown.id) this.#play(newest, findAll(`#${newest} [data-command]`).length, false, waitMs);
     this.newest = newest;
     this.#showResult();
-    // Skip and Stop take turns.
-    if (this.wasOnButtons && !find(".run-next:focus-within")) find("#next-set")?.focus({ preventScroll: true });
     this.#markCommand();
+    // Skip and Stop take turns.
+    if (this.wasOnButtons && !find(".run-next :focus")?.checkVisibility()) this.#focusNext();
   }
 
   /** The nodes as the next set will begin with them, and the first accounts of its transfers. */
@@ -145,9 +151,9 @@ class TestSetPage {
     for (const section of findAll("[data-set]")) {
       show(section, isListed(section.id));
       attribute(section, "data-telling", isTelling ? "" : null);
-      const bar = find("progress", section);
-      bar.value = current?.closest("tr").rowIndex ?? 0;
-      text(bar.nextElementSibling, current ? `Command ${bar.value} of ${bar.max}` : "Before the first command");
+      const failed = played.filter((button) => find(".required .mark-wrong", button.closest("tr"))).length;
+      const place = `Command ${current?.closest("tr").rowIndex} of ${findAll(".commands tbody tr", section).length}`;
+      text(find(".set-place", section), current ? `${place}${failed ? ` · ${failed} failed so far` : ""}` : "");
     }
     for (const section of findAll("[aria-labelledby=print-title].panel")) show(section, isListed(this.newest));
     return current;
