@@ -2,7 +2,7 @@
 
 import { colour, find, loadScript, show } from "../base/dom.js";
 
-const DASHES = ["solid", "dash", "dot", "dashdot"];
+const DASHES = ["solid", "dash", "dashdot", "dot", "longdash"];
 const SETTINGS = { responsive: true, displaylogo: false, showSendToCloud: false };
 let loading = null;
 
@@ -18,12 +18,11 @@ function layout(text, xAxis, yAxis) {
   const { fontFamily: family, fontSize } = getComputedStyle(document.body);
   const size = parseFloat(fontSize);
   return {
-    title: { text, font: { size }, x: 0.02 },
     showlegend: true,
-    legend: { orientation: "h", yref: "container", y: 0, yanchor: "bottom" },
+    legend: { title: { text, side: "top" }, orientation: "h", x: 0, y: 1, yanchor: "bottom", font: { size: 0.85 * size } },
     paper_bgcolor: colour("--surface"),
     plot_bgcolor: colour("--surface"),
-    margin: { t: 2.2 * size, r: 2 * size, b: 2 * size, l: size },
+    margin: { t: 0, r: 2 * size, b: 2 * size, l: size },
     font: { family, size, color: colour("--text") },
     xaxis: { ...axis, ...xAxis },
     yaxis: { ...axis, rangemode: "tozero", ...yAxis },
@@ -45,9 +44,11 @@ async function draw() {
   if (!plotly || !find("#curves")) return;
   const runs = JSON.parse(find("#curves").textContent).map((run, index) => {
     const color = colour("--tx", find(`.compared [data-tint="${run.tint}"]`));
+    // A run keeps its dashes as it keeps its tint. Where tints repeat, they differ.
+    const dash = DASHES[(run.tint - 1 + Math.floor(index / DASHES.length)) % DASHES.length];
     // The slowest operation, p100, has no place on that axis.
     const distribution = run.distribution.filter(([percentile]) => percentile < 100);
-    return { ...run, distribution, style: { name: run.name, line: { color, width: 3, dash: DASHES[index % DASHES.length] } } };
+    return { ...run, distribution, style: { name: run.name, line: { color, width: 3, dash } } };
   });
   const curves = runs.map(({ distribution, style }) => ({
     x: distribution.map(([percentile]) => axisPosition(percentile)),
