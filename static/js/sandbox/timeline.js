@@ -65,7 +65,7 @@ function layOut(branches, width) {
 function openEndOf({ labels, fork, parent }, rows) {
   const deedAfter = (all) => all.slice(fork + 1).find(Boolean);
   const leftOut = parent >= 0 && !deedAfter(labels) && deedAfter(rows[parent].labels);
-  return leftOut ? `without “${leftOut}”: not played` : "not played to its end";
+  return leftOut ? `what if you leave out “${leftOut}”?` : "not played to its end";
 }
 
 /** The line of a row from its fork up to its beat `last`. */

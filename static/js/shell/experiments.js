@@ -11,7 +11,7 @@ export function showExperiments(view, isLive) {
   const list = find("[data-experiments]");
   if (!list) return;
   const runningTitle = isLive ? "On this bank now" : "Ran at this moment";
-  text(find("[data-experiments-title]"), running.length ? runningTitle : "Has ended. Open its result:");
+  text(find("[data-experiments-title]"), running.length ? runningTitle : "See the result of");
   // A finished experiment stays listed until the next page load, so that the layout does not shift.
   for (const button of findAll("button", list)) button.disabled = running.length === 0;
   if (!running.length) return;
