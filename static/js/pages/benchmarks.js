@@ -22,7 +22,7 @@ function layout(text, xAxis, yAxis) {
     legend: { title: { text, side: "top" }, orientation: "h", x: 0, y: 1, yanchor: "bottom", font: { size: 0.85 * size } },
     paper_bgcolor: colour("--surface"),
     plot_bgcolor: colour("--surface"),
-    margin: { t: 0, r: 2 * size, b: 2 * size, l: size },
+    margin: { t: 0, r: 2 * size, b: size, l: size },
     font: { family, size, color: colour("--text") },
     xaxis: { ...axis, ...xAxis },
     yaxis: { ...axis, rangemode: "tozero", ...yAxis },
