@@ -81,7 +81,6 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="1", exact=True).click()
     page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"{told['epochs'][1]['moves']} accounts moved")
-    expect(page.locator("[data-span]")).to_contain_text(f"the {sum(frames[1]['sizes'])} accounts")
     expect_work(page, frames[1:2])
     expect_places(page, frames[1]["owners"])
     page.reload()

@@ -13,7 +13,7 @@ function spread(labels, gap, top, bottom) {
   labels.reduceRight((most, label) => (label.y = Math.min(label.y, most)) - gap, bottom);
 }
 
-/** Where it is narrow, the names stand on their lines, and not to their right. */
+/** Where it is narrow, the names stand along their lines, and not to their right. */
 function scalesOf(drawing, total, lines) {
   const { clientWidth: width, clientHeight: height } = drawing;
   const unit = parseFloat(getComputedStyle(drawing).fontSize);
@@ -27,7 +27,7 @@ function scalesOf(drawing, total, lines) {
 }
 
 function axes({ total, x, y, most, left, right, bottom, pitch, unit }, current) {
-  const step = most > 30 ? 30 : 10;
+  const step = most > 30 ? 20 : 10;
   const shares = Array.from({ length: Math.floor(most / step) + 1 }, (_, index) => index * step);
   const every = Math.ceil((1.6 * unit) / pitch);
   const epochs = Array.from({ length: Math.ceil(total / every) }, (_, index) => 1 + index * every);
@@ -50,26 +50,20 @@ export function drawCurve(drawing, lines, total, epoch) {
   const scales = scalesOf(drawing, total, lines);
   const { x, y, unit, top, bottom, pitch, isNarrow } = scales;
   const pointsOf = ({ shares }) => shares.map((share, index) => [x(index + 1), y(share)]);
-  const names = lines.map(({ name, shares, role }) => ({ name, [`data-${role}`]: "", y: y(shares.at(-1)) - (isNarrow ? unit : 0) }));
+  const clearOf = (ends, role) => (role === "ours" ? y(Math.min(...ends)) + unit : y(Math.max(...ends)) - unit);
+  const names = lines.map(({ name, shares, role }) => ({ name, [`data-${role}`]: "", y: isNarrow ? clearOf(shares.slice(-4), role) : y(shares.at(-1)) }));
   spread(names, LINE * unit, top, bottom);
-  // The higher of the two figures stands above its line.
-  const marksOf = ({ shares: { [epoch - 1]: share }, role }) => {
-    const [ours, other = -1] = lines.map(({ shares }) => shares[epoch - 1]);
-    const isBelow = (role === "ours") === ours < other;
-    const dot = svg("circle", { cx: x(epoch), cy: y(share), r: 0.4 * unit });
-    if (role === "other" && percent(ours) === percent(other)) return [dot];
-    const at = y(share) + (isBelow ? 1.4 : -1.3) * unit;
-    return [dot, svg("text", at < bottom ? { x: x(epoch), y: at } : { x: x(epoch) + 2.6 * unit, y: bottom - 0.7 * unit }, percent(share))];
-  };
+  const marks = epoch ? lines.slice(0, 2).map(({ shares, role }) => ({ role, words: percent(shares[epoch - 1]), y: y(shares[epoch - 1]) })) : [];
+  spread(marks, 1.9 * unit, top, bottom - 0.5 * unit);
   const end = x(lines[0].shares.length);
   drawing.replaceChildren(
     svg("rect", { x: x(epoch ?? 1) - pitch / 2, y: top - unit, width: epoch ? pitch : 0, height: bottom - top + 2.8 * unit, rx: 6 }),
     svg("text", { y: 0.6 * unit, class: "is-now" }, "Transfers that cross clusters"),
     ...axes(scales, epoch),
     svg("polygon", { points: [...pointsOf(lines[0]), ...pointsOf(lines[1] ?? lines[0]).reverse()] }),
-    ...lines.toReversed().map((line) => svg("g", { [`data-${line.role}`]: "" },
-      svg("polyline", { points: pointsOf(line) }, svg("title", {}, line.name)),
-      ...(epoch && line.role !== "more" ? marksOf(line) : []))),
+    ...lines.toReversed().map((line) => svg("polyline", { [`data-${line.role}`]: "", points: pointsOf(line) }, svg("title", {}, line.name))),
+    ...marks.map((mark) => svg("g", { [`data-${mark.role}`]: "", transform: `translate(${x(epoch)} ${mark.y})` },
+      svg("rect", { x: -2 * unit, y: -0.9 * unit, width: 4 * unit, height: 1.8 * unit, rx: 0.9 * unit }), svg("text", {}, mark.words))),
     ...names.map(({ name, ...label }) => svg("text", isNarrow && end > 12 * unit ? { ...label, x: end, "text-anchor": "end" } : { ...label, x: end + unit }, name)),
   );
   const told = lines.map(({ name, shares }) => `${name}: ${shares.map((share) => percent(share)).join(", ")}`);

@@ -11,7 +11,7 @@ export const RUN_MS = 2_300;
 export const DEPARTURES_MS = 900;
 const READING_MS = 1_500;
 
-export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
 /** The first epoch had no plan before it, so it counts only if it is alone. */
 const planned = (values) => (values.length > 1 ? values.slice(1) : values);

@@ -5,7 +5,7 @@ import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, linesOf, plural, rivalsOf, RUN_MS, waitingCaption, workOf } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, isOver, linesOf, rivalsOf, RUN_MS, waitingCaption, workOf } from "../map/epochstory.js";
 import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { percent } from "../map/story.js";
@@ -18,15 +18,15 @@ const POLL_MS = 600;
 const STEPPED_MS = 250;
 /** So many transfers of an epoch are drawn. More would hide the accounts. */
 const TIES_DRAWN = 45;
-/** Among so few accounts, a name would cover too many of them. */
-const UNNAMED_MAX = 1_000;
+/** So few accounts need less room than the curve, and a name would cover too many of them. */
+const FEW_MAX = 1_000;
 const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
 /** Names the hub of each cluster's largest flower. */
 function annotate(paint, { discs }, { dots, names }, { unit, width }) {
   const name = (label, mark) => paint.label(label, paint.labelBox(label, mark, 0.85 * unit));
   if (width < 600) return;
-  const bySize = discs.filter(({ r }) => r > 2 * unit && dots.length > UNNAMED_MAX).sort((a, b) => b.r - a.r);
+  const bySize = discs.filter(({ r }) => r > 2 * unit && dots.length > FEW_MAX).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
   for (const disc of named.slice(0, width / (20 * unit) + 1)) name(shortName(names[dots[disc.dots[0]]]), { ...disc, r: 0.9 * unit });
 }
@@ -75,6 +75,7 @@ class EpochsMap {
 
   #open(epoch) {
     const { replay } = this;
+    attribute(find(".epochs", this.root), "data-dense", replay.cast.dots.length > FEW_MAX ? "" : null);
     const beats = beatsOf(replay);
     const index = beats.findIndex((beat) => beat.kind === "run" && beat.epoch === epoch);
     const account = Number(queryParameter("account"));
@@ -112,8 +113,7 @@ class EpochsMap {
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     this.#drawCurve();
-    const accounts = plural(replay.frames[epoch - 1].sizes.reduce((sum, size) => sum + size), "account");
-    text(find("[data-span]", this.root), kind === "run" ? `In epoch ${epoch}: the ${accounts} seen so far` : `In the end: all ${accounts}`);
+    text(find(".epochs-key", this.root), `Dots are accounts, large if busy${moves ? ", strong if just moved" : ""}. Lines are a sample of the transfers.`);
     findAll("[data-was], [data-is]", this.root).forEach((part, index) => text(part, beat.shares?.[index] ?? ""));
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
