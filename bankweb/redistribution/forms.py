@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from django import forms
 from django.conf import settings
+from django.utils.html import format_html
 
 from bankweb.redistribution.models import Trigger
 from bankweb.rest.file_input import FORM_OVERHEAD_BYTES, LimitedFileInput
@@ -14,6 +15,12 @@ from consensus.redistribution.partitioner import K_MAX
 PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
 """Default, minimum and maximum of each numeric partitioning parameter."""
 
+SOURCES: Final = {
+    "auto": ("Automatic", "Mine if there are enough, or else trial ones."),
+    "recorded": ("My transfers", "Those sent so far. No balance changes."),
+    "own": ("Trial transfers", "Made up and sent now. Balances change."),
+}
+
 
 class PlanForm(forms.Form):
     """The limits on a plan that moves accounts. For an empty field, the planner uses its default."""
@@ -21,10 +28,10 @@ class PlanForm(forms.Form):
     traffic = forms.ChoiceField(
         label="Learn from",
         choices=[
-            ("auto", "my transfers, or trial ones if too few"),
-            ("recorded", "only my transfers"),
-            ("own", "only trial transfers"),
+            (value, format_html("<b>{}</b> <small>{}</small>", *words)) for value, words in SOURCES.items()
         ],
+        initial="auto",
+        widget=forms.RadioSelect,
         required=False,
     )
     max_moves = forms.IntegerField(

@@ -349,7 +349,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     page.get_by_label("as costly as").fill("0.5")
     warning = page.get_by_text("Trial transfers change balances", exact=True)
     expect(warning).to_be_visible()
-    page.get_by_label("Learn who pays whom").select_option("recorded")
+    page.get_by_label("Those sent so far").check()
     expect(warning).to_be_hidden()
     click(page, "Plan only")
     expect_state(page, "plan")
