@@ -25,7 +25,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     page = visitor.open_live_page("/redistributions/")
     page.get_by_role("link", name="My graph").click()
     page.get_by_text("What is in this file?").click()
-    page.get_by_role("button", name="Find better parts").click()
+    page.get_by_role("button", name="Divide the example").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("example.hgr in 2 parts")
     page.get_by_role("link", name="Another file").click()
     page.get_by_text("Balance and seed").click()
@@ -34,7 +34,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     invalid_file = tmp_path / "broken.hgr"
     invalid_file.write_text("2 3\n1 2\n1 7\n")
     page.get_by_label("hMETIS file").set_input_files(invalid_file)
-    page.get_by_role("button", name="Divide", exact=True).click()
+    page.get_by_role("button", name="Divide my graph").click()
     expect(page.get_by_role("alert")).to_have_text("line 3: expected a number from 1 to 3, not '7'")
     # The browser itself logs the 422 response as an error.
     visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
@@ -46,7 +46,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     page.get_by_label("Parts", exact=True).fill("3")
     page.get_by_label("Allowed weight above the mean").fill("0")  # the error has unfolded it
     page.get_by_label("Seed").fill("4")
-    page.get_by_role("button", name="Divide", exact=True).click()
+    page.get_by_role("button", name="Divide my graph").click()
     with page.expect_download(timeout=WAIT_MS) as download:
         page.get_by_role("link", name="Download the parts").click(timeout=WAIT_MS)
     assert download.value.suggested_filename == "ladder.hgr.part.3"
@@ -63,7 +63,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     page.get_by_text("Balance and seed").click()
     page.get_by_label("Allowed weight above the mean").fill("5")
     page.get_by_label("Seed").fill("5")
-    page.get_by_role("button", name="Divide", exact=True).click()
+    page.get_by_role("button", name="Divide my graph").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("ladder.hgr in 2 parts")
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#partition-state .tag")).to_have_text(re.compile("cancelled|done"), timeout=WAIT_MS)

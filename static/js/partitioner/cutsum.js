@@ -4,7 +4,7 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { isCut, nameOf, partOfGain } from "./passes.js";
 
 const PINS_MAX = 4;
-const transfers = (count) => `${count} transfer${count === 1 ? "" : "s"}`;
+const transfers = (count, pins = []) => `${count} ${["three-way ", "four-way "][pins.length - 3] ?? ""}transfer${count === 1 ? "" : "s"}`;
 const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
 function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total, look = "" }) {
@@ -21,10 +21,9 @@ function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf
     mark("circle", "body", { r }), words("name", 0, 5, nameOf(scene, vertex).replace(/(.).{2,}/, "$1…"), "centred", 14));
   return group(heading, panel, { class: `cut-sum ${look}` },
     words("heading", 0, size, heading, "strong", size),
-    shown.map((net, place) => row(place, say(valueOf(net)), "",
+    shown.map((net, place) => row(place, say(valueOf(net), net.pins), "",
       mark("path", "net", { class: `net is-touched ${isCut(net, sides) ? "is-cut" : ""} ${net.pins.length > 2 ? "is-hull" : ""}`, d: "M22 0h120", "stroke-width": net.pins.length > 2 ? 2.6 * r : 3 }),
-      net.pins.toSorted((a, b) => sides[a] - sides[b]).map(pin),
-      net.pins.length > 2 && pitch > 55 && scene.hasKey && words("note", right, 1.25 * size, `of ${net.pins.length} accounts each`, "ended note", 14))),
+      net.pins.toSorted((a, b) => sides[a] - sides[b]).map(pin))),
     rest !== 0 && row(shown.length, say(rest), "", words("name", 0, 0.35 * size, "others", "", size)),
     row(shown.length + (rest !== 0), total[1], "value", mark("path", "axis", { class: "axis", d: `M0 ${-0.45 * pitch}H${right}` }), words("name", 0, 0.35 * size, total[0], "value", size)));
 }

@@ -76,7 +76,7 @@ function* beatsOfFm(lesson) {
   const { passes } = lesson.flat;
   const { sides, cut } = passes[0].positions[0];
   const phase = "Start";
-  yield { phase, kind: "nets", caption: `The goal: move accounts between the clusters, so that ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene: { ...base, sides, cut, hasKey: true } };
+  yield { phase, kind: "nets", caption: `Watch the partitioner move these accounts. Its goal: ${cut ? `fewer than ${cut}` : "no"} transfers across.`, scene: { ...base, sides, cut, hasKey: true } };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
