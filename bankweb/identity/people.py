@@ -43,7 +43,7 @@ class NewPersonForm(UserCreationForm):
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        for name, label in (("username", "Name"), ("password1", "Password"), ("password2", "Once more")):
+        for name, label in (("username", "Name"), ("password1", "Password"), ("password2", "Password again")):
             self.fields[name].label, self.fields[name].help_text = label, ""
         self.fields["username"].widget.attrs |= {"autofocus": False, "autocomplete": "off"}
 

@@ -117,9 +117,9 @@ def _mark_view(view: Any, needs: RequiredRoles) -> Any:
 RIGHTS: Final = [
     (right, [role.name.lower() for role in Role if role >= least], examples)
     for right, least, examples in (
-        ("Watch", Role.VIEWER, "stage, map and statements"),
-        ("Use the bank", Role.OPERATOR, "pay, kill nodes, run tests"),
-        ("Add people", Role.ADMIN, "and change their roles"),
+        ("Watch", Role.VIEWER, "sees stage, map and statements"),
+        ("Use the bank", Role.OPERATOR, "pays, kills nodes, runs tests"),
+        ("Add people", Role.ADMIN, "decides who may do what"),
     )
 ]
 """What the pages call each right, the roles that have it, and what it includes."""

@@ -28,7 +28,7 @@ def add_viewer(visitor: Visitor, name: str) -> None:
     page.get_by_label("Name", exact=True).fill(name)
     page.get_by_label("Role", exact=True).select_option("viewer")
     page.get_by_label("Password", exact=True).fill(PASSWORD)
-    page.get_by_label("Once more").fill(PASSWORD)
+    page.get_by_label("Password again").fill(PASSWORD)
     page.get_by_role("button", name="Add this person").click()
     expect(page.get_by_text(f"{name} can now sign in.")).to_be_visible()
 

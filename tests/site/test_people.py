@@ -314,6 +314,6 @@ async def test_people_page_adds_a_person_and_changes_role_and_password(site: Sit
     assert ann.check_password("a new one")
     page = (await site.get("/people/", token=None)).text
     assert "a new one" not in page
-    assert "<strong>The bank's token</strong> changed ann, who is now viewer" in page
+    assert "<strong>The owner</strong> changed ann, who is now viewer" in page
     bank_token_user = await User.objects.aget(username="local")
     assert (await site.form(f"/people/{bank_token_user.pk}/", role="viewer")).status == 404
