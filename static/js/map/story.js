@@ -98,7 +98,7 @@ function groupsCaption({ picture }) {
 
 function planCaption({ picture, run }) {
   const { total } = run.progress;
-  const waiting = `${accounts(total)} wait${total === 1 ? "s" : ""} at the rim to leave.`;
+  const waiting = `${accounts(total)} will move, from the outer rings along the arrows.`;
   const yours = run.remarks?.length ? "Your partition is not balanced, so it is no win." : "Under your partition,";
   if (run.method === "uploaded") return `${yours} ${waiting}`;
   if (isForBalance(run)) return `This plan only evens out the load. ${waiting}`;
@@ -165,15 +165,14 @@ export function beatsOf(tale) {
 }
 
 function predictionLabel({ low_pct: low, high_pct: high }) {
-  const certainty = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : ", as predicted";
+  const certainty = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : ", says the plan";
   return `would cross clusters${certainty}`;
 }
 
 /** What the prediction cannot know, and when the moves have paid. */
-function planFacts({ method, predicted: { unseen_pct: unseen, paid_after: paidAfter } }) {
+function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } }) {
   if (unseen >= UNSEEN_TOLD_PCT) return `${percent(unseen)} of the newest transfers had an account not seen before`;
-  const how = method && method !== "uploaded" && `method: ${method}`;
-  return [paidAfter && `the moves pay off after ${count(paidAfter)} transfers`, how].filter(Boolean).join(" · ");
+  return paidAfter ? `the moves pay off after ${count(paidAfter)} transfers` : "";
 }
 
 function restingFacts({ picture, now }) {
