@@ -28,6 +28,7 @@ def test_tooltip_stays_with_its_term_until_the_visitor_leaves_it(visit: Visit) -
     page = visit(width=390).open_live_page("/?view=figures")
     tooltip = page.get_by_role("tooltip")
     described = page.locator("[aria-describedby=term-tip]")
+    page.get_by_text("Each node's role").click()
     first_term, second_term = (page.locator("#nodes .term[tabindex]:visible").nth(index) for index in (0, 1))
 
     page.locator("[data-chart=latency] canvas").wait_for()

@@ -188,7 +188,7 @@ test("a quiet bank's charts begin just before its first transfer, and its captio
   assert.deepEqual(shownSeconds(series({ 5: 1 }, { 20: 1 })), [4, 21]);
   assert.deepEqual(shownSeconds(series({ 5: 500 }, {})), [4, 40], "a stall stays in sight");
   assert.deepEqual(shownSeconds(series({}, {})), [0, 40]);
-  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["5", "at the peak, none now"]);
+  assert.deepEqual(headline(series({ 31: 5, 33: 1 }, { 30: 1 })), ["5", "commits at the peak"]);
   assert.equal(quietCaption(series({ 31: 5, 33: 1 }, { 30: 1 }), false), "6 committed and 1 aborted. Now the bank is quiet, and every node keeps up.");
   assert.equal(quietCaption(series({}, {}), true), "The bank is quiet, but a node lags.");
   assert.equal(quietCaption(series({ 38: 1 }, {}), false), "");

@@ -46,7 +46,7 @@ const sum = (values) => Math.round(values.reduce((total, value) => total + value
 export function headline({ committed }) {
   const [now, peak] = [committed.at(-1), Math.max(...committed)];
   if (now > 0) return [rate(now), `now, ${rate(peak)} at the peak`];
-  return peak > 0 ? [count(peak), "at the peak, none now"] : ["0", "now"];
+  return peak > 0 ? [count(peak), "commits at the peak"] : ["0", "now"];
 }
 
 /** What the charts of a quiet bank come to; "" for a busy one, whose sentence would change each second. */
