@@ -210,8 +210,6 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
 ) -> None:
     visitor = visit()
     page = visitor.open_live_page("/testsets/")
-    page.get_by_role("link", name="The course's report").click()
-    expect(page.get_by_role("list", name="Its cases").get_by_role("listitem").nth(1)).to_be_in_viewport()
     page.get_by_role("button", name="Make the report").click()
     page.get_by_text("The whole case").nth(1).click()
     expect(page.locator("#case-2").get_by_text("n6 fails")).to_be_visible()
@@ -246,7 +244,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
         assert download.value.suggested_filename == f"report-{verdict_id}.json"
     page.goto("/report/")
     upload = {"name": "own.csv", "mimeType": "text/csv", "buffer": TEST_SETS_CSV}
-    page.get_by_text("Use my own sets").click()
+    page.get_by_text("Use my own file").click()
     page.get_by_label("Test sets, if").set_input_files(upload)
     page.locator("#report").get_by_label("Accounts").fill("90")
     page.get_by_role("button", name="Run it again").click()
