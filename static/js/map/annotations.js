@@ -24,10 +24,11 @@ function wayOf({ lands, bend, flows }, flow) {
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
-export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
+export function drawLens(paint, { disc, ...lens }, marks, { unit, width, height }) {
   const { air, colours } = paint;
   const scale = lens.r / disc.r;
   const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
+  Object.assign(air, { globalAlpha: 0.45, fillStyle: colours.bg }).fillRect(0, 0, width, height);
   paint.way(rim, rim, lens, { stroke: colours.text, alpha: 1, width: 2 });
   paint.circle(air, disc, { stroke: colours.text, width: 2 });
   paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });
@@ -36,8 +37,8 @@ export function drawLens(paint, { disc, ...lens }, marks, { unit }) {
     paint.circle(air, at, { fill: paint.hue(owner) });
   }
   const clusters = new Set(disc.dots.map((dot) => marks[dot].owner)).size;
-  const label = `one group, in ${clusters} cluster${clusters === 1 ? "" : "s"}`;
-  paint.label(label, paint.labelBox(label, lens, unit));
+  const label = `one group, spread over ${clusters} cluster${clusters === 1 ? "" : "s"}`;
+  paint.label(label, paint.labelBox(label, lens, 1.1 * unit));
 }
 
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */

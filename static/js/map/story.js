@@ -234,7 +234,7 @@ export function figuresOf(tale, state, owners, time) {
   // Throughputs under different loads cannot be compared.
   const rates = state === "result"
     ? [run.before?.load === run.observed?.load && run.before?.throughput_tps, run.observed?.throughput_tps] : [measured.throughput_tps];
-  if (rates.at(-1)) figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
+  if (rates.at(-1) && state !== "groups") figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
   return figures;
 }
 
@@ -244,7 +244,7 @@ export function factsOf({ picture, run, now }, state, moved) {
     traffic: () => (run?.observing
       ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
       : !run && restingFacts({ picture, now })),
-    groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `${percent(picture.inside_pct)} of transfers stay in their group`),
+    groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `with whole groups, at most ${percent(100 - picture.inside_pct)} would cross`),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started

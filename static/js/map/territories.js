@@ -220,11 +220,11 @@ function packWide(discs, aspect) {
 
 /** If most groups are too small to see into, a lens in the lower right corner magnifies one near it. */
 function lensOn(discs, { width, height, unit }) {
-  const r = Math.min(0.17 * height, 0.19 * width);
+  const r = Math.min(0.27 * height, 0.3 * width);
   const lens = { x: width - r - 0.5 * unit, y: height - r - 2 * unit, r };
-  const small = discs.filter((disc) => disc.r < r / 3);
+  const small = discs.filter((disc) => disc.r < r / 4.75);
   if (small.length <= 0.9 * discs.length) return undefined;
-  const distance = ({ x, y }) => Math.hypot(x - lens.x + 1.2 * r, y - lens.y + 1.2 * r);
+  const distance = ({ x, y }) => Math.hypot(x - lens.x + r, y - lens.y + r);
   return { ...lens, disc: small.reduce((best, disc) => (distance(disc) < distance(best) ? disc : best)) };
 }
 
