@@ -59,10 +59,14 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     visit: Visit, browser: Browser, tmp_path: Path
 ) -> None:
     page = visit().open_live_page(PATH)
-    cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("free", "fuse")}
+    cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("pairs", "free", "fuse")}
     assert cuts["nets"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
 
     page.get_by_role("button", name="Start", exact=True).click()
+    is_right = {name: side for name, (side, _) in page.evaluate(SHOWN).items()}
+    of_pairs = sum(weight for (a, b, *more), weight in NETS if not more and is_right[a] != is_right[b])
+    expect(page.locator(".cut-sign text")).to_contain_text(f"{of_pairs} transfers")
+    page.get_by_role("button", name="One beat forward").click()
     assert checked_cut(page) == cuts["nets"]
     rows = page.locator(".cut-sum text.sum")
     expect(rows).to_have_count(7)

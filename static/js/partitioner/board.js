@@ -166,7 +166,7 @@ function nets({ scene, layout: { radius }, seats }) {
     taken.push({ ...place, radius: 14 });
     return place;
   };
-  const drawn = scene.nets.map((net) => {
+  const drawn = (scene.shown ?? scene.nets).map((net) => {
     const corners = net.pins.map((pin) => seats[pin]);
     const centre = mean(corners);
     const angle = ({ x, y }) => Math.atan2(y - centre.y, x - centre.x);

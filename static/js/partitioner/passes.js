@@ -76,7 +76,12 @@ function* beatsOfFm(lesson) {
   const { passes } = lesson.flat;
   const { sides, cut } = passes[0].positions[0];
   const phase = "Start";
-  yield { phase, kind: "nets", caption: `Watch the partitioner move these accounts. Its goal: ${cut ? `fewer than ${cut}` : "no"} transfers across.`, scene: { ...base, sides, cut, hasKey: true } };
+  const pairs = base.nets.filter(({ pins }) => pins.length === 2);
+  const hasBands = pairs.length < base.nets.length;
+  const ofPairs = pairs.reduce((sum, net) => sum + net.weight * isCut(net, sides), 0);
+  const scene = { ...base, sides, cut, hasKey: true };
+  if (hasBands) yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. Moving accounts can make fewer of them cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
+  yield { phase, kind: "nets", caption: `${hasBands ? "A band is a transfer among more accounts. " : ""}The goal: ${cut ? `fewer than ${cut}` : "no"} transfers across.`, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
