@@ -16,7 +16,7 @@ PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "see
 """Default, minimum and maximum of each numeric partitioning parameter."""
 
 SOURCES: Final = {
-    "auto": ("Automatic", "Mine if there are enough, or else trial ones."),
+    "auto": ("Automatic", "Mine, or trial ones if too few. Balances may change."),
     "recorded": ("My transfers", "Those sent so far. No balance changes."),
     "own": ("Trial transfers", "Made up and sent now. Balances change."),
 }

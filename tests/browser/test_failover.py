@@ -65,6 +65,7 @@ def test_nodes_can_be_killed_restarted_paused_and_resumed(visit: Visit) -> None:
     drawer.get_by_role("button", name="Kill").click()
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", re.compile("down|killed"))
     open_view(page, "Figures")
+    page.get_by_text("Each node's role").click()
     page.get_by_role("link", name="n9", exact=True).click()
     drawer.get_by_role("button", name="Restart").click()
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", "up", timeout=30_000)

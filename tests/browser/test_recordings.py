@@ -225,6 +225,7 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
     expect(page.locator("#node-2")).to_be_visible()
     page.keyboard.press("Escape")
     open_view(page, "Figures")
+    page.get_by_text("Each node's role").click()
     page.get_by_role("link", name="n3", exact=True).click()
     expect(page.locator("#node-3")).to_be_visible()
 

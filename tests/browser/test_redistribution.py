@@ -347,10 +347,8 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     page.get_by_label("How many accounts").fill("120")
     page.get_by_text("For experts").click()
     page.get_by_label("as costly as").fill("0.5")
-    warning = page.get_by_text("Trial transfers change balances", exact=True)
-    expect(warning).to_be_visible()
+    expect(page.get_by_label("Balances may change")).to_be_checked()
     page.get_by_label("Those sent so far").check()
-    expect(warning).to_be_hidden()
     click(page, "Plan only")
     expect_state(page, "plan")
     assert 0 < shown_run(visitor)["progress"]["total"] <= 120
