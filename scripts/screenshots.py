@@ -231,7 +231,7 @@ def shoot_other_pages(site: Site) -> None:
     site.shoot("transactions")
     site.page.goto("/shards/by-hand/")
     site.page.locator("[data-following]").wait_for()
-    for _ in range(6):
+    for _ in range(7):
         site.page.keyboard.press(".")
     site.shoot("by-hand")
 

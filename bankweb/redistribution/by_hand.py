@@ -76,6 +76,7 @@ async def _lesson(query: QueryDict | dict[str, str]) -> dict[str, Any]:
     return {
         **msgspec.to_builtins(steps),
         "names": list(LETTERS[:count]),
+        "is_example": query is EXAMPLE,
         "accounts": _numbers(query, "accounts", count),
         "clusters": _numbers(query, "clusters", 2) or [1, 2],
         "nets": query["nets"],

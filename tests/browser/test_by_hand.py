@@ -85,7 +85,7 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
 ) -> None:
     page = visit().open_live_page(PATH)
     page.get_by_role("button", name="Start", exact=True).click()
-    for _ in range(2):
+    for _ in range(3):
         page.keyboard.press(".")
     expect(page.locator(".bucket").first).to_have_text("gain 33 fewer will cross")
     page.keyboard.press(".")

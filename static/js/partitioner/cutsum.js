@@ -29,7 +29,7 @@ function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf
 }
 
 export const cutSum = (context, panel) => sumOf(context, panel, {
-  heading: "These cross clusters now", say: transfers, total: ["The cut, in all", transfers(context.scene.cut)],
+  heading: "These cross clusters now", say: transfers, total: [`The cut, ${context.scene.shown ? "so far" : "in all"}`, transfers(context.scene.cut)],
   valueOf: (net) => net.weight * isCut(net, context.scene.sides),
 });
 

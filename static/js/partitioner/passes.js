@@ -77,11 +77,13 @@ function* beatsOfFm(lesson) {
   const { sides, cut } = passes[0].positions[0];
   const phase = "Start";
   const pairs = base.nets.filter(({ pins }) => pins.length === 2);
-  const hasBands = pairs.length < base.nets.length;
   const ofPairs = pairs.reduce((sum, net) => sum + net.weight * isCut(net, sides), 0);
   const scene = { ...base, sides, cut, hasKey: true };
-  if (hasBands) yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. Moving accounts can make fewer of them cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
-  yield { phase, kind: "nets", caption: `${hasBands ? "A band is a transfer among more accounts. " : ""}The goal: ${cut ? `fewer than ${cut}` : "no"} transfers across.`, scene };
+  if (lesson.is_example) yield { phase, kind: "pairs", caption: "Circles are accounts. First, the transfers between two of them: few should cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
+  const opening = lesson.is_example
+    ? `Now add those among three, as when A pays D and H at once: ${ofPairs} + ${cut - ofPairs} = ${cut} cross.`
+    : `The goal: move accounts, so that ${cut ? `fewer than ${cut}` : "no"} transfers cross.`;
+  yield { phase, kind: "nets", caption: opening, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
