@@ -65,7 +65,7 @@ function layOut(branches, width) {
 function openEndOf({ labels, fork, parent }, rows) {
   const deedAfter = (all) => all.slice(fork + 1).find(Boolean);
   const leftOut = parent >= 0 && !deedAfter(labels) && deedAfter(rows[parent].labels);
-  return leftOut ? `what if you leave out “${leftOut}”?` : "not played to its end";
+  return leftOut ? `Try without “${leftOut}”` : "not played to its end";
 }
 
 /** The line of a row from its fork up to its beat `last`. */
@@ -73,7 +73,7 @@ function lineOf({ xs, y, fork, parent }, rows, last) {
   const [from, to] = [xs[fork], xs[last]];
   if (parent < 0) return `M${round(from)} ${y}H${round(to)}`;
   const bend = Math.min(xs[fork + 1] ?? from, from + 34);
-  return `M${round(from)} ${rows[parent].y}C${round((from + bend) / 2)} ${rows[parent].y} ${round(from + 4)} ${y} ${round(bend)} ${y}H${round(Math.max(bend, to))}`;
+  return `M${round(from)} ${rows[parent].y}C${round(from)} ${y} ${round(from)} ${y} ${round(bend)} ${y}H${round(Math.max(bend, to))}`;
 }
 
 export class TimeLine {
@@ -128,7 +128,7 @@ export class TimeLine {
       ...rows.flatMap((row) => stopsOf(row, reached[row.row])),
       ...rows
         .filter(({ end }) => !end && rows.length > 1)
-        .map((row) => words(`open ${row.row}`, row.xs.at(-1) + 8, row.y + 5, openEndOf(row, rows), "", 14)),
+        .map((row) => words(`open ${row.row}`, row.xs.at(-1) + 8, row.y + 5, openEndOf(row, rows), "offer", 14)),
       ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
       group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 })),
     ]);
