@@ -60,18 +60,18 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
 ) -> None:
     page = visit().open_live_page(PATH)
     cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("pairs", "free", "fuse")}
-    assert cuts["nets"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
+    assert cuts["bands"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
 
     page.get_by_role("button", name="Start", exact=True).click()
     is_right = {name: side for name, (side, _) in page.evaluate(SHOWN).items()}
     of_pairs = sum(weight for (a, b, *more), weight in NETS if not more and is_right[a] != is_right[b])
     expect(page.locator(".cut-sign text")).to_contain_text(f"{of_pairs} transfers")
     page.get_by_role("button", name="One beat forward").click()
-    assert checked_cut(page) == cuts["nets"]
+    assert checked_cut(page) == cuts["bands"]
     rows = page.locator(".cut-sum text.sum")
     expect(rows).to_have_count(7)
     *parts, total = (int(text.split()[0]) for text in rows.all_text_contents())
-    assert sum(parts) == total == cuts["nets"]
+    assert sum(parts) == total == cuts["bands"]
 
     with browser.new_context(offline=True, reduced_motion="reduce") as context:
         saved = context.new_page()

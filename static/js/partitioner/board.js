@@ -183,7 +183,7 @@ function nets({ scene, layout: { radius }, seats }) {
       }),
       label: (scene.hasKey ? crossing : !Number.isInteger(scene.chosen) && (net.weight > 1 || isHull)) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
-        { class: `weight ${state}` }, mark("circle", "disc", { r: 12 }), words("weight", 0, 5, `${net.weight}×`, "centred", 14),
+        { class: `weight ${state}${isHull ? " is-hull" : ""}` }, mark("circle", "disc", { r: 12 }), words("weight", 0, 5, `${net.weight}×`, "centred", 14),
       ),
     };
   });

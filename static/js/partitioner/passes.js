@@ -79,11 +79,10 @@ function* beatsOfFm(lesson) {
   const pairs = base.nets.filter(({ pins }) => pins.length === 2);
   const ofPairs = pairs.reduce((sum, net) => sum + net.weight * isCut(net, sides), 0);
   const scene = { ...base, sides, cut, hasKey: true };
-  if (lesson.is_example) yield { phase, kind: "pairs", caption: "Circles are accounts. First, the transfers between two of them: few should cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
-  const opening = lesson.is_example
-    ? `Now add those among three, as when A pays D and H at once: ${ofPairs} + ${cut - ofPairs} = ${cut} cross.`
-    : `The goal: move accounts, so that ${cut ? `fewer than ${cut}` : "no"} transfers cross.`;
-  yield { phase, kind: "nets", caption: opening, scene };
+  if (lesson.is_example) {
+    yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. The goal is that few cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
+    yield { phase, kind: "bands", caption: `Some transfers touch three accounts. ${cut - ofPairs} of these cross too, so ${cut} cross in all.`, scene };
+  } else yield { phase, kind: "nets", caption: `The goal: ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
