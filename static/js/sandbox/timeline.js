@@ -35,7 +35,7 @@ function deedOf({ move, scene }) {
 }
 
 /** Each branch with its row, the beat at which it leaves an earlier one, and the x of every beat. */
-function layOut(branches, width) {
+function layOut(branches, width, isRoomy) {
   const rows = branches.map((branch, row) => {
     const path = pathOf(branch.beats);
     const forks = branches.slice(0, row).map(({ beats }) => forkOf(path, pathOf(beats)));
@@ -56,7 +56,7 @@ function layOut(branches, width) {
   let beat = BEAT.most;
   while (beat > BEAT.least && rows.some((row) => rightOf(row, beat) > width)) beat -= 2;
   return {
-    rows: rows.map((row) => ({ ...row, y: TOP + ROW * row.row, xs: xsOf(row, beat) })),
+    rows: rows.map((row) => ({ ...row, y: TOP + 16 * isRoomy + (ROW + 12 * isRoomy) * row.row, xs: xsOf(row, beat) })),
     width: Math.max(width, ...rows.map((row) => rightOf(row, beat))),
   };
 }
@@ -65,7 +65,7 @@ function layOut(branches, width) {
 function openEndOf({ labels, fork, parent }, rows) {
   const deedAfter = (all) => all.slice(fork + 1).find(Boolean);
   const leftOut = parent >= 0 && !deedAfter(labels) && deedAfter(rows[parent].labels);
-  return leftOut ? `Try without “${leftOut}”` : "not played to its end";
+  return leftOut ? `▸ Try without “${leftOut}”` : "not played to its end";
 }
 
 /** The line of a row from its fork up to its beat `last`. */
@@ -102,9 +102,10 @@ export class TimeLine {
   show(branches, index) {
     Object.assign(this, { branches, index });
     const scale = parseFloat(getComputedStyle(this.root).fontSize) / 15;
-    const { rows, width } = layOut(branches.all, Math.floor(this.root.clientWidth / scale));
+    const isRoomy = branches.all.length > 1 && innerWidth > 820;
+    const { rows, width } = layOut(branches.all, Math.floor(this.root.clientWidth / scale), isRoomy);
     this.rows = rows;
-    const height = rows.length * ROW + 6;
+    const height = rows.at(-1).y + 26;
     for (const [name, value] of Object.entries({
       viewBox: `0 0 ${round(width)} ${height}`,
       width: Math.floor(width * scale),
@@ -130,7 +131,7 @@ export class TimeLine {
         .filter(({ end }) => !end && rows.length > 1)
         .map((row) => words(`open ${row.row}`, row.xs.at(-1) + 8, row.y + 5, openEndOf(row, rows), "offer", 14)),
       ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
-      group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 })),
+      group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 }), isRoomy && words("now", 0, -15, "now", "now centred", FONT)),
     ]);
     this.root.scrollTo(here.x * scale - this.root.clientWidth / 2, (here.y + 6) * scale - this.root.clientHeight / 2);
   }
