@@ -1,4 +1,4 @@
-/** The share across clusters in all epochs that have run: the bank's line, its rival's, and other placements, which are dashed. */
+/** The share across clusters, epoch by epoch: the bank, its rival and, dashed, other placements. */
 
 import { attribute, svg } from "../base/dom.js";
 import { percent } from "./story.js";

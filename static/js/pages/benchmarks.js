@@ -44,7 +44,7 @@ async function draw() {
   if (!plotly || !find("#curves")) return;
   const runs = JSON.parse(find("#curves").textContent).map((run, index) => {
     const color = colour("--tx", find(`.compared [data-tint="${run.tint}"]`));
-    // A run keeps its dashes as it keeps its tint. Where tints repeat, they differ.
+    // A run keeps its dashes as it keeps its tint. Repeated tints differ.
     const dash = DASHES[(run.tint - 1 + Math.floor(index / DASHES.length)) % DASHES.length];
     // The slowest operation, p100, has no place on that axis.
     const distribution = run.distribution.filter(([percentile]) => percentile < 100);

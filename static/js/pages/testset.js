@@ -35,15 +35,13 @@ function commandBeats(trace, set, command) {
   }
   if (beats.length > 0) return beats;
   const still = slice(part, 0, to);
-  if (kind !== "read") {
-    const note = node ? "The node recorded no change." : "Its messages were not recorded, so they are not drawn.";
-    return [stillBeat(still, `${command.command}: ${outcome === "ok" ? "done" : outcome}.`, { note })];
-  }
+  const note = node ? "The node recorded no change." : "Its messages were not recorded, so they are not drawn.";
+  if (kind !== "read") return [stillBeat(still, `${command.command}: ${outcome === "ok" ? "done" : outcome}.`, { note })];
   const [id] = command.accounts;
   const isAnswered = outcome === "ok";
   const card = { id, cluster: clusterOf(part.state, id)?.id, ...(isAnswered ? { balance: command.balance } : { text: "no answer", tone: "bad" }) };
   const caption = `A client reads account ${id}${isAnswered ? `: it holds ${command.balance}` : ", and gets no answer"}.`;
-  return [stillBeat(still, caption, { phase: "Read", accounts: [card], note: "Its messages were not recorded, so they are not drawn." })];
+  return [stillBeat(still, caption, { phase: "Read", accounts: [card], note })];
 }
 
 class TestSetPage {
