@@ -42,10 +42,7 @@ function axes({ total, x, y, most, left, right, bottom, pitch, unit }, current) 
   ];
 }
 
-/**
- * @param {{name: string, shares: number[], role: "ours" | "other" | "more"}[]} lines the bank's first, then its rival's
- * @param {number} [epoch] the one to mark
- */
+/** `lines` have a `name`, `shares` and a `role`: the bank's first, then its rival's. `epoch` is marked. */
 export function drawCurve(drawing, lines, total, epoch) {
   const scales = scalesOf(drawing, total, lines);
   const { x, y, unit, top, bottom, pitch, isNarrow } = scales;

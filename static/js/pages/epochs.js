@@ -24,11 +24,13 @@ const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.leng
 
 /** Names the hub of each cluster's largest flower. */
 function annotate(paint, { discs }, { dots, names }, { unit, width }) {
-  const name = (label, mark) => paint.label(label, paint.labelBox(label, mark, 0.85 * unit));
   if (width < 600) return;
   const bySize = discs.filter(({ r }) => r > 2 * unit && dots.length > FEW_MAX).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
-  for (const disc of named.slice(0, width / (20 * unit) + 1)) name(shortName(names[dots[disc.dots[0]]]), { ...disc, r: 0.9 * unit });
+  for (const disc of named.slice(0, width / (20 * unit) + 1)) {
+    const name = shortName(names[dots[disc.dots[0]]]);
+    paint.label(name, paint.labelBox(name, { ...disc, r: 0.9 * unit }, 0.85 * unit));
+  }
 }
 
 class EpochsMap {

@@ -117,6 +117,7 @@ export class TimeLine {
     const reached = rows.map((row) => Math.min(index, forkOf(row.path, current.path)));
     const holder = rows.find((row) => reached[row.row] === index);
     const here = { x: holder.xs[index], y: holder.y };
+    const now = isRoomy && words("now", 0, -15, "now", "now centred", FONT);
     patch(this.svg, [
       ...rows
         .toReversed()
@@ -131,7 +132,7 @@ export class TimeLine {
         .filter(({ end }) => !end && rows.length > 1)
         .map((row) => words(`open ${row.row}`, row.xs.at(-1) + 8, row.y + 5, openEndOf(row, rows), "offer", 14)),
       ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
-      group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 }), isRoomy && words("now", 0, -15, "now", "now centred", FONT)),
+      group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 }), now),
     ]);
     this.root.scrollTo(here.x * scale - this.root.clientWidth / 2, (here.y + 6) * scale - this.root.clientHeight / 2);
   }
