@@ -242,7 +242,9 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
         with page.expect_download() as download:
             page.get_by_role("link", name="JSON").click()
         assert download.value.suggested_filename == f"report-{verdict_id}.json"
-    page.goto("/report/")
+    page.goto("/testsets/")
+    page.get_by_role("link", name="The course's report").click()
+    expect(page.locator("#report")).to_be_in_viewport()
     upload = {"name": "own.csv", "mimeType": "text/csv", "buffer": TEST_SETS_CSV}
     page.get_by_text("Use my own file").click()
     page.get_by_label("Test sets, if").set_input_files(upload)
