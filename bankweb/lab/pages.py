@@ -334,7 +334,7 @@ async def _report_context(form: ReportForm) -> dict[str, Any]:
         "benchmark_count": sum(bool(case.load) for case in CASES),
         "examples": [case for case in planned if case.number in reports.EXAMPLES],
         "row": row,
-        "cases": _cases_of(row) if row and row["result"] else planned,
+        "cases": _cases_of(row) if row and row["result"] else [],
         "seconds": duration_s,
     }
 

@@ -1,4 +1,4 @@
-"""What the course's rules require of each command, as a set's check list shows it."""
+"""What the course's rules require of each command, as a set's page shows it."""
 
 from types import SimpleNamespace
 
