@@ -139,14 +139,32 @@ def test_the_link_has_every_branch_and_the_keyboard_reaches_the_moves(visit: Vis
         page.keyboard.press(key)
     expect(page.locator("[data-node='1']")).to_have_attribute("data-state", "down")
     settled(page)
-    expect(page.get_by_text("not played to its end")).to_be_attached()
+    expect(page.get_by_role("button", name="Play to the end")).to_be_visible()
     picture, stops = page.locator("[data-picture] > svg").inner_html(), page.locator("[data-stop]")
     page.reload()
     settled(page)
-    expect(stops).to_have_text(["send A", "End: A commits", "kill n1"])
+    expect(stops).to_have_text(["send A", "End: A commits", "kill n1", re.compile("End: ")])
     assert page.locator("[data-picture] > svg").text_content() == re.sub("<[^>]*>", "", picture)
-    page.get_by_role("button", name="End: A commits").click()
+    page.get_by_role("button", name="End: A commits").first.click()
     expect(page.locator("[data-node='1'][data-lead]")).to_be_visible()
+
+
+def test_an_open_branch_plays_from_its_fork_and_keeps_its_row_in_the_link(visit: Visit) -> None:
+    page = opened(visit, "#bank=1x3&moves=pay+1+1-2+5")
+    play_to_the_end(page)
+    page.get_by_role("button", name="send A", exact=True).click()
+    node(page, 3, "Kill")
+    page.get_by_role("button", name="End: A commits").click()
+    page.get_by_role("button", name="Play to the end").press("Enter")
+    expect(page.locator("#stage")).to_have_attribute("data-playing", "")
+    stops, names = page.locator("[data-stop]"), ["send A", "End: A commits", "kill n3", "End: A commits"]
+    expect(stops).to_have_text(names, timeout=40_000)
+    expect(page.locator("[data-node='3']")).to_have_attribute("data-state", "down")
+
+    stops.nth(1).click()
+    page.reload()
+    settled(page)
+    expect(stops).to_have_text(names)
 
 
 @pytest.mark.controls

@@ -40,6 +40,12 @@ export class Branches {
     return branch;
   }
 
+  /** A link does not say which came first. At a fork, the story goes straight on, or else what was left alone. */
+  straighten() {
+    const keyOf = ({ beats, isGiven }) => (isGiven ? "" : String(pathOf(beats)));
+    this.all.sort((one, other) => keyOf(one).localeCompare(keyOf(other)));
+  }
+
   /** The branch in which `move` has been made at the current one's beat `index`, if there is one. */
   find(index, move) {
     const wanted = [...pathOf(this.current.beats).slice(0, index), move];

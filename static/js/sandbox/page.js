@@ -83,8 +83,10 @@ export class SandboxPage {
     const { link, sandbox } = this;
     const own = isTold ? branches[0] : shown;
     const isStory = Boolean(this.listed) || Object.keys({ ...link.captions, ...link.questions }).length > 0;
-    for (const branch of branches) branch.seen = branch === shown || (isStory && branch === own) ? 0 : Infinity;
+    const unseen = isStory || branches.length === 1 ? [shown, own] : [];
+    for (const branch of branches) branch.seen = unseen.includes(branch) ? 0 : Infinity;
     own.isGiven = isStory;
+    sandbox.branches.straighten();
     this.telling.begin(...this.#wordsFor(own));
     if (link.reenacts && link.at === undefined) Object.assign(shown, { seen: Infinity, isGiven: true });
     sandbox.show(shown, link.at ?? (isStory ? 0 : lastBeatOf(link.moves, shown)), {

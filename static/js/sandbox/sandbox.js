@@ -30,7 +30,7 @@ export class Sandbox extends EventTarget {
     this.player = this.stage.player;
     this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
     this.form = new TransferForm(find("[data-new-transfer]"), (move) => this.make(move));
-    this.timeLine = new TimeLine(find("[data-timeline]", root), (branch, index) => this.show(branch, index));
+    this.timeLine = new TimeLine(find("[data-timeline]", root), (...place) => this.show(...place));
     this.branches = new Branches();
     /** Changes the beats of a branch before they are played: a story writes its captions on them. */
     this.tell = (beats) => beats;

@@ -1,16 +1,17 @@
 /** The time line of a sandbox: the visitor's deeds, a fork wherever they went back and did otherwise, and how each branch ends. */
 
 import { attribute, svg } from "../base/dom.js";
-import { classes, group, mark, round, widthOf, words } from "../stage/marks.js";
+import { box, classes, group, mark, round, widthOf, words } from "../stage/marks.js";
 import { patch } from "../stage/patch.js";
-import { PASS, forkOf, pathOf } from "./branches.js";
+import { forkOf, pathOf } from "./branches.js";
 
-const FONT = 13;
+const FONT = 14;
 const ROW = 34;
 const TOP = 14;
 const LEFT = 12;
 /** The width of a beat that is no deed. */
 const BEAT = { least: 4, most: 34 };
+const OPEN_END = "Play to the end";
 const HARMFUL = /^(kill|wipe|isolate|cut|drop|stall)| crash$/;
 const NODE_DEEDS = {
   isolate: "cut off",
@@ -52,20 +53,14 @@ function layOut(branches, width, isRoomy) {
       return [...xs, index === 0 ? LEFT : Math.max(xs.at(-1) + (label ? Math.max(beat, 22) : beat), label ? clear : 0)];
     }, []);
   const rightOf = (row, beat) =>
-    xsOf(row, beat).at(-1) + Math.max(rows.length > 1 ? 210 : 100, widthOf(row.branch.beats.at(-1).end ?? "", 14) + 62);
+    xsOf(row, beat).at(-1) +
+    Math.max(rows.length > 1 ? 140 : 100, widthOf(row.branch.beats.at(-1).end ?? "", FONT) + 74);
   let beat = BEAT.most;
   while (beat > BEAT.least && rows.some((row) => rightOf(row, beat) > width)) beat -= 2;
   return {
     rows: rows.map((row) => ({ ...row, y: TOP + 16 * isRoomy + (ROW + 12 * isRoomy) * row.row, xs: xsOf(row, beat) })),
     width: Math.max(width, ...rows.map((row) => rightOf(row, beat))),
   };
-}
-
-/** A branch without a deed of its own is named after the one that it leaves out. */
-function openEndOf({ labels, fork, parent }, rows) {
-  const deedAfter = (all) => all.slice(fork + 1).find(Boolean);
-  const leftOut = parent >= 0 && !deedAfter(labels) && deedAfter(rows[parent].labels);
-  return leftOut ? `▸ Try without “${leftOut}”` : "not played to its end";
 }
 
 /** The line of a row from its fork up to its beat `last`. */
@@ -77,11 +72,11 @@ function lineOf({ xs, y, fork, parent }, rows, last) {
 }
 
 export class TimeLine {
-  /** @param {(branch: object, index: number) => void} onPick */
+  /** @param {(branch: object, index: number, options: object) => void} onPick */
   constructor(root, onPick) {
     this.root = root;
     this.svg = root.appendChild(svg("svg", { role: "group", "aria-label": "Your moves, and where they lead" }));
-    const pickStop = ({ row, index }) => onPick(this.rows[row].branch, Number(index));
+    const pickStop = ({ row, index, stop }) => onPick(this.rows[row].branch, Number(index), { plays: stop === "play" });
     this.svg.addEventListener("click", (event) =>
       pickStop(event.target.closest("[data-stop]")?.dataset ?? this.#nearest(event)),
     );
@@ -118,19 +113,15 @@ export class TimeLine {
     const holder = rows.find((row) => reached[row.row] === index);
     const here = { x: holder.xs[index], y: holder.y };
     const now = isRoomy && words("now", 0, -15, "now", "now centred", FONT);
+    const linesTo = (look, lastOf) =>
+      rows
+        .filter((row) => lastOf(row) > row.fork)
+        .map((row) => mark("path", `${look} ${row.row}`, { class: `line ${look}`, d: lineOf(row, rows, lastOf(row)) }));
     patch(this.svg, [
-      ...rows
-        .toReversed()
-        .map((row) => mark("path", `line ${row.row}`, { class: "line", d: lineOf(row, rows, row.xs.length - 1) })),
-      ...rows
-        .filter((row) => reached[row.row] > row.fork)
-        .map((row) =>
-          mark("path", `past ${row.row}`, { class: "line is-past", d: lineOf(row, rows, reached[row.row]) }),
-        ),
-      ...rows.flatMap((row) => stopsOf(row, reached[row.row])),
-      ...rows
-        .filter(({ end }) => !end && rows.length > 1)
-        .map((row) => words(`open ${row.row}`, row.xs.at(-1) + 8, row.y + 5, openEndOf(row, rows), "offer", 14)),
+      ...linesTo("is-aside", ({ path }) => path.length),
+      ...linesTo("is-ahead", ({ path }) => forkOf(path, current.path)),
+      ...linesTo("is-past", ({ row }) => reached[row]),
+      ...rows.flatMap((row) => stopsOf(row, reached[row.row], rows.length > 1)),
       ...(rows.some(({ labels }) => labels.some(Boolean)) ? [] : invitationOf(current)),
       group("here", here, { class: "here" }, mark("circle", "ring", { r: 9 }), now),
     ]);
@@ -140,11 +131,11 @@ export class TimeLine {
 
 /** Before the first deed, the line shows where it will go. */
 const invitationOf = ({ xs, y }) => [
-  mark("path", "ahead", { class: "line is-ahead", d: `M${round(xs.at(-1))} ${y}h80` }),
+  mark("path", "ahead", { class: "line is-aside", d: `M${round(xs.at(-1))} ${y}h80` }),
   words("invitation", xs.at(-1) + 92, y + 5, "your moves will line up here", "", 14),
 ];
 
-function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
+function stopsOf({ row, xs, y, fork, path, labels, end }, reached, isForked) {
   const stop = (index, name, states, ...parts) =>
     group(
       `stop ${row} ${index} ${name}`,
@@ -153,33 +144,34 @@ function stopsOf({ row, xs, y, fork, path, labels, end }, reached) {
         class: classes("stop", { ...states, "is-past": index <= reached }),
         role: "button",
         tabindex: 0,
-        "data-stop": "",
+        "data-stop": name === OPEN_END ? "play" : "",
         "data-row": row,
-        "data-index": index,
-        "aria-label": name,
+        "data-index": name === OPEN_END ? Math.max(fork, reached) : index,
       },
-      mark("circle", "dot", { r: 5.5 }),
       ...parts,
     );
-  const deeds = path.map(
-    (move, index) =>
-      index >= fork &&
-      move !== PASS &&
+  const deeds = labels.map(
+    (label, index) =>
+      index > fork &&
+      label &&
       stop(
-        index + 1,
-        labels[index + 1],
-        { "is-harmful": HARMFUL.test(move) },
-        words("label", 0, 22, labels[index + 1], "centred", FONT),
+        index,
+        label,
+        { "is-harmful": HARMFUL.test(path[index - 1]) },
+        mark("circle", "dot", { r: 6 }),
+        words("label", 0, 22, label, "centred", FONT),
       ),
   );
+  const name = end ? `End: ${end}` : OPEN_END;
+  const width = widthOf(name, FONT) + 18;
   const ending =
-    end &&
-    path.length > 0 &&
+    (end ? path.length > 0 : isForked) &&
     stop(
       path.length,
-      `End: ${end}`,
-      { "is-end": true, "is-harmful": end === "broken" },
-      words("label", 14, 5, `End: ${end}`, "", 14),
+      name,
+      { "is-end": true, "is-open": !end, "is-harmful": ["broken", "blocked"].includes(end) },
+      box("pill", 10, -12, width, 24, 12),
+      words("label", 10 + width / 2, 5, name, "centred", FONT),
     );
   return [...deeds, ending].filter(Boolean);
 }
