@@ -48,6 +48,8 @@ def checked_cut(page: Page) -> int:
     parts = [int(label.split()[0]) * (1 if "stop" in label else -1) for label in labels]
     for chosen in page.locator(".account.is-chosen").all():
         assert sum(parts) == int(shown[chosen.get_attribute("data-account")][1]), "its nets explain its gain"
+        weights = re.findall(r"\d+", " ".join(page.locator(".weight").all_text_contents()))
+        assert sum(map(int, weights)) == sum(map(abs, parts)), "and the board has their weights"
         assert sign.startswith(f"{cut} → {cut - sum(parts)} ")
         assert page.locator(".cut-sum .value").last.text_content().startswith(f"{abs(sum(parts))} ")
         for curve in page.locator(".curve").all():
@@ -92,6 +94,9 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
     expect(page.locator(".bucket .remark").last).to_have_text("have moved already")
     page.keyboard.press(".")
     expect(page.locator(".cut-sum")).to_contain_text("The loss1 more will cross")
+    expect(page.locator(".curve")).not_to_contain_text("no move gained")
+    page.keyboard.press(".")
+    expect(page.locator(".curve")).to_contain_text("no move gained")
     before = page.evaluate(SEATS)
     old_box = page.locator("svg.hand").get_attribute("viewBox")
     page.set_viewport_size({"width": 1700, "height": 900})

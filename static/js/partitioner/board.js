@@ -4,8 +4,8 @@ import { attribute, find } from "../base/dom.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
-import { cutSum, gainSum, padlock } from "./cutsum.js";
-import { isCut, nameOf, signed } from "./passes.js";
+import { cutSum, gainSum, padlock, transfers } from "./cutsum.js";
+import { isCut, nameOf, partOfGain, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 
 const GAP = 14;
@@ -152,7 +152,7 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
 }
 
 /** Hulls below lines, and the weights on top. */
-function nets({ scene, layout: { radius }, seats }) {
+function nets({ scene, layout: { radius, isNarrow }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
   const lines = scene.nets.filter(({ pins }) => pins.length === 2);
@@ -173,6 +173,7 @@ function nets({ scene, layout: { radius }, seats }) {
     const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
+    const counts = Number.isInteger(scene.chosen) ? partOfGain(net, scene) !== 0 : net.weight > 1 || isHull;
     return {
       isHull,
       shape: mark("path", key, {
@@ -181,9 +182,10 @@ function nets({ scene, layout: { radius }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (scene.hasKey ? crossing : !Number.isInteger(scene.chosen) && (net.weight > 1 || isHull)) && group(
+      label: (scene.hasKey ? crossing : counts) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
-        { class: `weight ${state}${isHull ? " is-hull" : ""}` }, mark("circle", "disc", { r: 12 }), words("weight", 0, 5, `${net.weight}×`, "centred", 14),
+        { class: `weight ${state}${isHull ? " is-hull" : ""}` }, !isHull && mark("circle", "disc", { r: 13 }),
+        words("weight", 0, 5, isHull && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
       ),
     };
   });
@@ -308,7 +310,7 @@ function ladder({ scene, layout: { isNarrow } }, panel) {
     return sides.size === 1 ? [...sides][0] : undefined;
   };
   const gap = Math.min(8, pitch / 4);
-  return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading("Levels", isNarrow),
+  return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading(isNarrow ? "Groups" : "Groups, level by level", isNarrow),
     levels.map((level, depth) => (scene.sides || depth <= scene.depth) && group(depth, { x: 0, y: top + depth * rowHeight }, { class: depth === scene.depth ? "level is-current" : "level" },
       words("count", left - 9, height / 2 + 5.5, level.length, "ended strong", isNarrow ? 14 : 16),
       level.map((members) => mark("g", members[0], { "data-hue": hue(scene, sideOf(members)) },
@@ -329,6 +331,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
   const yOf = (cut) => bottom - (bottom - top) * cut / highest;
   const points = cuts.map((cut, index) => ({ x: left + index * pitch, y: yOf(cut) }));
   const best = isAhead ? names.length : kept ?? cuts.indexOf(Math.min(...cuts));
+  const rise = isAhead && cuts.findIndex((cut, index) => cut > cuts[index - 1]);
   const isUndone = kept < names.length;
   const marked = Map.groupBy(scene.records ?? [], ({ cut }) => cut);
   return group("curve", panel, { class: "curve", role: "img", title: `The cut after each move: ${cuts.join(", ")}.` },
@@ -344,6 +347,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
+    isRoomy && rise > 0 && rise !== best && words("rise", points[rise].x, points[rise].y + 36, "no move gained", "centred note", 14),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));
 }
@@ -353,7 +357,7 @@ function records({ scene, layout: { isNarrow } }, panel) {
   const all = scene.sides && scene.records.length === 1 ? [...scene.records, { name: "multilevel", cut: scene.cut }] : scene.records;
   const longest = Math.max(1, scene.highest, ...all.map(({ cut }) => cut));
   const [top, left, pitch] = isNarrow ? [26, 68, 32] : [40, 92, 46];
-  return group("records", panel, { class: "records" }, heading("Cut", isNarrow), all.map(({ name, cut }, index) => {
+  return group("records", panel, { class: "records" }, heading("Transfers that cross", isNarrow), all.map(({ name, cut }, index) => {
     const length = (panel.width - left - 30) * cut / longest;
     return group(name, { x: 0, y: top + index * pitch }, {}, words("name", 0, pitch * 0.46, name, "", isNarrow ? 13 : 16),
       box("bar", left, 0, Math.max(2, length), pitch * 0.68, 5), words("cut", left + length + 8, pitch * 0.5, String(cut), "value", isNarrow ? 16 : 21));

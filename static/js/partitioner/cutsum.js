@@ -4,7 +4,7 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { isCut, nameOf, partOfGain } from "./passes.js";
 
 const PINS_MAX = 4;
-const transfers = (count, pins = []) => `${count} ${["three-way ", "four-way "][pins.length - 3] ?? ""}transfer${count === 1 ? "" : "s"}`;
+export const transfers = (count, pins = []) => `${count} ${["three-way ", "four-way "][pins.length - 3] ?? ""}transfer${count === 1 ? "" : "s"}`;
 const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
 function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total, look = "" }) {
