@@ -67,6 +67,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
         expect(first_set.locator(".set-place")).to_have_text(f"Command {place} of 3")
         card = first_set.locator(".required:visible")
         expect(card).to_contain_text(test)
+        expect(page.get_by_role("button", name="Run the rest")).to_be_visible()
         told = ["Passed" in card.inner_text() for _ in beats(page)]
         assert told == [False] * (len(told) - 1) + [True], "the verdict waits for the last beat"
     page.get_by_role("button", name="Next command").press("Enter")
