@@ -12,7 +12,7 @@ from django.forms import BoundField
 from django.template.defaultfilters import date
 from django.templatetags.static import static
 from django.urls import reverse
-from django.utils.html import format_html
+from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
 from bankweb.orchestration.bank import topology
@@ -29,6 +29,12 @@ def icon(name: str) -> SafeString:
     return format_html(
         '<svg class="icon" aria-hidden="true"><use href="{}#{}" /></svg>', static("icons.svg"), name
     )
+
+
+@register.simple_tag
+def stylesheets(*names: str) -> SafeString:
+    urls = ((static(f"css/{name}.css"),) for name in names)
+    return format_html_join("\n", '<link rel="stylesheet" href="{}">', urls)
 
 
 @register.simple_tag
