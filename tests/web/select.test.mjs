@@ -208,3 +208,9 @@ test("aborts are stacked upon commits, and nothing is drawn for none", () => {
   assert.deepEqual(heights(series, { key: "aborted", upon: "committed" }), [4, null, 2, null]);
   assert.deepEqual(heights(series, { key: "committed" }), [3, 3, null, null]);
 });
+
+test("a few transfers before a load do not push it into a corner", () => {
+  const startWith = (peak) => lastStretch({ time: [1, 2, 3, 4, 5], committed: [0, 2, 0, 0, peak], aborted: [0, 0, 0, 0, 0] }).time[0];
+  assert.equal(startWith(8000), 4);
+  assert.equal(startWith(80), 1);
+});

@@ -10,6 +10,8 @@ const CHART_SECONDS_MIN = 10;
 const GAP_SECONDS_MAX = 10;
 const QUIET_SECONDS_MAX = 3;
 const FEW_MAX = 20;
+/** Of the peak: a bar of about a pixel. */
+const UNSEEN_SHARE = 0.004;
 /** In slots. Upkeep goes on in a quiet bank, and its followers learn of it a moment later. */
 const LAG_MAX = 2;
 /** The y axis reaches at least this value, so that a quiet bank does not look busy. */
@@ -30,12 +32,14 @@ const CHARTS = {
 
 const compactNumber = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
-/** Nodes measure only while a page is open. The charts begin after the last long gap, just before the first transfer. */
+/** Nodes measure only while a page is open. The charts begin after the last long gap, just before the first bar that can be seen. */
 export function lastStretch(series) {
   const measured = series.time.filter((_, index) => series.committed[index] !== null);
   const start = measured.findLast((second, index) => !(second - measured[index - 1] <= GAP_SECONDS_MAX));
   const opened = series.time.indexOf(start);
-  const busy = series.time.findIndex((_, index) => index >= opened && (series.committed[index] || series.aborted[index]));
+  const totals = series.committed.map((paid, index) => (index < opened ? 0 : paid + series.aborted[index]));
+  const least = UNSEEN_SHARE * Math.max(...totals);
+  const busy = totals.findIndex((total) => total > least);
   const first = Math.max(opened, busy - 1);
   return Object.fromEntries(Object.entries(series).map(([name, values]) => [name, values.slice(first)]));
 }
