@@ -165,6 +165,9 @@ def test_an_open_branch_plays_from_its_fork_and_keeps_its_row_in_the_link(visit:
     page.reload()
     settled(page)
     expect(stops).to_have_text(names)
+    page.set_viewport_size({"width": 390, "height": 844})
+    for stop in stops.all():
+        expect(stop.locator("text")).to_be_in_viewport(ratio=0.8)
 
 
 @pytest.mark.controls
