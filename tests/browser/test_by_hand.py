@@ -63,6 +63,7 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     page = visit().open_live_page(PATH)
     cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("pairs", "free", "fuse")}
     assert cuts["bands"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
+    expect(page.locator(".records .value")).to_have_text([str(cuts[k]) for k in ("bands", "fm", "result")])
 
     page.get_by_role("button", name="Start", exact=True).click()
     is_right = {name: side for name, (side, _) in page.evaluate(SHOWN).items()}
@@ -94,13 +95,14 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
     expect(page.locator(".bucket .remark").last).to_have_text("have moved already")
     page.keyboard.press(".")
     expect(page.locator(".cut-sum")).to_contain_text("The loss1 more will cross")
-    expect(page.locator(".curve")).not_to_contain_text("no move gained")
+    expect(page.locator(".curve")).not_to_contain_text("least bad")
     page.keyboard.press(".")
-    expect(page.locator(".curve")).to_contain_text("no move gained")
+    expect(page.locator(".curve")).to_contain_text("least bad")
     before = page.evaluate(SEATS)
-    old_box = page.locator("svg.hand").get_attribute("viewBox")
-    page.set_viewport_size({"width": 1700, "height": 900})
-    expect(page.locator("svg.hand")).not_to_have_attribute("viewBox", old_box)
+    for width in (390, 1700):
+        old_box = page.locator("svg.hand").get_attribute("viewBox")
+        page.set_viewport_size({"width": width, "height": 900})
+        expect(page.locator("svg.hand")).not_to_have_attribute("viewBox", old_box)
     assert page.evaluate(SEATS) == pytest.approx(before, abs=0.04)
 
 

@@ -137,7 +137,7 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     expect(page.locator("[data-caption]")).to_contain_text("% across clusters")
     page.get_by_role("link", name="Partitioner").click()
     page.get_by_role("button", name="Result").click()
-    expect(page.locator("[data-caption]")).to_contain_text("With coarsening it reached")
+    expect(page.locator("[data-caption]")).to_contain_text("Grouping the accounts first reached")
     page.get_by_role("button", name="Try it yourself").click()
     expect(page.get_by_role("button", name="Back to FM’s moves")).to_be_visible()
 

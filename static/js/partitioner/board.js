@@ -77,15 +77,15 @@ export class HandPicture extends Picture {
    */
   #seats({ board, territories: sides, radius, spacing, isNarrow }) {
     const { scene } = this;
-    const graph = JSON.stringify([isNarrow, scene.names.length, scene.accounts]);
-    if (graph !== this.graph) Object.assign(this, { graph, known: new Map(), last: null });
+    const graph = JSON.stringify([scene.names.length, scene.accounts]);
+    if (graph !== this.graph) Object.assign(this, { graph, known: new Map(), lastByShape: new Map() });
     const [inset, top, bottom] = isNarrow ? [14, 62, 18] : [34, 74, 28];
     const rooms = scene.members.map((_, vertex) => sides[scene.sides?.[vertex]] ?? board)
       .map(({ x, width, height }) => ({ x: x + inset, y: top, width: width - 2 * inset, height: height - top - bottom }));
-    const key = JSON.stringify([scene.members, scene.sides, scene.depth]);
+    const key = JSON.stringify([isNarrow, scene.members, scene.sides, scene.depth]);
     if (!this.known.has(key)) {
       const seating = new Seating(scene.nets, scene.members.map((members) => radiiOf(members, radius).outer), rooms, spacing);
-      const { last } = this;
+      const last = this.lastByShape.get(isNarrow);
       const before = last && scene.members.map((members) => mean(members.map((account) => last.places[account])));
       const isSameLevel = last?.scene.depth === scene.depth && last?.scene.sides && scene.sides;
       const movers = [...scene.members.keys()].filter((vertex) => !isSameLevel || last.scene.sides[vertex] !== scene.sides[vertex]);
@@ -93,7 +93,7 @@ export class HandPicture extends Picture {
       this.known.set(key, found.map((seat, vertex) => shareOf(rooms[vertex], seat)));
     }
     const seats = this.known.get(key).map((share, vertex) => placeIn(rooms[vertex], share));
-    this.last = { scene, places: placesOf(scene, seats, radius) };
+    this.lastByShape.set(isNarrow, { scene, places: placesOf(scene, seats, radius) });
     return seats;
   }
 }
@@ -152,9 +152,11 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
 }
 
 /** Hulls below lines, and the weights on top. */
-function nets({ scene, layout: { radius, isNarrow }, seats }) {
+function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
+  // The head of the move's arrow.
+  if (Number.isInteger(scene.chosen)) taken.push({ x: board.width / 2 + (scene.sides[scene.chosen] ? -2 : 2) * radius, y: seats[scene.chosen].y, radius: 14 });
   const lines = scene.nets.filter(({ pins }) => pins.length === 2);
   /** The first of these places that is clear of accounts, other weights and other nets' lines, or else the clearest. */
   const claim = (net, places) => {
@@ -173,7 +175,7 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
     const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
-    const counts = Number.isInteger(scene.chosen) ? partOfGain(net, scene) !== 0 : net.weight > 1 || isHull;
+    const counts = Number.isInteger(scene.chosen) ? partOfGain(net, scene) !== 0 : crossing || net.weight > 1 || isHull;
     return {
       isHull,
       shape: mark("path", key, {
@@ -185,7 +187,7 @@ function nets({ scene, layout: { radius, isNarrow }, seats }) {
       label: (scene.hasKey ? crossing : counts) && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state}${isHull ? " is-hull" : ""}` }, !isHull && mark("circle", "disc", { r: 13 }),
-        words("weight", 0, 5, isHull && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
+        words("weight", 0, 5, isHull && scene.hasKey && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
       ),
     };
   });
@@ -301,21 +303,21 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
 function ladder({ scene, layout: { isNarrow } }, panel) {
   const levels = scene.ladder;
   const order = levels.reduceRight((accountsInOrder, level) => [...new Set(accountsInOrder.map((account) => level.find((members) => members.includes(account))))].flat(), levels.at(-1).flat());
-  const [left, top] = isNarrow ? [24, 22] : [34, 38];
-  const pitch = (panel.width - left) / order.length;
-  const rowHeight = Math.min(62, (panel.height - top) / levels.length);
-  const height = Math.min(30, rowHeight - 8);
+  const top = isNarrow ? 22 : 38;
+  const pitch = panel.width / order.length;
+  const rowHeight = Math.min(76, (panel.height - top) / levels.length);
+  const height = Math.max(4, Math.min(30, rowHeight - 24));
   const sideOf = (members) => {
     const sides = new Set(members.map((account) => scene.sides?.[scene.members.findIndex((own) => own.includes(account))]));
     return sides.size === 1 ? [...sides][0] : undefined;
   };
   const gap = Math.min(8, pitch / 4);
   return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading(isNarrow ? "Groups" : "Groups, level by level", isNarrow),
-    levels.map((level, depth) => (scene.sides || depth <= scene.depth) && group(depth, { x: 0, y: top + depth * rowHeight }, { class: depth === scene.depth ? "level is-current" : "level" },
-      words("count", left - 9, height / 2 + 5.5, level.length, "ended strong", isNarrow ? 14 : 16),
+    levels.map((level, depth) => (scene.sides || depth <= scene.depth) && group(depth, { x: 0, y: top + 20 + depth * rowHeight }, { class: depth === scene.depth ? "level is-current" : "level" },
+      words("count", 0, -6, `${level.length} ${depth ? "groups" : "accounts"}`, "", isNarrow ? 14 : 16),
       level.map((members) => mark("g", members[0], { "data-hue": hue(scene, sideOf(members)) },
-        box("bar", left + pitch * Math.min(...members.map((account) => order.indexOf(account))), 0, pitch * members.length - gap, height, Math.min(6, pitch / 4)),
-        pitch > 19 && members.map((account) => words(account, left + pitch * (order.indexOf(account) + 0.5) - gap / 2, height / 2 + 5, scene.names[account], "centred", 14)))))));
+        box("bar", pitch * Math.min(...members.map((account) => order.indexOf(account))), 0, pitch * members.length - gap, height, Math.min(6, pitch / 4)),
+        Math.min(pitch, height) > 13 && members.map((account) => words(account, pitch * (order.indexOf(account) + 0.5) - gap / 2, height / 2 + 5, scene.names[account], "centred", 14)))))));
 }
 
 function curve({ scene, layout: { isNarrow } }, panel) {
@@ -347,20 +349,24 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
-    isRoomy && rise > 0 && rise !== best && words("rise", points[rise].x, points[rise].y + 36, "no move gained", "centred note", 14),
+    isRoomy && rise > 0 && rise !== best && words("rise", points[rise].x, points[rise].y + 36, "least bad move", "centred note", 14),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));
 }
 
 function records({ scene, layout: { isNarrow } }, panel) {
   if (!scene.records) return curve({ scene: { ...scene, curve: { cuts: [scene.cut], names: [] } }, layout: { isNarrow } }, panel);
-  const all = scene.sides && scene.records.length === 1 ? [...scene.records, { name: "multilevel", cut: scene.cut }] : scene.records;
+  const all = scene.sides && scene.records.length === 1 ? [...scene.records, { name: "groups first", cut: scene.cut }] : scene.records;
   const longest = Math.max(1, scene.highest, ...all.map(({ cut }) => cut));
-  const [top, left, pitch] = isNarrow ? [26, 68, 32] : [40, 92, 46];
-  return group("records", panel, { class: "records" }, heading("Transfers that cross", isNarrow), all.map(({ name, cut }, index) => {
-    const length = (panel.width - left - 30) * cut / longest;
-    return group(name, { x: 0, y: top + index * pitch }, {}, words("name", 0, pitch * 0.46, name, "", isNarrow ? 13 : 16),
-      box("bar", left, 0, Math.max(2, length), pitch * 0.68, 5), words("cut", left + length + 8, pitch * 0.5, String(cut), "value", isNarrow ? 16 : 21));
+  const [top, size] = isNarrow ? [26, 14] : [40, 18];
+  const pitch = Math.min(130, (panel.height - top) / Math.max(2, all.length));
+  const height = 0.7 * pitch - size;
+  return group("records", panel, { class: "records" }, heading("Transfers that cross", isNarrow), all.map(({ name, term, cut }, index) => {
+    const figure = Math.max(size, 0.5 * height);
+    const length = (panel.width - 10 - 0.7 * figure * String(longest).length) * cut / longest;
+    return group(name, { x: 0, y: top + size + index * pitch }, { class: index < all.length - 1 ? "is-earlier" : null },
+      words("name", 0, 0, term && panel.width > 20 * size ? `${name} (${term})` : name, "", size),
+      box("bar", 0, 8, Math.max(2, length), height, 6), words("cut", length + 8, 8 + height / 2 + 0.36 * figure, String(cut), "value", figure));
   }));
 }
 

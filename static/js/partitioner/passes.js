@@ -23,7 +23,10 @@ function baseOf({ names, accounts, clusters, limit, flat }, { members, nets }) {
   return { names, accounts, clusters, limit, members, nets, highest };
 }
 
-const recordsOf = ({ flat, levels }) => [{ name: "FM alone", cut: endOf(flat).cut }, { name: "multilevel", cut: endOf(levels[0]).cut }];
+const recordsOf = ({ flat, levels }) => [
+  { name: "single moves", term: "Fiduccia–Mattheyses", cut: endOf(flat).cut },
+  { name: "groups first", term: "coarsening", cut: endOf(levels[0]).cut },
+];
 
 /** The scene after the first `count` moves of a pass. */
 function sceneAfter(base, { positions }, count) {
@@ -89,7 +92,7 @@ function* beatsOfFm(lesson) {
     if (pass.kept > 0) for (const beat of beatsOfPass(base, pass, index === 0)) yield { ...beat, phase: name };
   }
   const end = endOf(lesson.flat).cut;
-  const caption = end === 0 ? "No net crosses clusters: nothing is left to gain." : `${passes.length > 1 ? "Another" : "A whole"} pass finds nothing lower. FM alone ends at ${end}.`;
+  const caption = end === 0 ? "No net crosses clusters: nothing is left to gain." : `${passes.length > 1 ? "Another" : "A whole"} pass finds nothing lower. Single moves end at ${end}.`;
   yield { phase: `Pass ${passes.length}`, kind: "fm", caption, scene: { ...woundBack(base, passes.at(-1)), records: recordsOf(lesson).slice(0, 1) } };
 }
 
@@ -117,9 +120,9 @@ function* beatsOfLevels(lesson) {
     for (const pass of useful) for (const beat of beatsOfPass(base, pass, false)) yield { ...beat, phase };
   }
   const start = lesson.flat.passes[0].positions[0].cut;
-  const caption = `From a cut of ${start}, FM alone reached ${alone.cut}. With coarsening it reached ${multilevel.cut}${multilevel.cut === alone.cut ? ", too" : ""}.`;
+  const caption = `Single moves took the cut from ${start} to ${alone.cut}. Grouping the accounts first reached ${multilevel.cut}${multilevel.cut === alone.cut ? ", too" : ""}.`;
   const { sides, cut } = endOf(levels[0]);
-  yield { phase: "Result", kind: "result", caption, scene: { ...baseAt(0), sides, cut, records: [{ name: "start", cut: start }, alone, multilevel] } };
+  yield { phase: "Result", kind: "result", caption, scene: { ...baseAt(0), ladder: null, sides, cut, records: [{ name: "at the start", cut: start }, alone, multilevel] } };
 }
 
 export const beatsOf = (lesson) => [...beatsOfFm(lesson), ...beatsOfLevels(lesson)];
@@ -149,7 +152,7 @@ export function ownBeats(lesson, start, moved) {
   const verdict = (cut) => {
     if (cut < Math.min(alone, multilevel)) return "You have beaten the partitioner.";
     if (cut === Math.min(alone, multilevel)) return "That equals the partitioner’s best.";
-    return cut < alone ? `That beats FM alone; coarsening reached ${multilevel}.` : `FM alone reached ${alone}.`;
+    return cut < alone ? `That beats FM’s single moves; grouping first reached ${multilevel}.` : `FM’s single moves reached ${alone}.`;
   };
   return positions.map(({ cut }, count) => ({
     phase: "Your moves",
