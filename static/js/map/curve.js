@@ -54,10 +54,11 @@ export function drawCurve(drawing, lines, total, epoch) {
   spread(marks, 1.9 * unit, top, bottom - 0.5 * unit);
   const end = x(lines[0].shares.length);
   drawing.replaceChildren(
+    // The bank's area covers its rival's, so only what it gains is left shaded.
+    ...lines.slice(0, 2).reverse().map((line) => svg("polygon", { class: line.role, points: [...pointsOf(line), [x(line.shares.length), bottom], [x(1), bottom]] })),
     svg("rect", { x: x(epoch ?? 1) - pitch / 2, y: top - unit, width: epoch ? pitch : 0, height: bottom - top + 2.8 * unit, rx: 6 }),
     svg("text", { y: 0.6 * unit, class: "is-now" }, "Transfers that cross clusters"),
     ...axes(scales, epoch),
-    svg("polygon", { points: [...pointsOf(lines[0]), ...pointsOf(lines[1] ?? lines[0]).reverse()] }),
     ...lines.toReversed().map((line) => svg("polyline", { [`data-${line.role}`]: "", points: pointsOf(line) }, svg("title", {}, line.name))),
     ...marks.map((mark) => svg("g", { [`data-${mark.role}`]: "", transform: `translate(${x(epoch)} ${mark.y})` },
       svg("rect", { x: -2 * unit, y: -0.9 * unit, width: 4 * unit, height: 1.8 * unit, rx: 0.9 * unit }), svg("text", {}, mark.words))),
