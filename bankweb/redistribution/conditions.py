@@ -71,8 +71,8 @@ def how_it_went(
         return ""
     if any(one.get("window") == 0 for one in (before, predicted, observed)):
         return ""
-    was, expected, now = (one["cross_shard_pct"] for one in (before, predicted, observed))
-    return f"Transfers across clusters went from {was:.0f} % to {now:.0f} %; the plan said {expected:.0f} %."
+    was, expected, now = (f"{one['cross_shard_pct']:.0f}\xa0%" for one in (before, predicted, observed))
+    return f"Transfers across clusters went from {was} to {now}; the plan said {expected}."
 
 
 def why_not_as_predicted(

@@ -37,7 +37,7 @@ def test_headline_has_the_result_and_the_prediction() -> None:
     def headline(share: float) -> str:
         return how_it_went(before, PREDICTED, {"cross_shard_pct": share})
 
-    assert headline(15.0) == "Transfers across clusters went from 66 % to 15 %; the plan said 14 %."
+    assert headline(15.0) == "Transfers across clusters went from 66\xa0% to 15\xa0%; the plan said 14\xa0%."
     assert how_it_went(before, PREDICTED, None) == how_it_went(before, PREDICTED, {"window": 0}) == ""
 
 
