@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { OWNERS_MAX } from "../../static/js/feed/fold/moves.js";
 import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter, tiesAfter } from "../../static/js/map/dots.js";
+import { along } from "../../static/js/map/paint.js";
 import { layoutOf, territories } from "../../static/js/map/territories.js";
 import { bestSearch, columnsOf } from "../../static/js/partitioner/search.js";
 import { Sightings } from "../../static/js/map/sightings.js";
@@ -180,5 +181,28 @@ test("a lens magnifies a group beside it, unless the groups are large already", 
     assert.ok(discs.includes(lens.disc) && distance(lens, lens.disc) > lens.r + lens.disc.r);
     assert.ok(lens.x + lens.r < box.width && lens.y + lens.r < box.height);
     assert.equal(layoutOf("groups", pictureOf(600, 5, 7), box).lens, undefined);
+  }
+});
+
+test("the ties of a few transfers seldom pass behind another account", () => {
+  const ties = [...Array.from({ length: 14 }, (_, row) => [50 + (row % 3), 40 * row + 9]), [731, 20], [602, 731], [1, 2], [310, 441]];
+  const traders = [...new Set(ties.flat())];
+  const whole = pictureOf(900, 3, 0);
+  const { owners } = whole;
+  const picture = { ...whole, verdict: "few", ties, loads: owners.map((_, dot) => Number(traders.includes(dot))) };
+  for (const box of [...BOXES, { width: 1240, height: 400, unit: 15 }]) {
+    const { seat, bend, lands } = layoutOf("traffic", picture, box);
+    const at = (dot) => seat(dot, owners[dot]);
+    for (const dot of traders) {
+      assert.ok(distance(at(dot), lands.get(owners[dot])) < lands.get(owners[dot]).r);
+      assert.ok(traders.every((other) => other === dot || distance(at(dot), at(other)) > 2 * at(dot).r));
+    }
+    const hidden = ties.filter(([from, to]) => {
+      const [a, via, b] = [at(from), bend(owners[from], owners[to], at(from), at(to)), at(to)];
+      const point = (t) => ({ x: along(a.x, via.x, b.x, t), y: along(a.y, via.y, b.y, t) });
+      const way = Array.from({ length: 300 }, (_, step) => point(step / 300));
+      return traders.some((dot) => dot !== from && dot !== to && way.some((place) => distance(place, at(dot)) < at(dot).r));
+    });
+    assert.ok(hidden.length <= 1, `${hidden.length} at ${box.width} by ${box.height}`);
   }
 });

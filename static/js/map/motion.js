@@ -36,6 +36,8 @@ const TRAILS_MAX = 160;
 const NUMBERED_PX = 9;
 /** So many accounts of a few transfers keep their numbers even where there is little room. */
 const NUMBERED_MAX = 24;
+/** In square pixels. A smaller picture has numbers only while an account is in focus. */
+const NUMBERED_AREA = 130_000;
 const DIMMED = 0.45;
 /** So many of an account's partners are drawn large, and tied to it. */
 const PARTNERS_MAX = 60;
@@ -318,8 +320,12 @@ export class MapPicture extends EventTarget {
     paint.endDots();
   }
 
+  get #hasNumbers() {
+    return !this.scene.arrange && (this.focus || this.box.width * this.box.height > NUMBERED_AREA);
+  }
+
   #radius(dot, radius) {
-    if (this.numbered.has(dot)) return Math.max(radius, NUMBERED_PX + 1.5);
+    if (this.numbered.has(dot) && this.#hasNumbers) return Math.max(radius, NUMBERED_PX + 1.5);
     const size = this.hubSizes.get(dot);
     return size ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * size)) : radius;
   }
@@ -395,7 +401,7 @@ export class MapPicture extends EventTarget {
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
       if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(mark.owner), stroke: paint.colours.surface, width: 1.5, alpha: mark.alpha });
       if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });
-      if (at.r >= NUMBERED_PX && !this.scene.arrange) paint.number(this.scene.picture.dots[dot], at);
+      if (at.r >= NUMBERED_PX && this.#hasNumbers) paint.number(this.scene.picture.dots[dot], at);
     });
   }
 

@@ -15,6 +15,7 @@
 
 import { packSiblings } from "../../vendor/d3-hierarchy/d3-hierarchy.min.js";
 import { hubsOf } from "./dots.js";
+import { untangle } from "./untangle.js";
 
 export const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
 /** In a sunflower each dot has the area of a circle of radius 1, its "pitch". A dot fills this much of that radius. */
@@ -156,6 +157,8 @@ function trafficLayout(picture, box, hubs, owners) {
       spreadHubs(hubs, dots, { ...lands.get(cluster), r: outer }, seats);
     }
   }
+  const placesIn = (cluster) => sunflower(lands.get(cluster), 80, 0.86 * radius);
+  if (picture.verdict === "few") untangle(seats, { ties: picture.ties, owners, bend, placesIn });
   const seat = (dot, owner) => (owner === owners[dot] ? seats[dot] : guestSeat(picture.dots[dot], lands.get(owner), seats[dot]));
   return { lands, bend, discs: [], seat };
 }
