@@ -27,8 +27,8 @@ class TransferForm(forms.Form):
     Templates must therefore render the hidden fields.
     """
 
-    sender = forms.IntegerField(min_value=1)
-    receiver = forms.IntegerField(min_value=1)
+    sender = forms.IntegerField(label="From account", min_value=1)
+    receiver = forms.IntegerField(label="To account", min_value=1)
     amount = forms.IntegerField(min_value=1, max_value=AMOUNT_MAX)
     # 1 to 200 printable ASCII characters, without spaces.
     key = forms.RegexField(
@@ -44,7 +44,7 @@ class TransferForm(forms.Form):
             # A transfer that somebody began is never completed with a suggestion.
             self.fields[name].initial = None if "initial" in kwargs else value
             widget = self.fields[name].widget
-            widget.attrs |= {"inputmode": "numeric", "autocomplete": "off", "required": True}
+            widget.attrs |= {"inputmode": "numeric", "autocomplete": "off", "aria-label": self[name].label}
         for name in ("sender", "receiver"):
             self.fields[name].max_value = last_account
             self.fields[name].widget.attrs["max"] = last_account

@@ -26,9 +26,11 @@ class UploadForm(forms.Form):
         )
     )
     clusters = forms.IntegerField(min_value=1, max_value=files.CLUSTERS_MAX, initial=3)
-    nodes = forms.IntegerField(min_value=1, max_value=files.NODES_MAX, initial=3)
+    nodes = forms.IntegerField(label="Nodes in each", min_value=1, max_value=files.NODES_MAX, initial=3)
     accounts = forms.IntegerField(min_value=1, max_value=files.ACCOUNTS_MAX, initial=9_000)
-    balance = forms.IntegerField(min_value=0, max_value=files.BALANCE_MAX, initial=10)
+    balance = forms.IntegerField(
+        label="Initial balance", min_value=0, max_value=files.BALANCE_MAX, initial=10
+    )
     bank = forms.ChoiceField(
         choices=[("private", "a private one of these sizes"), ("shown", "the live bank")], required=False
     )
