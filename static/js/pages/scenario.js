@@ -22,7 +22,7 @@ const READS_MAX = 4;
 /** The actions that send messages. */
 const SENDING = new Set(["transfer", "legs", "burst", "trade", "resolve", "read", "move", "reshard"]);
 const CAPTIONS = {
-  asks: "What do you expect? Answer, then watch.", waits: "The bank before this step. “See what happens” plays it slowly.",
+  asks: "The bank before this step. What do you expect?", waits: "The bank before this step. “See what happens” plays it slowly.",
   runs: "It runs at full speed first. Then you see it in slow motion.", over: "The scenario is over. A click on a step's bar plays it again.",
 };
 

@@ -246,7 +246,7 @@ function needsCardRow({ hasCardRow, nodes }, { width }, cardCount) {
 
 /** The outer corner first, because arcs leave towards the middle of the picture. The left one is below the name. */
 function cornerCards({ x, y, width }, isLeft, nodeCount, cardCount) {
-  const beginsLeft = isLeft || (x === 0 && cardCount === 2);
+  const beginsLeft = isLeft || cardCount === 2;
   const [scale, margin] = width < 480 ? [0.86, 8] : [1, 16];
   const right = { x: x + width - CARD.width * scale - margin, y: y + (beginsLeft ? 58 : 16), scale };
   const left = { x: x + margin, y: y + 58, scale };
