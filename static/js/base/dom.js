@@ -28,21 +28,15 @@ export function fields(root) {
   return Object.fromEntries(findAll("[data-f]", root).map((element) => [element.dataset.f, element]));
 }
 
-/** Create an element with attributes and children (text or elements). */
-export function make(tag, attributes = {}, ...children) {
-  const element = document.createElement(tag);
+function filled(element, attributes = {}, ...children) {
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
   element.append(...children);
   return element;
 }
 
-/** Like `make`, for SVG. */
-export function svg(tag, attributes = {}, ...children) {
-  const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  element.append(...children);
-  return element;
-}
+/** Create an element with attributes and children (text or elements). */
+export const make = (tag, ...parts) => filled(document.createElement(tag), ...parts);
+export const svg = (tag, ...parts) => filled(document.createElementNS("http://www.w3.org/2000/svg", tag), ...parts);
 
 /** Create an SVG element that shows the named icon from the site's sprite sheet. */
 export const icon = (name) =>

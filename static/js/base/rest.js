@@ -2,13 +2,15 @@
 
 import { jsonOf } from "./json.js";
 
-/** Fetch the JSON at a path below /api/. On failure, throws an error with the site's message. */
-export async function read(path, options = { headers: { accept: "application/json" } }) {
-  const response = await fetch(`/api/${path}`, options);
+/** On failure, throws an error with the site's message. */
+export async function fetchJson(url, options = { headers: { accept: "application/json" } }) {
+  const response = await fetch(url, options);
   const body = await jsonOf(response);
   if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
   return body;
 }
+
+export const read = (path, options) => fetchJson(`/api/${path}`, options);
 
 /** A POST without a body, with the CSRF token of `form`. */
 export const post = (path, form) => read(path, { method: "POST", headers: { "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });

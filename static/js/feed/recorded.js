@@ -3,7 +3,7 @@
  * It also loads the events that get a mark on the time bar.
  */
 
-import { jsonOf } from "../base/json.js";
+import { fetchJson } from "../base/rest.js";
 import { MARKED_KINDS } from "./landmarks.js";
 import { Player } from "./stretch.js";
 
@@ -16,13 +16,6 @@ const EVENTS_MAX = 60_000;
 /** While a run is being recorded, events younger than this may not be on disk yet. */
 const UNWRITTEN_US = 300_000;
 const MARKS_MAX = 5_000;
-
-async function fetchJson(url) {
-  const response = await fetch(url, { headers: { accept: "application/json" } });
-  const body = await jsonOf(response);
-  if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
-  return body;
-}
 
 export class Recorded {
   /**

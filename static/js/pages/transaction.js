@@ -2,6 +2,7 @@
 
 import { find, show } from "../base/dom.js";
 import { jsonOf } from "../base/json.js";
+import { fetchJson } from "../base/rest.js";
 import { BankStage } from "../panels/bankstage.js";
 import { startStageViews } from "../panels/stageviews.js";
 import { Steps } from "../panels/steps.js";
@@ -53,7 +54,7 @@ async function pollSteps(root, stepsPanel, onSettled) {
   let shownCount = -1;
   let awaitsNodes = true;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
-    const reply = await fetchSteps(root.dataset.steps);
+    const reply = await fetchJson(root.dataset.steps).catch(({ message }) => ({ problem: message }));
     if (reply.problem) {
       stepsPanel.showNote(`The steps could not be fetched: ${reply.problem}`);
     } else if (reply.steps.length > 0) {
@@ -75,14 +76,4 @@ async function pollSteps(root, stepsPanel, onSettled) {
   }
   if (shownCount < 0) stepsPanel.showNote(NOT_RECORDED);
   root.dataset.stepsReady = "";
-}
-
-async function fetchSteps(url) {
-  try {
-    const response = await fetch(url, { headers: { accept: "application/json" } });
-    const body = await jsonOf(response);
-    return response.ok ? body : { problem: body.detail ?? `status ${response.status}` };
-  } catch (error) {
-    return { problem: error.message };
-  }
 }

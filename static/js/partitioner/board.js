@@ -6,7 +6,7 @@ import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
 import { cutSum, gainSum, padlock, transfers } from "./cutsum.js";
 import { isCut, nameOf, partOfGain, signed } from "./passes.js";
-import { Seating } from "./seats.js";
+import { distanceToLine, Seating } from "./seats.js";
 
 const GAP = 14;
 const mean = (points) => ({ x: points.reduce((sum, { x }) => sum + x, 0) / points.length, y: points.reduce((sum, { y }) => sum + y, 0) / points.length });
@@ -21,13 +21,6 @@ const tone = (gain) => (gain > 0 ? "is-gain" : "");
 const aside = ({ chosen, nets }, vertex) => (
   Number.isInteger(chosen) && !nets.some(({ pins }) => pins.includes(chosen) && pins.includes(vertex)) && vertex !== chosen ? "is-remote" : ""
 );
-
-/** From a point to the line between `a` and `b`. */
-function distance({ x, y }, a, b) {
-  const [dx, dy] = [b.x - a.x, b.y - a.y];
-  const share = Math.max(0, Math.min(1, ((x - a.x) * dx + (y - a.y) * dy) / (dx * dx + dy * dy || 1)));
-  return Math.hypot(x - a.x - share * dx, y - a.y - share * dy);
-}
 
 function layOut({ names }, width, height) {
   const isNarrow = width < 1.15 * height;
@@ -162,7 +155,7 @@ function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
   const claim = (net, places) => {
     const room = (place) => Math.min(
       16, ...taken.map((other) => Math.hypot(place.x - other.x, place.y - other.y) - other.radius),
-      ...lines.filter((other) => other !== net).map(({ pins }) => distance(place, seats[pins[0]], seats[pins[1]])),
+      ...lines.filter((other) => other !== net).map(({ pins }) => distanceToLine(place, seats[pins[0]], seats[pins[1]])),
     );
     const place = places.reduce((best, other) => (room(other) > room(best) ? other : best));
     taken.push({ ...place, radius: 14 });
