@@ -1,11 +1,13 @@
 /** What can be done with the beats of a real bank: save them, or rebuild the one that is shown in the sandbox. */
 
 import { find } from "../base/dom.js";
-import { linkText } from "../sandbox/link.js";
 import { toast } from "../shell/toasts.js";
 
 /** @param {import("../stage/stage.js").Stage} stage */
-export const replayActions = (stage) => ({ save: () => offerToSave(stage), "what-if": () => whatIf(stage) });
+export const replayActions = (stage) => ({
+  save: () => offerToSave(stage),
+  "what-if": () => whatIf(stage).catch(({ message }) => toast(`This beat cannot be re-enacted: ${message}.`, "warn")),
+});
 
 async function offerToSave({ root, player }) {
   try {
@@ -22,10 +24,11 @@ async function offerToSave({ root, player }) {
   }
 }
 
-function whatIf({ root, player }) {
+async function whatIf({ root, player }) {
   player.play(false);
   const { whatIf: { bank, moves, about, lacks } = { lacks: "it shows no transfer, election or batch" } } =
     player.beats[player.index];
-  if (lacks) toast(`This beat cannot be re-enacted: ${lacks}.`, "warn");
-  else location.assign(`${find("[data-sandbox]", root).dataset.sandbox}${linkText({ bank, moves, reenacts: about })}`);
+  if (lacks) throw new Error(lacks);
+  const { linkText } = await import("bank/sandbox/link.js");
+  location.assign(`${find("[data-sandbox]", root).dataset.sandbox}${linkText({ bank, moves, reenacts: about })}`);
 }
