@@ -47,8 +47,9 @@ export function diagramOf(exchange, room, pick) {
   const cards = room.top > 0 ? requests.slice(0, cardCount) : [];
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
+    .sort((a, b) => a.start - b.start || a.end - b.end)
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
-  const { trails, pills } = arrowsOf(shown, grid, pick);
+  const { trails, pills } = arrowsOf(shown, grid, bands, pick);
   return [
     ...cards.map((request, index) => requestOf(request, { ...CARD, x: index * (CARD.width + GAP), y: 1 })),
     ...(room.opens || room.width < 700 ? [] : [words("scale", 0, room.top + 34, "not to scale", "note", 13)]),
@@ -269,8 +270,9 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
 }
 
-function arrowsOf(arrows, { lanes, left, right }, pick) {
-  const taken = [];
+function arrowsOf(arrows, { lanes, left, right }, bands, pick) {
+  // The clusters' names.
+  const taken = bands.map(({ y }) => ({ x: 50, y: y + 15, width: 76, height: 16 }));
   const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
     const { id, from, to, tx, look, lost, isFlying, label, remark, type } = arrow;
@@ -300,7 +302,7 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
  * A pill rests between two lanes: near the node that asks, or between two clusters. A copy shares the first one's, and
  * one without room is a dot.
  */
-function restOf({ way, label, tx, start, end, from, to, look }, taken, { lanes, left, right }) {
+function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
   const all = [...lanes.values()];
   const shareAt = (y) =>
@@ -318,11 +320,10 @@ function restOf({ way, label, tx, start, end, from, to, look }, taken, { lanes, 
     return { x: Math.max(left - 28 + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
   };
   const isCopy = taken.some(
-    (other) =>
-      other.label === label && other.start === start && (other.from === from || (other.to === to && other.end === end)),
+    (other) => other.label === label && other.start === start && (other.from === from || other.to === to),
   );
-  const area = !isCopy && [...shares, 0.3, 0.7].map(areaAt).find((one) => overlap(one, taken) === 0);
+  const area = !isCopy && [...shares, 0.3, 0.15, 0.7].map(areaAt).find((one) => overlap(one, taken) === 0);
   if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: pointOn(way, 0.78) };
-  taken.push({ ...area, label, start, end, from, to });
+  taken.push({ ...area, label, start, from, to });
   return { width, hasBadge: Boolean(tx), place: area };
 }
