@@ -48,7 +48,7 @@ BUTTON_LABELS: Final = {
 }
 START_LABELS: Final = {
     "plan": "Plan only",
-    "few": "Bring my accounts together",
+    "few": "Sort only my accounts",
     "own": "Send trial transfers",
     "redistribute": "Redistribute",
 }

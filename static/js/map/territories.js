@@ -92,7 +92,7 @@ export function territories(count, { width, height, unit, top = (width > height 
 }
 
 /** The point that the ways between two territories pass: halfway, or beside a territory that lies between them. */
-function passOf(from, to, lands) {
+function passOf(from, to, lands, spread) {
   const half = middle(from, to);
   const length = Math.hypot(to.x - from.x, to.y - from.y);
   const along = { x: (to.x - from.x) / length, y: (to.y - from.y) / length };
@@ -100,15 +100,15 @@ function passOf(from, to, lands) {
     const [x, y] = [land.x - half.x, land.y - half.y];
     return land !== from && land !== to && Math.abs(x * along.x + y * along.y) < length / 2 && Math.abs(x * along.y - y * along.x) < 0.8 * land.r;
   };
-  if (!lands.some(isBetween)) return { ...half, spread: 0.5 };
+  if (!lands.some(isBetween)) return { ...half, spread };
   const side = Math.sign(along.x || along.y) * Math.min(1.24 * from.r, along.x ? half.y - 0.2 * from.r : Infinity);
   return { x: half.x + side * along.y, y: half.y - side * along.x, spread: 0.24 };
 }
 
-export function landsOf({ clusters }, box) {
+export function landsOf({ clusters, verdict }, box) {
   const circles = territories(clusters.length, box);
   const lands = new Map(clusters.map((cluster, index) => [cluster, circles[index]]));
-  const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), circles)]))]));
+  const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), circles, verdict === "few" ? 1 : 0.5)]))]));
   const bend = (from, to, a, b) => {
     const half = middle(a, b);
     if (from === to) return half;
@@ -127,7 +127,7 @@ const guestSeat = (account, land, seat, inner = 0) => ({
 const shuffled = (picture, dots) => dots.map((dot) => [scatter(picture.dots[dot]), dot]).sort(([a], [b]) => a - b).map(([, dot]) => dot);
 
 /** At this pitch a dot has room for its number, and grows no more. Groups spread further, so that their ties show. */
-export const pitchMaxOf = ({ unit, width }) => (width < 600 ? 1.7 : 2) * unit;
+export const pitchMaxOf = ({ unit }) => Math.max(26, 2 * unit);
 const SPREAD_MAX = 1.7;
 
 /** Hubs are drawn large, so those among `dots` swap seats until they stand apart, the busiest in the middle. */

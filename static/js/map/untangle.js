@@ -2,8 +2,7 @@
 
 const SWEEPS = 6;
 const DOTS_MAX = 48;
-/** More dots than these shrink, to let ties through. */
-const ROOMY_MAX = 12;
+const SHRUNK = 0.85;
 /** A tie keeps so many radii from the centre of a stranger, and an account so many from its neighbour's. */
 const CLEAR = 1.5;
 const APART = 2.7;
@@ -23,7 +22,7 @@ export function untangle(seats, { ties, owners, bend, placesIn }) {
   if (dots.length > DOTS_MAX) return;
   for (const dot of dots) {
     const { x, y, r } = seats[dot];
-    seats[dot] = { x, y, r: dots.length > ROOMY_MAX ? 0.85 * r : r };
+    seats[dot] = { x, y, r: SHRUNK * r };
   }
   const costOf = (movers, care) => ties.reduce((sum, [from, to]) => {
     const [a, b] = [seats[from], seats[to]];

@@ -305,7 +305,7 @@ function ladder({ scene, layout: { isNarrow } }, panel) {
     return sides.size === 1 ? [...sides][0] : undefined;
   };
   const gap = Math.min(8, pitch / 4);
-  return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading(isNarrow ? "Groups" : "Groups, level by level", isNarrow),
+  return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading("Groups, level by level", isNarrow),
     levels.map((level, depth) => (scene.sides || depth <= scene.depth) && group(depth, { x: 0, y: top + 20 + depth * rowHeight }, { class: depth === scene.depth ? "level is-current" : "level" },
       words("count", 0, -6, `${level.length} ${depth ? "groups" : "accounts"}`, "", isNarrow ? 14 : 16),
       level.map((members) => mark("g", members[0], { "data-hue": hue(scene, sideOf(members)) },
