@@ -49,7 +49,7 @@ export function diagramOf(exchange, room, pick) {
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .sort((a, b) => a.start - b.start || a.end - b.end)
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
-  const { trails, pills } = arrowsOf(shown, grid, bands, pick);
+  const { trails, pills } = arrowsOf(shown, grid, pick);
   return [
     ...cards.map((request, index) => requestOf(request, { ...CARD, x: index * (CARD.width + GAP), y: 1 })),
     ...(room.opens || room.width < 700 ? [] : [words("scale", 0, room.top + 34, "not to scale", "note", 13)]),
@@ -270,9 +270,8 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
 }
 
-function arrowsOf(arrows, { lanes, left, right }, bands, pick) {
-  // The clusters' names.
-  const taken = bands.map(({ y }) => ({ x: 50, y: y + 15, width: 76, height: 16 }));
+function arrowsOf(arrows, { lanes, left, right }, pick) {
+  const taken = [];
   const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
     const { id, from, to, tx, look, lost, isFlying, label, remark, type } = arrow;
@@ -315,9 +314,11 @@ function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left,
     .filter(({ share }) => share > 0 && share < 1)
     .sort((a, b) => a.isInside - b.isInside || (a.share - b.share) * (look === "reply" ? -1 : 1))
     .map(({ share }) => share);
+  // Between clusters, the lower one's name is at the left.
+  const edge = left + (look === "twopc" ? 8 : -28);
   const areaAt = (share) => {
     const { x, y } = pointOn(way, share);
-    return { x: Math.max(left - 28 + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
+    return { x: Math.max(edge + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
   };
   const isCopy = taken.some(
     (other) => other.label === label && other.start === start && (other.from === from || other.to === to),
