@@ -1,6 +1,6 @@
 /** The stage's other drawings (stage/drawing.js is the first), of its beats or else of the store's view. */
 
-import { diagramOf } from "../stage/draw/diagram.js";
+import { cardsOf, diagramOf } from "../stage/draw/diagram.js";
 import { folded, longLogOf, withoutUpkeep, withTransfers } from "../stage/draw/longlog.js";
 import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
 import { mark } from "../stage/marks.js";
@@ -22,14 +22,13 @@ function recordedSlots(_, nodes) {
 }
 
 export function drawingsOf({ store, player }) {
-  const topOf = (scene, width) => ((player.isOpen ? width >= PHONE_WIDTH : scene.hasBand) ? BAND : 0);
+  const hasClient = () => player.beats.some((beat) => beat.scene.requests?.length > 0);
+  const topOf = (scene, width) => ((player.isOpen ? hasClient() || width >= PHONE_WIDTH : scene.hasBand) ? BAND : 0);
   const messages = (scene, width, height, { opened, picks }) => {
     const exchange = player.isOpen
       ? exchangeOfBeats(player.beats, player.index)
       : exchangeOfState(store.view, scene, opened ?? scene.active ?? scene.clusters[0].id);
-    const hasClient = player.beats.some((beat) => beat.scene.requests?.length > 0);
-    const top = player.isOpen && hasClient ? BAND : topOf(scene, width);
-    const room = { width, height, top, hasClient, opens: !player.isOpen };
+    const room = { width, height, top: topOf(scene, width), hasClient: hasClient(), opens: !player.isOpen };
     const marks = diagramOf(exchange, room, pickerOf(picks));
     return player.isOpen ? marks : [mark("g", "recent", { class: "recent-messages" }, marks)];
   };
@@ -39,7 +38,8 @@ export function drawingsOf({ store, player }) {
       : clustersOf(store.view, worldOf(store.view), recordedSlots)
           .map((cluster) => folded(withTransfers(cluster, store.view)))
           .map((cluster) => (width < PHONE_WIDTH ? withoutUpkeep(cluster) : cluster));
-    return longLogOf({ ...scene, clusters }, { top: topOf(scene, width), width, height, opened }, pickerOf(picks));
+    const room = { top: topOf(scene, width), width, height, opened };
+    return [...cardsOf(scene, width), ...longLogOf({ ...scene, clusters }, room, pickerOf(picks))];
   };
   return { messages, log };
 }

@@ -33,9 +33,14 @@ const CARD = { width: 230, height: 54 };
 /** Above the diagram, a replay's buttons take this much. */
 const BUTTONS_WIDTH = 400;
 
+export const cardsOf = ({ requests = [] }, width) =>
+  requests
+    .slice(0, Math.max(1, (width - BUTTONS_WIDTH) / (CARD.width + GAP)))
+    .map((request, index) => requestOf(request, { ...CARD, x: index * (CARD.width + GAP), y: 1 }));
+
 /** @param {{top: number, width: number, height: number, hasClient: boolean, opens: boolean}} room */
 export function diagramOf(exchange, room, pick) {
-  const { columns, arrows, requests = [] } = exchange;
+  const { columns, arrows } = exchange;
   const left = room.width < 700 ? 84 : 150;
   const { bands, lanes } = layOutLanes(exchange, room);
   const right = room.width - 14;
@@ -43,15 +48,13 @@ export function diagramOf(exchange, room, pick) {
   const arrowStep = isSqueezed ? squeezedStep(columns, right - left) : room.opens ? RECORDED_STEP : STEP.arrow;
   const { first, x } = layOutColumns(exchange, left, right, arrowStep);
   const grid = { lanes, first, left, right, x, columns };
-  const cardCount = Math.max(1, (room.width - BUTTONS_WIDTH) / (CARD.width + GAP));
-  const cards = room.top > 0 ? requests.slice(0, cardCount) : [];
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .sort((a, b) => a.start - b.start || a.end - b.end)
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
   const { trails, pills } = arrowsOf(shown, grid, pick);
   return [
-    ...cards.map((request, index) => requestOf(request, { ...CARD, x: index * (CARD.width + GAP), y: 1 })),
+    ...cardsOf(exchange, room.width),
     ...(room.opens || room.width < 700 ? [] : [words("scale", 0, room.top + 34, "not to scale", "note", 13)]),
     ...bands.map((band) => bandOf(band, room, pick)),
     mark(
