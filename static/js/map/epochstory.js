@@ -38,10 +38,10 @@ function sharesOf({ epochs, baselines: [rival] }, shareOf) {
   return { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)), other };
 }
 
-function runCaption({ epoch, transfers, newcomers, moves }, { share, other }, hasOpenedBeside) {
+function runCaption({ epoch, newcomers, moves }, { share, other }, hasOpenedBeside) {
   if (epoch === 1) {
     const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
-    return `Epoch 1 runs the first ${plural(transfers, "transfer")}; red ones cross. ${opening}.`;
+    return `Epoch 1: no moves yet, and ${percent(share)} of the transfers cross. ${opening}.`;
   }
   const moved = `Epoch ${epoch}: ${plural(moves, "account")} moved, and ${percent(share)} of the transfers cross clusters`;
   return other?.name === UNMOVED ? `${moved}, instead of ${percent(other.share)}.` : `${moved}.`;

@@ -70,7 +70,6 @@ class EpochsMap {
     if (isWaiting) player.say(waitingCaption(replay));
     else if (player.isOpen) player.extend(beatsOf(replay), !isOver(replay));
     else if (wanted <= replay.frames.length || replay.frames.length === replay.epochs.length) this.#open(wanted);
-    text(find("[data-answer]", this.root), player.beats.at(-1)?.answer ?? "");
     this.#drawCurve();
     return !isOver(replay);
   }
@@ -117,6 +116,7 @@ class EpochsMap {
     this.#drawCurve();
     text(find(".epochs-key", this.root), `Dots are accounts, large if busy${moves ? ", strong if just moved" : ""}. Lines are a sample of the transfers.`);
     findAll("[data-was], [data-is]", this.root).forEach((part, index) => text(part, beat.shares?.[index] ?? ""));
+    text(find("[data-answer]", this.root), beat.answer ?? "");
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
