@@ -2,6 +2,7 @@
 
 import { cardsOf, diagramOf } from "../stage/draw/diagram.js";
 import { folded, longLogOf, withoutUpkeep, withTransfers } from "../stage/draw/longlog.js";
+import { pickerOf } from "../stage/drawing.js";
 import { exchangeOfBeats, exchangeOfState } from "../stage/exchange.js";
 import { mark } from "../stage/marks.js";
 import { clustersOf } from "../stage/scene.js";
@@ -11,9 +12,6 @@ import { worldOf } from "../stage/world.js";
 const BAND = 66;
 /** On a phone, those buttons are below the sentence. */
 const PHONE_WIDTH = 700;
-
-const pickerOf = (picks) => (kind, id, title) =>
-  picks.has(kind) ? { "data-pick": kind, "data-id": id, role: "button", title } : { title };
 
 /** Every slot that the state remembers, and the next free one. */
 function recordedSlots(_, nodes) {

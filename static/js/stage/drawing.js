@@ -9,10 +9,11 @@ import { layOut, withinReach } from "./layout.js";
 import { hueOf, mark } from "./marks.js";
 
 /** @param {Set<string>} picks the kinds of things that react to a click */
+export const pickerOf = (picks) => (kind, id, title) =>
+  picks.has(kind) ? { "data-pick": kind, "data-id": id, role: "button", title } : { title };
+
 export function marksOf(scene, layout, picks) {
-  const pick = (kind, id, title) =>
-    picks.has(kind) ? { "data-pick": kind, "data-id": id, role: "button", title } : { title };
-  const context = { scene, layout, pick };
+  const context = { scene, layout, pick: pickerOf(picks) };
   const isAside = ({ id }) => scene.open && !scene.open.includes(id) && !layout.panels.get(id).isOpen;
   const each = (draw) =>
     scene.clusters.map((cluster, index) =>
