@@ -85,7 +85,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     expect_places(page, frames[1]["owners"])
     page.reload()
     for role, name in (("ours", "with moves"), ("other", "without moves")):
-        marked = page.locator(f".epochs-curve g[data-{role}] text").text_content()
+        marked = page.locator(f"[data-says={role}]").text_content()
         assert float(marked.split()[0]) == pytest.approx(lines[name][1], abs=0.5)
         expect(page.locator("[data-caption]")).to_contain_text(marked)
     expect_places(page, frames[1]["owners"])

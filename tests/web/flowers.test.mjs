@@ -46,7 +46,6 @@ test("only accounts that move fly, and newcomers come out of their first partner
   const tripOf = (dot) => second.tripOf(dot, markOf(dot), second.seat(dot, is[dot]));
   assert.deepEqual(dots.filter((dot) => tripOf(dot).flies), dots.filter((dot) => was[dot] && was[dot] !== is[dot]));
   assert.deepEqual(tripOf(804).from, { ...second.seat(0, 1), r: 0 });
-  assert.deepEqual(dots.filter((dot) => second.seat(dot, is[dot]).alpha === 1), dots.filter((dot) => tripOf(dot).flies));
   const landed = Math.max(...dots.map(tripOf).filter(({ flies }) => flies).map(({ delay, ms }) => delay + ms));
   assert.ok(landed < tripOf(804).delay, "the moves come before the epoch");
 });

@@ -20,7 +20,7 @@ function scalesOf(drawing, total, lines) {
   const isNarrow = width < 36 * unit;
   const most = Math.min(100, Math.ceil(Math.max(10, ...lines.flatMap(({ shares }) => shares)) / 10 + 0.2) * 10);
   const [left, right] = [3.2 * unit, width - (isNarrow ? 0 : 1 + 0.53 * Math.max(...lines.map(({ name }) => name.length))) * unit];
-  const [top, bottom, pitch] = [2.4 * unit, height - 1.8 * unit, (right - left) / total];
+  const [top, bottom, pitch] = [unit, height - 1.8 * unit, (right - left) / total];
   const x = (epoch) => left + pitch * (epoch - 0.5);
   const y = (share) => bottom - ((bottom - top) * share) / most;
   return { total, unit, isNarrow, most, left, right, top, bottom, pitch, x, y };
@@ -50,18 +50,14 @@ export function drawCurve(drawing, lines, total, epoch) {
   const clearOf = (ends, role) => (role === "ours" ? y(Math.min(...ends)) + unit : y(Math.max(...ends)) - unit);
   const names = lines.map(({ name, shares, role }) => ({ name, [`data-${role}`]: "", y: isNarrow ? clearOf(shares.slice(-4), role) : y(shares.at(-1)) }));
   spread(names, LINE * unit, top, bottom);
-  const marks = epoch ? lines.slice(0, 2).map(({ shares, role }) => ({ role, words: percent(shares[epoch - 1]), y: y(shares[epoch - 1]) })) : [];
-  spread(marks, 1.9 * unit, top, bottom - 0.5 * unit);
   const end = x(lines[0].shares.length);
   drawing.replaceChildren(
     // The bank's area covers its rival's, so only what it gains is left shaded.
     ...lines.slice(0, 2).reverse().map((line) => svg("polygon", { class: line.role, points: [...pointsOf(line), [x(line.shares.length), bottom], [x(1), bottom]] })),
     svg("rect", { x: x(epoch ?? 1) - pitch / 2, y: top - unit, width: epoch ? pitch : 0, height: bottom - top + 2.8 * unit, rx: 6 }),
-    svg("text", { y: 0.6 * unit, class: "is-now" }, "Transfers that cross clusters"),
     ...axes(scales, epoch),
     ...lines.toReversed().map((line) => svg("polyline", { [`data-${line.role}`]: "", points: pointsOf(line) }, svg("title", {}, line.name))),
-    ...marks.map((mark) => svg("g", { [`data-${mark.role}`]: "", transform: `translate(${x(epoch)} ${mark.y})` },
-      svg("rect", { x: -2 * unit, y: -0.9 * unit, width: 4 * unit, height: 1.8 * unit, rx: 0.9 * unit }), svg("text", {}, mark.words))),
+    ...lines.slice(0, epoch ? 2 : 0).reverse().map(({ shares, role }) => svg("circle", { [`data-${role}`]: "", cx: x(epoch), cy: y(shares[epoch - 1]), r: 0.42 * unit })),
     ...names.map(({ name, ...label }) => svg("text", isNarrow && end > 12 * unit ? { ...label, x: end, "text-anchor": "end" } : { ...label, x: end + unit }, name)),
   );
   const told = lines.map(({ name, shares }) => `${name}: ${shares.map((share) => percent(share)).join(", ")}`);

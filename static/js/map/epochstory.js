@@ -4,6 +4,7 @@
  */
 
 import { count } from "../base/format.js";
+import { FLOWS_MAX, flowsBetween } from "./dots.js";
 import { FLIGHT_MS } from "./flowers.js";
 import { percent } from "./story.js";
 
@@ -55,7 +56,7 @@ function resultBeat({ epochs, baselines, status, error }) {
   const against = other ? `, against ${percent(other.share)} ${helped ? "without" : `if ${other.name}`}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, shares: helped ? [`${percent(other.share)} → `, percent(share)] : [],
+    kind: "result", phase: "Result", epoch: epochs.length, share, other, when: epochs.length > 2 ? `epochs 2 to ${epochs.length}` : `epoch ${epochs.length}`,
     answer: helped && status === "done" ? (helps ? "Yes." : "No.") : "", lasts: 2 * READING_MS,
     caption: status === "done" ? `${helped ? `${helped}: with` : "With"} ${moves}, ${percent(share)} of the transfers crossed clusters${against}.` : stopped,
   };
@@ -76,10 +77,17 @@ export function beatsOf(replay) {
   const hasOpenedBeside = opensBeside(replay);
   const beats = replay.epochs.slice(0, replay.frames.length).map((figures, index) => {
     const { epoch, moves } = figures;
-    const caption = runCaption(figures, sharesOf(replay, (line) => line[index]), hasOpenedBeside);
-    return { kind: "run", epoch, moves, phase: String(epoch), caption, lasts: (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS };
+    const shares = sharesOf(replay, (line) => line[index]);
+    const lasts = (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS;
+    return { kind: "run", epoch, moves, ...shares, when: `epoch ${epoch}`, phase: String(epoch), caption: runCaption(figures, shares, hasOpenedBeside), lasts };
   });
   return isOver(replay) ? [...beats, resultBeat(replay)] : beats;
+}
+
+/** The arrows of the moves that a beat begins with; none if they are too many to tell apart. */
+export function flowsOf(frames, { moves, epoch }) {
+  const flows = moves && epoch > 1 ? flowsBetween(frames[epoch - 2].owners, frames[epoch - 1].owners) : [];
+  return flows.length > FLOWS_MAX ? [] : flows.map((flow) => ({ ...flow, most: flows[0].count }));
 }
 
 /** Each cluster's share of the accesses: in `epoch`, or in a result in all epochs but the first. */
@@ -90,9 +98,9 @@ export function workOf(frames, kind, epoch) {
 }
 
 /** The small print beside the phases. */
-export function factsOf({ epochs, cast }, { epoch, kind }) {
+export function factsOf({ epochs, cast }, { epoch }) {
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
-  return [!epochs[epoch - 1].throughput_tps && "counted, not run", kind === "result" && epoch > 1 && `over epochs 2 to ${epoch}`, sampled].filter(Boolean).join(" · ");
+  return [!epochs[epoch - 1].throughput_tps && "counted, not run", sampled].filter(Boolean).join(" · ");
 }
 
 /** What the page says until the first epoch has run. */

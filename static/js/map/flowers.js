@@ -15,8 +15,8 @@ const LOOSE = 1.35;
 /** Where they are small, they are also pale, so that the flowers stand out. */
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
-/** So pale are the accounts that stayed, in an epoch before which others moved. */
-const STAYING = 0.3;
+/** The territories leave room for the arrows between them. */
+const LAND = 0.88;
 const RELAXING_STEPS = 160;
 /** The first epochs are drawn at most so many times as large as the last is likely to be. */
 const MAGNIFIED_MAX = 1.7;
@@ -77,7 +77,6 @@ export class Seating {
   /** @param {Seating} [before] that of the epoch before */
   constructor(cast, frame, before) {
     Object.assign(this, { cast, owners: frame.owners, spots: [], reach: 1 });
-    this.movers = new Set([...frame.owners.keys()].filter((dot) => before?.owners[dot] && before.owners[dot] !== frame.owners[dot]));
     const followers = new Map(cast.hubs.map((hub) => [hub, []]));
     const loose = frame.sizes.map(() => []);
     frame.owners.forEach((owner, dot) => {
@@ -126,20 +125,20 @@ export class Seating {
   /**
    * The `Layout` (territories.js) of this epoch.
    * All moves begin within `departuresMs`. After `leadMs`, all newcomers open within `spanMs`.
-   * After such a lead, only the accounts that moved are strong.
    */
   layout(picture, box, { departuresMs = 0, leadMs = 0, spanMs }) {
-    const { cast, spots, owners, movers } = this;
+    const { cast, spots, owners } = this;
     const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
+    for (const land of lands.values()) land.r *= LAND;
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
-    const pitch = Math.min(pitchMaxOf(box), (0.98 * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
+    const pitch = Math.min(pitchMaxOf(box), (0.98 * LAND * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));
     const inLand = ({ x, y }, owner) => ({ x: lands.get(owner).x + pitch * x, y: lands.get(owner).y + pitch * y });
     const seat = (dot, owner) => {
       if (!owner) return { x: 0, y: 0, r: 0 };
       const { core, place } = spots[dot];
       const r = core ? pitch * (core - 0.7) : radiusAt(pitch);
-      const usual = place === undefined || r > PALE_MAX_PX ? 1 : PALE;
-      return { ...inLand(spots[dot], owner), r, alpha: !leadMs ? usual : movers.has(dot) ? 1 : STAYING };
+      const alpha = place === undefined || r > PALE_MAX_PX ? 1 : PALE;
+      return { ...inLand(spots[dot], owner), r, alpha };
     };
     const discs = this.flowers.map((flower) => {
       const { hub, members, core, cluster } = flower;

@@ -2,10 +2,11 @@
 
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
+import { drawFlows } from "../map/annotations.js";
 import { drawCurve } from "../map/curve.js";
 import { shortName } from "../map/dots.js";
 import { startDrop } from "../map/drop.js";
-import { beatsOf, DEPARTURES_MS, factsOf, isOver, linesOf, rivalsOf, RUN_MS, waitingCaption, workOf } from "../map/epochstory.js";
+import { beatsOf, DEPARTURES_MS, factsOf, flowsOf, isOver, linesOf, rivalsOf, RUN_MS, waitingCaption, workOf } from "../map/epochstory.js";
 import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
 import { percent } from "../map/story.js";
@@ -23,12 +24,12 @@ const FEW_MAX = 1_000;
 const sampleOf = (ties) => ties.filter((_, index) => index % Math.ceil(ties.length / TIES_DRAWN) === 0);
 
 /** Names the hub of each cluster's largest flower. */
-function annotate(paint, { discs }, { dots, names }, { unit, width }) {
+function nameHubs(paint, { discs }, { dots, names }, { unit, width }) {
   if (width < 600) return;
   const bySize = discs.filter(({ r }) => r > 2 * unit && dots.length > FEW_MAX).sort((a, b) => b.r - a.r);
   const named = bySize.filter((disc) => disc === bySize.find(({ cluster }) => cluster === disc.cluster));
   for (const disc of named.slice(0, width / (20 * unit) + 1)) {
-    const name = shortName(names[dots[disc.dots[0]]]);
+    const name = `hub ${shortName(names[dots[disc.dots[0]]])}`;
     paint.label(name, paint.labelBox(name, { ...disc, r: 0.9 * unit }, 0.85 * unit));
   }
 }
@@ -90,7 +91,7 @@ class EpochsMap {
     return seatings[epoch - 1];
   }
 
-  #sceneOf({ kind, epoch }, timing) {
+  #sceneOf({ kind, epoch }, flows, timing) {
     const { cast, frames } = this.replay;
     const { owners, sizes, ties, hub_loads: hubLoads } = frames[epoch - 1];
     const picture = {
@@ -99,6 +100,7 @@ class EpochsMap {
       hubs: cast.hubs.map((hub, rank) => [hubLoads[rank], hub]).sort(([a], [b]) => b - a).map(([, hub]) => hub),
     };
     const arrange = (box) => this.#seatingOf(epoch).layout(picture, box, timing);
+    const annotate = flows.length > 0 ? (paint, layout, ...rest) => drawFlows(paint, { ...layout, flows }, ...rest) : nameHubs;
     const labels = workOf(frames, kind, epoch).map((share) => `${percent(share)} of the work`);
     return { picture, owners, arrange, annotate, labels, state: kind, layout: "epoch", sizes };
   }
@@ -110,13 +112,15 @@ class EpochsMap {
     this.beat = beat;
     const [departuresMs, spanMs] = isNext ? [DEPARTURES_MS, RUN_MS] : [STEPPED_MS, STEPPED_MS];
     const leadMs = moves ? departuresMs + FLIGHT_MS : 0;
-    view.show(this.#sceneOf(beat, { departuresMs, leadMs, spanMs }));
+    const flows = flowsOf(replay.frames, beat);
+    view.show(this.#sceneOf(beat, flows, { departuresMs, leadMs, spanMs }));
     view.picture.resetTies();
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     this.#drawCurve();
-    text(find(".epochs-key", this.root), `Dots are accounts, large if busy${moves ? ", strong if just moved" : ""}. Lines are a sample of the transfers.`);
-    findAll("[data-was], [data-is]", this.root).forEach((part, index) => text(part, beat.shares?.[index] ?? ""));
-    text(find("[data-answer]", this.root), beat.answer ?? "");
+    show(find("[data-key=moves]"), flows.length > 0);
+    const { answer, when, share, other } = beat;
+    const said = { answer, when, ours: percent(share), other: other && percent(other.share), rival: other?.name };
+    for (const part of findAll("[data-says]")) text(part, said[part.dataset.says] ?? "");
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
     view.card.reload();
