@@ -262,7 +262,7 @@ function widePanel(cluster, box, cardCount) {
   const row = clamp(21, (box.height - cardsHeight - 96) / length, 62);
   const y = box.y + cardsHeight + (box.height - cardsHeight - length * row) / 2 + 6;
   const log = logOf(cluster, { x, y, width }, row, row > 40 ? 17 : 14);
-  const cards = rowOfCards(cardCount, { x: log.x, y: y - cardsHeight - 20, width: x + width - log.x }, 1.25);
+  const cards = rowOfCards(cardCount, { x, y: y - cardsHeight - 34, width }, 1.1);
   return {
     places: ringOf(length, { x: box.x + 8, y: box.y + 14, width: ringWidth, height: box.height - 24 }),
     log,

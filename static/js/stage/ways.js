@@ -48,7 +48,7 @@ function wayFromCard({ x, y, width, height }, end, { top, isPhone }) {
     return [start, between(start, bend, 0.7), between(end, bend, 0.7), rim(end, bend)];
   }
   // Along the upper edge of the clusters, and then down.
-  const bend = { x: end.x + Math.sign(start.x - end.x) * (end.isTop ? 1.6 : 0.3) * end.r, y: top - 14 };
+  const bend = { x: end.x + Math.sign(start.x - end.x) * (end.isTop ? 3 : 0.3) * end.r, y: top - 14 };
   return [start, { x: end.isTop ? start.x : between(start, end, 0.85).x, y: top + 10 }, bend, rim(end, bend)];
 }
 

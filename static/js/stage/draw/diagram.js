@@ -25,6 +25,8 @@ const FONT = 14;
 const DOT = 13;
 /** An arrow stops this far from the middle of a cell. */
 const RIM = 17;
+/** A pill stands back this far from its arrow's head. */
+const HEAD_ROOM = 13;
 const CELL_HEIGHT = 22;
 /** How far from its receiver's lane a bent arrow runs. */
 const BEND = 34;
@@ -228,7 +230,7 @@ function laneOf({ id, node, hue, y, pitch }, columns, grid) {
 /** What became of a node in a column: a fault, or a cell of one of the slots that matter. */
 function changeOf(id, columns, column, place) {
   const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
-  const { own = [] } = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
+  const { own = [], nodes } = columns[column].clusters.find((cluster) => cluster.nodes.includes(node));
   const slot = own.findLast(
     (number) => node.cells?.[number] && node.cells[number].state !== before.cells?.[number]?.state,
   );
@@ -237,12 +239,22 @@ function changeOf(id, columns, column, place) {
   if (!slot || node.cells[slot].state === "unknown") return null;
   const { state, label } = node.cells[slot];
   const width = widthOf(String(slot), 13) + 14;
+  // The room between two lanes belongs to the messages.
+  const outside = node === nodes[0] ? -16 : node === nodes.at(-1) && 24;
   return group(
     column,
     place,
     { class: "cell", "data-cell": state, title: `n${id}, slot ${slot} ${state}: ${label}` },
     box("box", -width / 2, -CELL_HEIGHT / 2, width, CELL_HEIGHT, 5),
     words("slot", 0, 4.6, slot, "centred", 13),
+    node.role === "leader" &&
+      outside &&
+      mark(
+        "g",
+        "word",
+        {},
+        words("word", 4, outside, state === "chosen" ? state : `slot ${slot}`, "strong halo", FONT),
+      ),
   );
 }
 
@@ -321,7 +333,7 @@ function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left,
   const edge = left + (look === "twopc" ? 8 : -28);
   const areaAt = (share) => {
     const { x, y } = pointOn(way, share);
-    return { x: Math.max(edge + width / 2, Math.min(right - width / 2, x)), y, width, height: PILL_HEIGHT };
+    return { x: Math.max(edge + width / 2, Math.min(right - width / 2, x - HEAD_ROOM)), y, width, height: PILL_HEIGHT };
   };
   const isCopy = taken.some(
     (other) => other.label === label && other.start === start && (other.from === from || other.to === to),

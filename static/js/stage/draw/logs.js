@@ -35,9 +35,12 @@ export function logOf(cluster, log, pick) {
 /** A column may stand for a run of slots, which ends with `slot`. */
 const firstSlotOf = ({ firstOf }, slot) => firstOf?.[slot] ?? slot;
 
-function headingOf(first, slot, index) {
+/** The current slot also says how far it has come. */
+function headingOf(cluster, first, slot, fits) {
   if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
-  return index === 0 && slot < 1e5 ? `slot ${slot}` : slot;
+  const has = (state) => slot === cluster.slot && cluster.nodes.some(({ cells }) => cells?.[slot]?.state === state);
+  const progress = has("chosen") ? ": chosen" : has("accepted") && !has("conflict") ? ": open" : "";
+  return [`slot ${slot}${progress}`, `slot ${slot}`].find(fits) ?? slot;
 }
 
 function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
@@ -52,13 +55,14 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
     "is-marked": isCurrent && cluster.mark,
     "is-current": isCurrent && !cluster.mark,
   });
+  const heading = headingOf(cluster, first, slot, (text) => widthOf(text, font) < column);
   const size = { width: column - gap, height: row - gap, font };
   return group(
     slot,
     { x: x + index * column, y },
     { class: classes("slot", { "is-other": isOther }), "data-slot": slot, ...picks },
     box("frame", -1, -font - 12, column + 2, cluster.nodes.length * row + font + 13 + gap / 2, 8, frame),
-    words("number", column / 2, -7, headingOf(first, slot, index), `centred ${isCurrent ? "strong" : "note"}`, font),
+    words("number", column / 2, -7, heading, `centred ${isCurrent ? "strong" : "note"}`, font),
     first > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
     cluster.nodes.map((node, line) => cellOf(node, node.cells?.[slot], { x: gap / 2, y: line * row + gap / 2 }, size)),
   );
@@ -106,9 +110,13 @@ function titleOf({ state, label, title, txs = [], more, replaced, isUnwritten })
 
 const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/, …$/, "") : label) || "…";
 
-/** The second line of a tall cell, which is usually its ballot. */
-const secondLineOf = ({ note, more, isUnwritten }) =>
-  isUnwritten ? "not on disk" : note || (more > 0 && `and ${count(more)} more`);
+/** The second line of a tall cell: its ballot, and for a followed transaction its state. */
+function secondLineOf({ state, txs, note, more, isUnwritten }, width) {
+  if (isUnwritten) return "not on disk";
+  if (more > 0 && !note) return `and ${count(more)} more`;
+  const both = note ? `${state} ${note}` : state;
+  return txs?.length > 0 && widthOf(both, 13) < width ? both : note;
+}
 
 /** The letters of its transactions, then what it does. What it has overwritten is below that, or else behind it. */
 function contentOf(cell, { width, height, font }) {
@@ -117,7 +125,7 @@ function contentOf(cell, { width, height, font }) {
   const r = Math.min(font * 0.66, height / 2 - 1.5);
   const letters = txs.slice(0, BADGES_MAX);
   const left = letters.length > 0 ? 4 + letters.length * (2 * r + 2) : 0;
-  const second = isTall && (replaced || secondLineOf(cell));
+  const second = isTall && (replaced || secondLineOf(cell, width));
   const middle = height / 2 - (second ? 9 : 0);
   const right = width - (replaced && !isTall ? replacedWidth(replaced.short) + 2 : 0);
   const size = sizeFor(labelOf(cell, isTall), right - left - 3, font);

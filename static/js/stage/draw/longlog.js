@@ -33,7 +33,7 @@ export function longLogOf(scene, { top, width, height, opened }, pick) {
       x: left,
       row,
       column: (width - left - 12) / perLine,
-      font: row < 27 ? 13 : row < 70 ? 14 : 17,
+      font: row < 27 ? 13 : row < 50 || isNarrow ? 14 : 17,
       isAtFoot: true,
     };
     return mark(

@@ -33,7 +33,8 @@ export function noteOf(node, layout) {
   const font = r > 40 ? 16 : 14;
   const text = noteText(node, place, layout);
   const width = widthOf(text, font) + 8;
-  const isAbove = isTop || (isHigh && !panel.hasCornerCard);
+  // On a phone, messages from other clusters come in from above.
+  const isAbove = (isTop && !layout.lane) || (isHigh && !panel.hasCornerCard);
   // A note at a side of the ring keeps clear of the links to the neighbours.
   const outward = isHigh ? Math.sign(x - layout.nodes.get(cluster.nodes[0].id).x) * Math.max(0, width / 2 - r) : 0;
   const [left, right] = [panel.x + width / 2 + 2, panel.x + panel.width - width / 2 - 2];
