@@ -266,7 +266,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   const left = 12 + 9 * Math.max(6, ...shown.map(([vertex]) => worth(scene.gains[vertex]).length));
   const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
   const inner = [...scene.members.keys()].filter((vertex) => ![...all.flat(), ...scene.locked].includes(vertex));
-  if (inner.length > 0 && all.length < rowCount) rows.push({ bucket: inner, row: rowCount - 1, remark: "nothing crosses" });
+  if (inner.length > 0 && all.length < rowCount + !scene.locked.length) rows.push({ bucket: inner, row: all.length, remark: "nothing crosses" });
   if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "have moved already" });
   const size = pitch * 0.73;
   const drawn = rows.map(({ bucket, row, gain, remark }) => {
@@ -281,7 +281,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     });
     const ground = group(row, { x: 0, y }, { class: `bucket ${tone(gain)}` },
       box("row", left, 2 - pitch / 2, panel.width - left, pitch - 4, 8),
-      gain === undefined ? row === rowCount && group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, worth(gain), "ended strong", 17),
+      gain === undefined ? bucket === scene.locked && group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, worth(gain), "ended strong", 17),
       needed + 8 * remark.length < room && words("remark", panel.width - 10, 5.5, remark, "ended remark", 16));
     return { chips, ground };
   });
@@ -319,7 +319,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
   const isAhead = Number.isInteger(scene.chosen);
   const cuts = scene.curve.cuts.concat(isAhead ? scene.cut - scene.gains[scene.chosen] : []);
   const names = scene.curve.names.concat(isAhead ? nameOf(scene, scene.chosen) : []);
-  const [left, top, bottom] = [14 + 9 * String(cuts[0]).length, isNarrow ? 40 : 52, panel.height - 22];
+  const [left, top, bottom] = [14 + 9 * String(cuts[0]).length, isNarrow ? 40 : 62, panel.height - 22];
   const pitch = (panel.width - left - 26) / Math.max(4, names.length);
   const isRoomy = pitch > 60;
   const highest = Math.max(1, scene.highest, ...cuts);
@@ -342,7 +342,7 @@ function curve({ scene, layout: { isNarrow } }, panel) {
       mark("circle", "dot", { cx: point.x, cy: point.y, r: index === best && index > 0 ? 7 : 3.5 }),
       pitch >= 10 * (names[index - 1]?.length ?? 1) + 2 && words("name", point.x, bottom + 18, isRoomy ? (index ? `after ${names[index - 1]}` : "start") : names[index - 1], "centred note", isRoomy ? 15 : 13),
       pitch > 30 && index > 0 && index !== best && words("cut", point.x, point.y - 10, String(cuts[index]), "centred value", 15)))),
-    isRoomy && rise > 0 && rise !== best && words("rise", points[rise].x, points[rise].y + 36, "least bad move", "centred note", 14),
+    isRoomy && rise > 0 && rise !== best && words("rise", points[rise].x, points[rise].y - 28, "least bad move", "centred value", 14),
     words("start", left - 8, points[0].y + 5, String(cuts[0]), "ended value", 15),
     best > 0 && words("best", points[best].x, points[best].y + (points[best].y > bottom - 26 ? -12 : 23), `${isAhead ? "next" : "best"}: ${cuts[best]}`, "centred value", 15));
 }

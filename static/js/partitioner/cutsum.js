@@ -10,7 +10,7 @@ const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math
 function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total, look = "" }) {
   const { sides } = scene;
   const nets = (scene.shown ?? scene.nets).filter(valueOf).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
-  const size = isNarrow ? 14 : 19;
+  const size = isNarrow && nets.length > 4 ? 14 : 19;
   const rowCount = Math.min(nets.length, Math.floor(panel.height / (1.6 * size)) - 2);
   const pitch = Math.min(isNarrow ? 44 : 64, panel.height / (rowCount + 2));
   const shown = nets.slice(0, rowCount - (rowCount < nets.length)).filter(({ pins }) => pins.length <= PINS_MAX);
