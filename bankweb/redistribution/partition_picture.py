@@ -78,7 +78,7 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
         if is_numbered and len(net) > 2:
             shaded.append((f"M{'L'.join(points)}z", spans))
         else:
-            lines[spans].append(_star(points))
+            lines[spans].append(_tree(points, [parts[pin] for pin in net]))
     numbers = [(v + 1, parts[v] % HUES + 1, *at.split()) for v, at in enumerate(positions) if is_numbered]
     return {
         "box": f"0 {top} {SIZE} {max(y for _, y in centres) + radius + LABEL_ROOM - top}",
@@ -154,10 +154,22 @@ def _dots_path(positions: list[str], parts: list[int], number: int) -> str:
     )
 
 
-def _star(points: list[str]) -> str:
-    """A net's path: its vertices are joined to their middle, so that it is one shape."""
+def _middle(points: list[str]) -> str:
     xs, ys = zip(*(map(int, point.split()) for point in points), strict=True)
-    middle = f"{sum(xs) // len(xs)} {sum(ys) // len(ys)}"
+    return f"{sum(xs) // len(xs)} {sum(ys) // len(ys)}"
+
+
+def _tree(points: list[str], parts: list[int]) -> str:
+    """A net's path. It forks inside each part, so that only one of its lines leaves that part."""
+    by_part: dict[int, list[str]] = {}
+    for point, part in zip(points, parts, strict=True):
+        by_part.setdefault(part, []).append(point)
+    forks = [_middle(group) for group in by_part.values()]
+    return "".join(_star(group) for group in (*by_part.values(), forks) if len(group) > 1)
+
+
+def _star(points: list[str]) -> str:
+    middle = _middle(points)
     return "".join(f"M{middle}L{point}" for point in points)
 
 
