@@ -315,7 +315,7 @@ class Actions:
         if not self._last_fault_text:
             return description
         elapsed_ms = 1e3 * (time.monotonic() - self._last_fault_at)
-        return f"{description}, {elapsed_ms:.0f} ms after {self._last_fault_text}"
+        return f"{description} now, {elapsed_ms:.0f} ms after {self._last_fault_text}"
 
     # --- faults ----------------------------------------------------------------------------
 

@@ -96,7 +96,8 @@ async def test_killed_node_is_not_contacted_and_election_is_timed_from_the_kill(
     await actions.do(make_step(locked=spec.AccountArgument(61)))
     await actions.do(make_step(fault=spec.FaultAction("heal")))
     description = await actions.do(make_step(new_leader=spec.NewLeader(1)))
-    assert description.startswith("n2 leads cluster 1, ") and description.endswith(" ms after n1 was killed")
+    assert description.startswith("n2 leads cluster 1 now, ")
+    assert description.endswith(" ms after n1 was killed")
     assert await actions.nodes("follower of 1") == [3]
     assert await actions.do(make_step(fault=spec.FaultAction("restart", "victim"))) == "n1 started again"
     assert 1 in actions.living
