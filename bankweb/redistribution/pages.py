@@ -44,11 +44,11 @@ BUTTON_LABELS: Final = {
     "pause": "Pause",
     "resume": "Resume",
     "apply": "Move them",
-    "rollback": "Take it back",
+    "rollback": "Undo the moves",
 }
 START_LABELS: Final = {
     "plan": "Plan only",
-    "few": "Sort only my accounts",
+    "few": "Move only my accounts",
     "own": "Send trial transfers",
     "redistribute": "Redistribute",
 }

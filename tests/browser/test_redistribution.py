@@ -91,7 +91,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     assert shown_shares(saved) == pytest.approx(shares, abs=0.5)
     saved.close()
 
-    click(page, "Take it back")
+    click(page, "Undo the moves")
     expect(page).not_to_have_url(url)
     expect_state(page, "result")
     assert expect_dots(page, BY_NUMBER) == shard_map(visitor)
@@ -276,7 +276,7 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     until_blocking(lambda: api_get(visitor, f"/api/nodes/{leader}/")["connected"])
     for pair in ((1, 2), (1, 3), (2, 3)):
         cut_between(visitor, *pair)
-    for name in ("Take it back", "Pause", "Stop here"):
+    for name in ("Undo the moves", "Pause", "Stop here"):
         click(page, name)
     visitor.heal()
     expect_state(page, "result")
@@ -297,13 +297,13 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
         page.goto("/shards/?account=121")
     click(page, "Show all")
     page.reload()
-    expect(page.get_by_role("button", name="Sort only my")).to_be_visible()
+    expect(page.get_by_role("button", name="Move only my")).to_be_visible()
     click_dot(page, 241)
     page.keyboard.press("Escape")
     show_state(page, "groups")
     page.get_by_role("link", name="Divide by hand").click()
     page.goto("/shards/")
-    click(page, "Sort only my 7 accounts")
+    click(page, "Move only my 7 accounts")
     expect_state(page, "result")
     assert shown_shares(page) == [4, 0]
     owners = shard_map(visitor)

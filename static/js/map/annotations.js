@@ -28,7 +28,7 @@ export function drawLens(paint, { disc, ...lens }, marks, { unit, width, height 
   const { air, colours } = paint;
   const scale = lens.r / disc.r;
   const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
-  Object.assign(air, { globalAlpha: 0.45, fillStyle: colours.bg }).fillRect(0, 0, width, height);
+  Object.assign(air, { globalAlpha: 0.15, fillStyle: colours.bg }).fillRect(0, 0, width, height);
   paint.way(rim, rim, lens, { stroke: colours.text, alpha: 1, width: 2 });
   paint.circle(air, disc, { stroke: colours.text, width: 2 });
   paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });

@@ -209,7 +209,7 @@ export class LiveMap extends EventTarget {
       const { command } = button.dataset;
       show(button, names.includes(command));
       if (command === "follow" && followed) attribute(button, "href", followed);
-      if (command === "few" && now?.few) text(button, `Sort only my ${count(new Set(now.few.transfers.flat()).size)} accounts`);
+      if (command === "few" && now?.few) text(button, `Move only my ${count(new Set(now.few.transfers.flat()).size)} accounts`);
       if (command === "rollback" && run) attribute(button, "formaction", `/redistributions/${run.id}/rollback/`);
     }
   }
