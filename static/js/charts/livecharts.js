@@ -158,6 +158,9 @@ class Chart {
       ctx.fillRect(x, bbox.top, 1, bbox.height);
       ctx.fillText(label, Math.max(half, Math.min(ctx.canvas.width - half, x)), bbox.top - 0.6 * font);
     }
+    const { time, committed, aborted } = this.series;
+    const idle = xOf(time.findLast((_, index) => committed[index] || aborted[index]) + 1);
+    if (xOf(time.at(-1)) - idle > 7 * font) ctx.fillText("no transfers", (idle + xOf(time.at(-1))) / 2, bbox.top + bbox.height - font);
     ctx.restore();
   }
 
