@@ -91,6 +91,8 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
     for _ in range(3):
         page.keyboard.press(".")
     expect(page.locator(".bucket").first).to_have_text("gain 33 fewer will cross")
+    expect(page.locator(".chip-of-bucket")).to_have_count(12)
+    expect(page.locator(".bucket .is-locked")).to_have_count(0)
     page.keyboard.press(".")
     expect(page.locator(".bucket .remark").last).to_have_text("have moved already")
     page.keyboard.press(".")

@@ -63,7 +63,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     lines = {"with moves": shares} | {one["name"]: one["cross_shard_pct"] for one in told["baselines"]}
     lines["without moves"] = lines.pop("placed by partner, no moves")
     assert len(lines) >= 3
-    figure, other = (page.locator(f".epochs-head [data-{name}]") for name in ("is", "was"))
+    figure, other = (page.locator(f"[data-says={name}]") for name in ("ours", "other"))
     assert float(other.inner_text().split()[0]) == pytest.approx(sum(lines["without moves"][1:]) / 9, abs=0.5)
     expect(page.locator("#live")).to_contain_text("on a private bank")
     ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "without moves"))
@@ -81,6 +81,8 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     page.get_by_role("button", name="1", exact=True).click()
     page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"{told['epochs'][1]['moves']} accounts moved")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Does moving accounts help?")
+    expect(page.get_by_text("accounts that moved")).to_be_visible()
     expect_work(page, frames[1:2])
     expect_places(page, frames[1]["owners"])
     page.reload()

@@ -119,6 +119,17 @@ def test_a_large_graph_is_drawn_by_a_sample_and_counted_whole() -> None:
     assert sum(path.count("M") for _, path in drawn["parts"]) <= SAMPLE_PINS + 3
 
 
+def test_a_cut_net_leaves_each_of_its_parts_by_one_line() -> None:
+    from bankweb.redistribution.partition_picture import picture
+    from consensus.redistribution.partitioner.hgr import parse
+
+    drawn = picture(parse(b"1 20\n1 2 3 11 12 13\n", "a.hgr"), [0] * 10 + [1] * 10)
+    starts = [int(line.split()[0]) for line in drawn["across"].split("M")[1:]]
+    (_, left, _), (_, right, _) = drawn["grounds"]
+    assert len(starts) == 6 + 2
+    assert sum(left + drawn["radius"] < x < right - drawn["radius"] for x in starts) == 2
+
+
 @pytest.mark.parametrize("count", [2, 3, 4, 7, 64])
 def test_part_labels_lie_inside_the_picture(count: int) -> None:
     from bankweb.redistribution.partition_picture import SIZE, picture

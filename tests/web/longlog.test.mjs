@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
+import { logOf } from "../../static/js/stage/draw/logs.js";
 import { folded, withoutUpkeep, withTransfers } from "../../static/js/stage/draw/longlog.js";
 
 /** A node whose slots from 1 on hold these values, of which the first `chosen` are chosen. */
@@ -49,4 +50,28 @@ test("a phone's log leaves out upkeep and free slots, unless the log has nothing
   const slotsOf = (values) => withoutUpkeep({ slots: [1, 2, 3, 4, 5], nodes: [{ cells: {} }, nodeOf(values, 3)] }).slots;
   assert.deepEqual(slotsOf(["commit", "finish", "audit", "prepare"]), [1, 4]);
   assert.deepEqual(slotsOf(["finish", "audit"]), [1, 2, 3, 4, 5]);
+});
+
+const textsOf = (mark, key) =>
+  mark.key === key ? mark.children : (mark.children ?? []).flatMap((child) => textsOf(child, key));
+
+function drawnSlot(states, column) {
+  const cellOf = (state) => ({ state, label: "pay 5", txs: ["A"], note: "(2, n1)" });
+  const nodes = states.map((state, index) => ({ id: index + 1, state: "up", cells: { 7: cellOf(state) } }));
+  const log = logOf({ id: 1, slot: 7, nodes }, { x: 0, y: 0, row: 60, column, font: 14, slots: [7, 8] }, () => ({}));
+  return [...textsOf(log, "number"), ...textsOf(log, "note")];
+}
+
+test("the current slot is open until a node knows it to be chosen, and each cell has its own state", () => {
+  assert.equal(drawnSlot(["accepted", "accepted"], 150)[0], "slot 7: open");
+  assert.deepEqual(drawnSlot(["chosen", "accepted"], 150), [
+    "slot 7: chosen",
+    "slot 8",
+    "chosen (2, n1)",
+    "accepted (2, n1)",
+  ]);
+});
+
+test("a narrow column gives up the states, and keeps the number and the ballot", () => {
+  assert.deepEqual(drawnSlot(["chosen"], 80), ["slot 7", "slot 8", "(2, n1)"]);
 });
