@@ -44,7 +44,7 @@ BUTTON_LABELS: Final = {
     "pause": "Pause",
     "resume": "Resume",
     "apply": "Move them",
-    "rollback": "Undo the moves",
+    "rollback": "Move back",
 }
 START_LABELS: Final = {
     "plan": "Plan only",

@@ -73,5 +73,5 @@ test("the current slot is open until a node knows it to be chosen, and each cell
 });
 
 test("a narrow column gives up the states, and keeps the number and the ballot", () => {
-  assert.deepEqual(drawnSlot(["chosen"], 80), ["slot 7", "slot 8", "(2, n1)"]);
+  assert.deepEqual(drawnSlot(["chosen"], 60), ["7", "slot 8", "(2, n1)"]);
 });

@@ -40,7 +40,7 @@ function headingOf(cluster, first, slot, fits) {
   if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
   const has = (state) => slot === cluster.slot && cluster.nodes.some(({ cells }) => cells?.[slot]?.state === state);
   const progress = has("chosen") ? ": chosen" : has("accepted") && !has("conflict") ? ": open" : "";
-  return [`slot ${slot}${progress}`, `slot ${slot}`].find(fits) ?? slot;
+  return [`slot ${slot}${progress}`, `${slot}${progress}`].find(fits) ?? slot;
 }
 
 function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
