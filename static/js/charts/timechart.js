@@ -1,7 +1,6 @@
 /** Charts a benchmark's metrics over time with uPlot. The chart has a cursor, and can be saved as an image. */
 
 import { attribute, colour, make } from "../base/dom.js";
-import { count } from "../base/format.js";
 import { pictureOf } from "./chartpicture.js";
 
 const LEGEND_EM = 2.5;
@@ -9,6 +8,7 @@ const OFF_PLOT_PX = -10;
 const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
 const SECONDS = { label: "time", caption: "seconds since measuring began", format: (value) => `${value} s` };
 
+export const tickText = (tick) => tick.toLocaleString("en");
 const markerOf = ([length] = []) => (length ? (length > 2 ? "dashed" : "dotted") : "solid");
 
 export class TimeChart {
@@ -58,7 +58,7 @@ export class TimeChart {
       scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, size: 2 * em, space: 5 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
-        { ...axis, size: 4.5 * em, space: 2 * em, values: (_, ticks) => ticks.map((tick) => count(tick)) },
+        { ...axis, size: 4.5 * em, space: 2 * em, values: (_, ticks) => ticks.map(tickText) },
       ],
       series: [
         { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
