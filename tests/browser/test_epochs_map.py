@@ -79,6 +79,8 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     assert problems_by_layout(page, axe) == {}
 
     page.get_by_role("button", name="1", exact=True).click()
+    expect(page.locator(".epochs-shares")).to_contain_text("before any move")
+    expect(other).to_be_hidden()
     page.get_by_role("button", name="One beat forward").click()
     expect(page.locator("[data-caption]")).to_contain_text(f"{told['epochs'][1]['moves']} accounts moved")
     expect(page.get_by_role("heading", level=1)).to_have_text("Does moving accounts help?")

@@ -118,8 +118,9 @@ class EpochsMap {
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     this.#drawCurve();
     show(find("[data-key=moves]"), flows.length > 0);
-    const { answer, when, share, other } = beat;
-    const said = { answer, when, ours: percent(share), other: other && percent(other.share), rival: other?.name };
+    const { answer, when, share } = beat;
+    const [other, how] = epoch > 1 ? [beat.other, "with moves"] : [null, "before any move"];
+    const said = { answer, when, how, ours: percent(share), other: other && percent(other.share), rival: other?.name };
     for (const part of findAll("[data-says]")) text(part, said[part.dataset.says] ?? "");
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
