@@ -44,7 +44,7 @@ BUTTON_LABELS: Final = {
     "pause": "Pause",
     "resume": "Resume",
     "apply": "Move them",
-    "rollback": "Move back",
+    "rollback": "Undo moves",
 }
 START_LABELS: Final = {
     "plan": "Plan only",

@@ -91,7 +91,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     assert shown_shares(saved) == pytest.approx(shares, abs=0.5)
     saved.close()
 
-    click(page, "Move back")
+    click(page, "Undo moves")
     expect(page).not_to_have_url(url)
     expect_state(page, "result")
     assert expect_dots(page, BY_NUMBER) == shard_map(visitor)
@@ -276,7 +276,7 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     until_blocking(lambda: api_get(visitor, f"/api/nodes/{leader}/")["connected"])
     for pair in ((1, 2), (1, 3), (2, 3)):
         cut_between(visitor, *pair)
-    for name in ("Move back", "Pause", "Stop here"):
+    for name in ("Undo moves", "Pause", "Stop here"):
         click(page, name)
     visitor.heal()
     expect_state(page, "result")

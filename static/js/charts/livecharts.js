@@ -160,7 +160,8 @@ class Chart {
     }
     const { time, committed, aborted } = this.series;
     const idle = xOf(time.findLast((_, index) => committed[index] || aborted[index]) + 1);
-    if (xOf(time.at(-1)) - idle > 7 * font) ctx.fillText("no transfers", (idle + xOf(time.at(-1))) / 2, bbox.top + bbox.height - font);
+    const end = xOf(Math.min(max, time.at(-1)));
+    if (end - idle > 7 * font) ctx.fillText("no transfers", (idle + end) / 2, bbox.top + bbox.height - font);
     ctx.restore();
   }
 
