@@ -90,10 +90,13 @@ def test_the_address_of_a_slot_or_an_election_plays_its_messages(visit: Visit) -
     expect(page.locator(f"[data-slot='{slot}'] [data-cell=chosen]", has_text="3913→3914")).to_have_count(3)
     expect(page.locator(".cluster-name")).to_have_text(["Cluster 2"])
     open_view(page, "Messages")
+    page.get_by_role("button", name="Rewind").click()  # or the next audit's round replaces the message
+    expect(page.locator("#stage[data-held]")).to_be_visible()
     page.get_by_role("button", name=re.compile(rf"^Accept slot \d+, n{node} to .* on the way")).last.press(
         "Enter"
     )
     expect(page.locator(".stage-tip")).to_contain_text("ms on the way")
+    back_to_live(page)
     page.get_by_role("button", name="Cluster 3: open").click()
     expect(page.locator(".lane .node-name")).to_have_text(["n7", "n8", "n9"])
     page.goto(f"/consensus/2/?slot={slot}")
