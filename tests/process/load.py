@@ -9,9 +9,11 @@ from collections import Counter
 from contextlib import suppress
 from typing import Any, Self
 
+from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.operator import Operator
 from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN, TxResult
+from consensus.course.testset.settling import settle
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.supervisor.launcher import LocalBank
 
@@ -91,7 +93,11 @@ class Load:
                 await asyncio.wait_for(self._commit_event.wait(), min(remaining_s, 1.0))
 
     async def stop(self) -> None:
-        """Wait for the transfers in flight, and then resolve every unknown outcome."""
+        """Wait until every transfer has its outcome, and every node has applied it.
+
+        A client is answered before the participants learn the decision. The wait for them needs a bank
+        that comes to rest, so stop several loads together.
+        """
         self._stopping = True
         await asyncio.gather(*self._tasks)
         deadline = time.monotonic() + SETTLE_S
@@ -101,6 +107,10 @@ class Load:
                 resolved = await self.client.resolve(result.id)
                 if resolved.final:
                     result = self.results[index] = with_legs(resolved, result)
+        topology = self.bank.topology
+        answered = {str(result.id) for result in self.results}
+        async with AdminClient(topology, self.bank.secret) as admin:
+            await settle(admin, topology.clusters, set(topology.nodes), answered, SETTLE_S)
 
     def expected_accounts(self) -> dict[int, tuple[int, int]]:
         """Balance and version of every account, from the committed transfers alone."""

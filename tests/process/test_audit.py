@@ -55,8 +55,7 @@ async def test_the_total_is_exact_at_full_speed(bank: LocalBank, audits: int) ->
             for _ in range(audits):
                 cuts.append(await _audit_and_check(bank, admin))
                 await cross_load.wait_for_commits(2)
-            await intra_load.stop()
-            await cross_load.stop()
+            await asyncio.gather(intra_load.stop(), cross_load.stop())
             final_cut = await _audit_and_check(bank, admin)
         assert [cut.number for cut in cuts] == sorted({cut.number for cut in cuts})
         assert any(report.prepared for cut in cuts for report in cut.reports), (
