@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import io
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -17,6 +15,7 @@ from consensus.client.arguments import check_columns
 from consensus.client.results import COMMITTED, STATUS_NAMES, UNKNOWN
 from consensus.protocol.types import TransferError
 from consensus.text_files import transfer_table
+from consensus.text_files.downloads import csv_text
 from consensus.text_files.transfer_table import TableError, TransferTable
 
 MAY_BE_PAID: Final = (COMMITTED, UNKNOWN)
@@ -43,7 +42,7 @@ class Upload(NamedTuple):
 
 
 def read(data: bytes, *, has_preview: bool) -> Upload:
-    """Only a preview can tell of hidden rows and of rows marked as paid. Without one, these are refused.
+    """Only a preview can name what a sheet hides, and rows marked as paid. Without one, both are refused.
 
     Raises:
         Problem: the file is refused (400).
@@ -112,9 +111,8 @@ def sheet_of(stored: bytes | None, transfers: Transfers) -> Sheet:
 def as_csv(sheet: Sheet, statuses: list[str], indexes: Iterable[int]) -> str:
     own_title, other_title = _STATUS_TITLES
     is_taken = own_title in (title.strip().lower() for title in sheet.header)
-    file = io.StringIO()
-    writer = csv.writer(file, delimiter=sheet.separator)
-    writer.writerow([*sheet.header, other_title if is_taken else own_title])
-    writer.writerows([*sheet.rows[index], statuses[index]] for index in indexes)
-    text = file.getvalue()
+    rows = [[*sheet.rows[index], statuses[index]] for index in indexes]
+    transfer_table.make_numbers_readable(rows, sheet.places)
+    header = [*sheet.header, other_title if is_taken else own_title]
+    text = csv_text([header, *rows], sheet.separator, "\r\n", has_numbers_as_text=True)
     return text if text.isascii() else f"\ufeff{text}"  # without this mark, Excel misreads UTF-8

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import csv
-import io
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from consensus.benchmark.epochs import report
+from consensus.text_files.downloads import FORMULA_PREFIXES as FORMULA_PREFIXES
+from consensus.text_files.downloads import csv_text
 
 SCALAR_FIELDS = (
     "throughput_tps",
@@ -21,10 +21,6 @@ SCALAR_FIELDS = (
     "conserved",
     "replicas_agree",
 )
-
-
-FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
-"""Spreadsheets treat a cell that starts with one of these characters as a formula."""
 
 
 def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
@@ -60,15 +56,7 @@ def text(result: dict[str, Any]) -> str:
     """A replay in epochs has a row for each epoch instead."""
     if "epochs" in result:
         return table_text(report.tidy_rows(result))
-    buffer = io.StringIO()
-    writer = csv.writer(buffer, lineterminator="\n")
-    writer.writerow(("section", "name", "value"))
-    writer.writerows([_escape_formula(cell) for cell in row] for row in rows(result))
-    return buffer.getvalue()
-
-
-def _escape_formula(cell: Any) -> Any:
-    return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA_PREFIXES) else cell
+    return csv_text([("section", "name", "value"), *rows(result)])
 
 
 def write_csv(path: str, result: dict[str, Any]) -> None:
@@ -77,12 +65,8 @@ def write_csv(path: str, result: dict[str, Any]) -> None:
 
 def table_text(table: Sequence[Mapping[str, Any]], columns: Sequence[str] = ()) -> str:
     """A tidy table: a line for each row, and a column for each key, or for each of ``columns``."""
-    buffer = io.StringIO()
     columns = columns or list(dict.fromkeys(key for row in table for key in row))
-    writer = csv.DictWriter(buffer, columns, lineterminator="\n")
-    writer.writeheader()
-    writer.writerows({key: _escape_formula(cell) for key, cell in row.items()} for row in table)
-    return buffer.getvalue()
+    return csv_text([columns, *(map(row.get, columns) for row in table)])
 
 
 def write_table(path: str, table: Sequence[Mapping[str, Any]]) -> None:

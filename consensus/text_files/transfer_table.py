@@ -268,6 +268,24 @@ def _parse_columns(body: list[Row], places: tuple[int, int, int]) -> tuple[list[
     return columns
 
 
+def make_numbers_readable(rows: list[list[str]], places: tuple[int, int, int]) -> None:
+    """Prepare some rows of a file that was read to be a file of their own.
+
+    1,200 becomes 1200 if only the other rows showed that the comma is no decimal mark.
+    """
+    texts = {cells[place].strip() for cells in rows for place in places}
+    notation = _Notation({text for text in texts if not text.isdecimal()})
+    for cells, place in itertools.product(rows, places):
+        try:
+            notation.parse(cells[place].strip(), is_money=True)
+        except _AmbiguousError:
+            cells[place] = re.sub("[.,]", "", cells[place])
+
+
+class _AmbiguousError(RowError):
+    """A number's mark may divide thousands, or begin a fraction."""
+
+
 class _Notation:
     """How one file writes its numbers: with one decimal mark, and in one currency."""
 
@@ -293,7 +311,7 @@ class _Notation:
         except RowError:  # 1,200 is a thousand and more only if the file's other numbers have a decimal point
             if not self._mark or self._mark in digits:
                 plain = re.sub("[.,]", "", digits)
-                raise RowError(
+                raise _AmbiguousError(
                     f"{quote_cell(text)} may be {plain} or {plain[:-3]} and a fraction; "
                     "save the numbers without a thousands separator, or with two decimals"
                 ) from None
