@@ -52,6 +52,8 @@ def _of_links(text: str) -> list[dict[str, Any]]:
     stories = []
     links = node("links", [line.partition("#")[2] for line in lines.values()])
     for number, link in zip(lines, links, strict=True):
+        if "damage" in link:
+            raise ValueError(f"line {number}: {link['damage']}")
         if not link.get("title") or "rule" in link or "story" in link:
             raise ValueError(f"line {number} is no link to a story of your own with a title")
         stories.append(

@@ -31,6 +31,7 @@ def test_a_story_in_yaml_and_its_link_are_the_same_story(tmp_path):
         ("a.txt", "", "no story"),
         ("a.txt", "#title=A\nDear students", "line 2"),
         ("a.txt", "#title=A&moves=kill+99", "99"),
+        ("a.txt", "#title=A&mov", "line 1: This link is damaged"),
         ("a.yaml", "- [", "line 1"),
         ("a.yaml", STORY % "colour: red", "colour"),
         ("a.yaml", STORY % "captions: {200: Late}", "no beat 200"),
