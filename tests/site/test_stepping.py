@@ -6,6 +6,10 @@ The tests use the move "stand 2", in which node 2 starts an election.
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
+import sys
+from contextlib import closing
 from urllib.parse import urlencode
 
 import msgspec
@@ -78,7 +82,50 @@ async def test_a_class_that_asks_the_same_has_it_played_once_unless_that_fails(m
     banks = ["1x3", "2x3"] * 15 + ["3x3", "2x3", "1x3"]
     answers = await asyncio.gather(*(player.answer(sandbox.Request(bank)) for bank in banks))
     assert [answer.decode() for answer in answers] == banks
-    assert asked == ["1x3", "1x3", "2x3", "3x3", "1x3"]
+    assert sorted(asked) == ["1x3", "1x3", "1x3", "2x3", "3x3"]
+
+
+STAND_IN = """
+import os, sys
+from consensus.simulation.sandbox import process
+
+def play(line):
+    if b"held" in line:
+        open(sys.argv[1]).read()
+    while b"endless" in line:
+        pass
+    return b"%d" % os.getpid()
+
+process.play_json, process.SHORT_S, process.LONGEST_S = play, 0.05, 0.05
+process.main()
+"""
+
+
+@pytest.fixture
+def stand_in(monkeypatch, tmp_path):
+    """A player that answers with its child's pid. The bank "held" takes as long as the pipe is open."""
+    os.mkfifo(tmp_path / "pipe")
+    monkeypatch.setattr(stepping, "SANDBOX_COMMAND", (sys.executable, "-c", STAND_IN, tmp_path / "pipe"))
+    with closing(stepping.SandboxPlayer()) as player:
+        yield player
+
+
+async def test_a_short_move_is_answered_while_a_long_link_is_played(stand_in, tmp_path):
+    long = asyncio.create_task(stand_in.answer(sandbox.Request("held")))
+    with await asyncio.to_thread((tmp_path / "pipe").open, "w"):
+        await asyncio.wait_for(stand_in.answer(sandbox.Request("1x3")), 20)
+        assert not long.done()
+    assert await long
+
+
+async def test_a_sandbox_goes_on_after_an_endless_request_and_after_its_processes_are_killed(stand_in):
+    with pytest.raises(Problem, match="could not be played"):
+        await stand_in.answer(sandbox.Request("endless"))
+    child = int(await stand_in.answer(sandbox.Request("1x1")))
+    assert int(await stand_in.answer(sandbox.Request("1x2"))) == child
+    os.kill(child, signal.SIGKILL)
+    stand_in._process.kill()
+    assert int(await stand_in.answer(sandbox.Request("1x3"))) != child
 
 
 @pytest.mark.parametrize("fields", [{"first": "x"}, {"first": -1}, {"kept": "perhaps"}, {"ahead": 10**30}])
