@@ -5,6 +5,7 @@
 
 import { attribute, find, show, text } from "bank/base/dom.js";
 import { jsonOf, parseJson } from "bank/base/json.js";
+import { followNewBuild, greetNewBuild } from "./renewal.js";
 
 /** A story that plays has the network and the processor to itself for so long, unless the visitor acts. */
 const HEAD_START_MS = 2_000;
@@ -61,11 +62,13 @@ class PythonWorker {
   }
 
   /** The next request starts another worker. */
-  #fail(reason) {
-    this.worker?.terminate();
+  async #fail(reason) {
+    const failed = this.worker;
+    failed?.terminate();
+    const advice = failed && (await followNewBuild(this.waiting.length > 0));
     this.worker = null;
-    for (const { reject } of this.waiting.splice(0)) reject(new Error(reason.replace(/\.?$/, ".")));
-    this.#show("failed", globalThis.WebAssembly ? "No engine. A move tries again." : "No WebAssembly: watch only");
+    for (const { reject } of this.waiting.splice(0)) reject(new Error(advice || reason.replace(/\.?$/, ".")));
+    this.#show("failed", advice || (failed ? "No engine. A move tries again." : "No WebAssembly: watch only"));
   }
 
   #show(state, words) {
@@ -81,13 +84,14 @@ export function engineAt() {
   const files = new Map(prepared.map(([request, file]) => [keyOf(request), root + file]));
   const python = new PythonWorker(root + worker, bytes);
   const stage = find("#stage");
+  greetNewBuild();
   const load = () => python.status.dataset.loading || python.start();
   for (const type of ["pointerdown", "keydown"]) stage?.addEventListener(type, load);
   return async (request) => {
     const file = files.get(keyOf(request));
     if (!file) return python.ask(request);
     const response = await fetch(file);
-    if (!response.ok) throw new Error(`the server answered ${response.status}`);
+    if (!response.ok) throw new Error((await followNewBuild()) || `the server answered ${response.status}`);
     const answer = await jsonOf(response);
     if (stage) setTimeout(() => setTimeout(load, stage.hasAttribute("data-playing") ? HEAD_START_MS : 0));
     return answer;

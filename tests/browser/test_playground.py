@@ -144,3 +144,65 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     assert any(url.endswith(".wasm.packed") for url in requested), "the worker's requests are seen too"
     assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
     assert problems == []
+
+
+def kill(page, node):
+    page.locator(f"[data-node='{node}']").click()
+    page.get_by_role("menuitem", name="Kill").click()
+
+
+def as_an_earlier_build(page, prefix):
+    """The page comes from a build whose files with that prefix the server no longer has."""
+
+    def earlier(route):
+        html = route.fetch().text().replace(f'"{prefix}', f'"{prefix}gone')
+        route.fulfill(body=html, content_type="text/html")
+
+    page.route("**/lab/step/", earlier, times=1)
+
+
+@pytest.mark.timeout(300)
+def test_a_move_in_a_tab_of_an_earlier_build_loads_the_new_one_at_the_same_beat(page):
+    held = []
+    as_an_earlier_build(page, "engine-")
+    page.context.route("**/engine-gone*/*", lambda route: held.append(route))
+    page.goto("lab/step/#story=one-round&at=1")
+    settled(page)
+    kill(page, 2)
+    expect(page.locator("[data-awaited]")).to_be_visible()
+    with page.expect_event("load"):
+        page.context.unroute("**/engine-gone*/*")
+    expect(page.locator("[data-toast]")).to_contain_text("make your move again")
+    settled(page)
+    assert page.url.endswith("#story=one-round&at=1")
+    assert "gone" not in page.locator("#engine").text_content()
+
+
+def test_a_story_of_an_earlier_build_loads_the_new_one_but_never_in_a_circle(page):
+    as_an_earlier_build(page, "beats/")
+    page.goto("lab/step/#story=one-round&at=1")
+    expect(page.locator("[data-message]").first).to_be_visible()
+    as_an_earlier_build(page, "beats/")
+    page.reload()
+    expect(page.locator("[data-caption]")).to_contain_text("Reload the page")
+
+
+@pytest.mark.parametrize(
+    "storage",
+    [
+        "Storage.prototype.setItem = () => { throw new DOMException('full', 'QuotaExceededError'); }",
+        "Object.defineProperty(window, 'localStorage', { get() { throw new Error('refused'); } })",
+    ],
+    ids=["full", "refused"],
+)
+def test_a_story_leads_on_to_the_next_without_storage(page, storage):
+    errors = []
+    page.on("pageerror", lambda error: errors.append(error))
+    page.add_init_script(f"delete globalThis.WebAssembly; {storage}")
+    page.goto("lab/step/#story=one-round&at=1")
+    settled(page)
+    play_to_the_end(page)
+    expect(page.get_by_role("button", name="Next story")).to_be_visible()
+    page.get_by_role("link", name="Learn").click()
+    expect(page.locator("[data-progress]")).to_contain_text("0 of")
+    assert errors == []

@@ -1,17 +1,10 @@
 /** The stories that this browser has watched to their end, and the puzzles that it has solved. */
 
+import { withStorage } from "../base/storage.js";
+
 const KEY = "paxos-bank seen";
 
-/** In a frame of another site, a browser may refuse its storage. Nothing is remembered then. */
-function storage() {
-  try {
-    return localStorage;
-  } catch (error) {
-    if (error.name === "SecurityError") return null;
-    throw error;
-  }
-}
+export const seenNames = () => new Set(withStorage("localStorage", (storage) => storage.getItem(KEY))?.split(" "));
 
-export const seenNames = () => new Set(storage()?.getItem(KEY)?.split(" "));
-
-export const noteSeen = (name) => storage()?.setItem(KEY, [...seenNames().add(name)].join(" "));
+export const noteSeen = (name) =>
+  withStorage("localStorage", (storage) => storage.setItem(KEY, [...seenNames().add(name)].join(" ")));

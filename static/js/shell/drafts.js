@@ -4,6 +4,7 @@
  */
 
 import { find, findAll } from "../base/dom.js";
+import { withStorage } from "../base/storage.js";
 
 const STORAGE_KEY = "typed";
 /** Pages shown after a form is rejected. */
@@ -49,35 +50,25 @@ export function restoreFields(forms, savedFields) {
   return restoredCount;
 }
 
-/** Call `callback` with sessionStorage. Returns null if the browser blocks the storage. */
-function withStorage(callback) {
-  try {
-    return callback(globalThis.sessionStorage);
-  } catch (error) {
-    console.info(`input is not kept: ${error.message}`);
-    return null;
-  }
-}
-
 const currentUrl = () => location.pathname + location.search;
 const pageForms = () => findAll("main form");
 
 /** Save the page's form input. If `refused` is true, the next visit to the page restores it. */
 export function saveDraft(refused) {
   const rows = changedFields(pageForms());
-  withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: currentUrl(), rows, refused })));
+  withStorage("sessionStorage", (storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: currentUrl(), rows, refused })));
 }
 
-const discardDraft = () => withStorage((storage) => storage.removeItem(STORAGE_KEY));
+const discardDraft = () => withStorage("sessionStorage", (storage) => storage.removeItem(STORAGE_KEY));
 
 /**
  * @param {() => boolean} isSignedOut
  * @param {(words: string, tone: string) => void} showToast
  */
 export function startDrafts(isSignedOut, showToast) {
-  const draft = JSON.parse(withStorage((storage) => storage.getItem(STORAGE_KEY)) ?? "null");
+  const draft = JSON.parse(withStorage("sessionStorage", (storage) => storage.getItem(STORAGE_KEY)) ?? "null");
   if (REJECTION_PAGES.has(document.body.dataset.page)) {
-    if (draft) withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ ...draft, refused: true })));
+    if (draft) withStorage("sessionStorage", (storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ ...draft, refused: true })));
     return;
   }
   if (draft) {

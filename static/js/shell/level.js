@@ -4,18 +4,15 @@
  */
 
 import { findAll } from "../base/dom.js";
+import { withStorage } from "../base/storage.js";
 import { LEVELS } from "../feed/narrate.js";
 
 const STORAGE_KEY = "told";
 let currentLevel = storedLevel();
 
 function storedLevel() {
-  try {
-    const stored = localStorage.getItem(STORAGE_KEY);
-    return LEVELS.includes(stored) ? stored : LEVELS[0];
-  } catch {
-    return LEVELS[0]; // The browser may block storage.
-  }
+  const stored = withStorage("localStorage", (storage) => storage.getItem(STORAGE_KEY));
+  return LEVELS.includes(stored) ? stored : LEVELS[0];
 }
 
 /**
@@ -33,11 +30,7 @@ export function startLevels(onChange) {
     const control = event.target.closest?.("[data-level]");
     if (!control) return;
     currentLevel = control.value;
-    try {
-      localStorage.setItem(STORAGE_KEY, currentLevel);
-    } catch {
-      // The browser may block storage. The choice then applies to this page only.
-    }
+    withStorage("localStorage", (storage) => storage.setItem(STORAGE_KEY, currentLevel));
     updateControls();
     onChange();
   });

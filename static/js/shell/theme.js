@@ -1,6 +1,7 @@
 /** The button that cycles through the themes: system, light and dark. */
 
 import { find, text } from "../base/dom.js";
+import { withStorage } from "../base/storage.js";
 
 const NEXT_THEME = { system: "light", light: "dark", dark: "system" };
 
@@ -9,12 +10,8 @@ const currentTheme = () => document.documentElement.dataset.theme ?? "system";
 function setTheme(theme) {
   if (theme === "system") delete document.documentElement.dataset.theme;
   else document.documentElement.dataset.theme = theme;
-  try {
-    if (theme === "system") localStorage.removeItem("theme");
-    else localStorage.setItem("theme", theme);
-  } catch {
-    // Storage may be blocked; the choice then lasts until the next page load.
-  }
+  withStorage("localStorage", (storage) =>
+    theme === "system" ? storage.removeItem("theme") : storage.setItem("theme", theme));
 }
 
 /** Calls `onChange` whenever the button or the operating system changes the colours. */
