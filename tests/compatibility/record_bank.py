@@ -5,7 +5,7 @@ makes it store every kind of data. It then stops the bank and packs the data fol
 also contains ``answers.json``, the responses of the REST API about that data, and ``backup.zip``.
 
 Each ``tests/data/release-*.tar.xz`` was recorded in this way. Release 0.1 had no backups, lessons or stored
-test-set runs, and bulks came with 0.3.
+test-set runs, and bulks came with 0.3. Names, clips and the progress of ``transfer_many`` came with 0.4.
 """
 
 from __future__ import annotations
@@ -19,9 +19,12 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+import requests
+
 sys.path.insert(0, str(Path.cwd()))
 
 from consensus.benchmark.communities import Traffic
+from consensus.client import connect
 from consensus.protocol import topology_file
 from tests.process.served import ROOT, RunningBank, runbank, until
 from tests.process.test_redistribution import send_community_transfers
@@ -36,9 +39,13 @@ steps:
     transfer: {from: 11, to: 12, amount: 1}
 """
 TEST_SET = 'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)","[n1]"\n'
+REPLAY = "from,to,amount\n" + "bakery,mill,2\nmill,farm,1\nschool,bakery,3\n" * 4
+MANY = ([40, 41, 42], [43, 220, 44], [2, 3, 100_000])
+"""The columns of a ``transfer_many``: within a cluster, across clusters and beyond a balance."""
 # The REST path and the request body of each experiment to run.
 EXPERIMENTS = (
     ("benchmarks", {"name": "kept", "bank": "shown", "duration": 1, "clients": 4}),
+    ("benchmarks", {"name": "named", "bank": "shown", "replay": REPLAY, "epochs": 2}),
     ("verdicts", {"kind": "simulation", "scenario": "calm", "last": 2, "steps": 300}),
     ("scenarios", {"name": "first-transfer"}),
 )
@@ -133,6 +140,37 @@ def send_bulk(bank: RunningBank) -> dict[str, Any]:
     return dict(body)
 
 
+def signed_in(bank: RunningBank) -> requests.Session:
+    session = requests.Session()
+    session.trust_env = False
+    session.get(bank.url).raise_for_status()
+    return session
+
+
+def send_by_hand(bank: RunningBank, data_dir: Path) -> str:
+    """Send a transfer from the form, and return its id once it has a clip."""
+    with signed_in(bank) as session:
+        csrf = next(cookie.value for cookie in session.cookies if "csrf" in cookie.name)
+        fields = {"sender": 50, "receiver": 210, "amount": 4, "key": "by-hand", "csrfmiddlewaretoken": csrf}
+        tx_id = session.post(f"{bank.base}/transactions/", fields).url.partition("tx=")[2]
+    until((data_dir / "clips" / f"{tx_id}.json.gz").exists, "the transfer has its clip")
+    return tx_id
+
+
+def fetch_names_and_clip(bank: RunningBank, tx_id: str) -> dict[str, Any]:
+    with signed_in(bank) as session:
+        names = session.get(f"{bank.base}/api/names.csv").text.splitlines()
+        clip = session.get(f"{bank.base}/transactions/{tx_id}/?part=clip").json()
+    return {"by hand": tx_id, "names": names, "clip": clip}
+
+
+def transfer_many(data_dir: Path, progress: str | None = None) -> dict[str, Any]:
+    """With the ``progress`` of an earlier call, this pays nothing again."""
+    with connect(os.fspath(data_dir)) as client:
+        result = client.transfer_many(*MANY, resume=progress and bytes.fromhex(progress))
+    return {"progress": progress or result.progress.hex(), "statuses": result.statuses}
+
+
 def _experiments_are_done(bank: RunningBank) -> bool:
     """Whether all benchmarks and verification runs (``verdicts``) have finished."""
     return all(
@@ -154,8 +192,9 @@ def main(archive: Path) -> None:
         config_path.write_text(topology_yaml, encoding="utf-8")
         with runbank(data_dir, "--config", str(config_path)) as bank:
             tx_ids = create_data(bank)
-            bulk = send_bulk(bank)
-            responses = {**fetch_rest_answers(bank, tx_ids), "bulk": bulk}
+            responses = {"bulk": send_bulk(bank), "many": transfer_many(data_dir)}
+            responses |= fetch_names_and_clip(bank, send_by_hand(bank, data_dir))
+            responses |= fetch_rest_answers(bank, tx_ids)
             backup = [sys.executable, "manage.py", "backup", data_dir / "backup.zip", "--bank", data_dir]
             subprocess.run(backup, cwd=ROOT, check=True)
         environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}

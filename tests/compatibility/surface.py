@@ -19,6 +19,7 @@ import re
 import runpy
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -36,6 +37,17 @@ LIBRARY = tuple(
     )
 )  # fmt: skip
 """Packages and modules with a stable API. Elsewhere, only the names of the modules are stable."""
+LAST_LISTED = Path(__file__).with_name("released") / "0.3"
+"""Modules that are new since this release are internal, so not even their names are listed."""
+
+
+@cache
+def _public_modules() -> frozenset[str]:
+    """By their present names."""
+    from consensus.renamed import new_name
+
+    files = (LAST_LISTED / f"{part}.txt" for part in ("python", "site", "programs"))
+    return frozenset(new_name(line) for file in files for line in file.read_text("utf-8").splitlines())
 
 
 # --- Python ----------------------------------------------------------------------------------------
@@ -80,11 +92,11 @@ def is_in_library(module_name: str) -> bool:
 
 
 def python_lines() -> Iterator[str]:
-    """Every module, and the public functions, classes, class members and constants in :data:`LIBRARY`."""
+    """Every public module, and the functions, classes, class members and constants in :data:`LIBRARY`."""
     import consensus
 
     for module_info in pkgutil.walk_packages(consensus.__path__, "consensus."):
-        if module_info.name.endswith("__main__"):
+        if module_info.name not in _public_modules():
             continue
         module = importlib.import_module(module_info.name)
         yield module_info.name
@@ -105,10 +117,11 @@ def python_lines() -> Iterator[str]:
 
 
 def site_lines() -> Iterator[str]:
-    """Every module of the site, except for the settings, which need an environment of their own."""
+    """Every public module of the site, except for the settings, which need an environment of their own."""
     for file in Path("bankweb").rglob("*.py"):
-        if "settings" not in file.parts:
-            yield ".".join(file.with_suffix("").parts).removesuffix(".__init__")
+        name = ".".join(file.with_suffix("").parts).removesuffix(".__init__")
+        if name in _public_modules():
+            yield name
 
 
 def _constant_names(module: ModuleType) -> set[str]:
@@ -247,6 +260,10 @@ def program_lines() -> Iterator[str]:
     """
     argparse.ArgumentParser.parse_args = argparse.ArgumentParser.parse_known_args = _intercept_parser  # type: ignore[assignment,method-assign]
     for name in _runnable_modules():
+        if name not in _public_modules() and not name.startswith(
+            "consensus.cli."
+        ):  # make passes ARGS to these
+            continue
         yield name
         if not _uses_argparse(name):
             continue

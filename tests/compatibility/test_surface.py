@@ -12,6 +12,7 @@ import yaml
 
 from consensus import renamed
 from consensus.protocol import topology_file
+from playground.shelf import own_stories
 from tests.compatibility import surface
 
 RELEASED = Path(__file__).with_name("released")
@@ -83,6 +84,16 @@ def test_topology_keys_of_the_second_release_keep_their_meaning():
         "0.0.0.0",
     )
     assert [cluster.last_account - cluster.first_account + 1 for cluster in topology.clusters] == [70, 0]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["stories.yaml", "stories.txt"])
+def test_released_story_files_are_still_read(name):
+    (story,) = own_stories(RELEASED / "0.4" / name)
+    assert (story["title"], story["bank"], story["card"]) == ("Week three", "1x3", 2)
+    assert (list(story["moves"]), story["captions"]) == (["kill 3", "pay 1 1-2 5"], {"1": "n3 is down."})
+    question = story["questions"]["1"]
+    assert (question["ask"], question["choices"][question["answer"]]) == ("Can a transfer commit?", "Yes")
 
 
 # The remaining tests use made-up lines to check that the comparisons detect breaking changes.

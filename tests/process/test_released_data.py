@@ -14,7 +14,14 @@ from typing import Any
 
 import pytest
 
-from tests.compatibility.record_bank import PASSWORD, STORED_COLLECTIONS, fetch_rest_answers, send_bulk
+from tests.compatibility.record_bank import (
+    PASSWORD,
+    STORED_COLLECTIONS,
+    fetch_names_and_clip,
+    fetch_rest_answers,
+    send_bulk,
+    transfer_many,
+)
 from tests.process.served import ROOT, runbank, until
 
 
@@ -48,7 +55,7 @@ def renew_keys(data_dir: Path, has_bulk: bool) -> None:
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3"])
+@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / "tests" / "data" / f"release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -62,6 +69,9 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         status, replayed_result = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": "key-0"})
         assert status == 200 and replayed_result["id"] in before["transactions"], replayed_result
         repeated = {"bulk": send_bulk(bank)} if "bulk" in before else {}
+        if "many" in before:
+            repeated["many"] = transfer_many(data_dir, before["many"]["progress"])
+            repeated |= fetch_names_and_clip(bank, before["by hand"])
         after = repeated | fetch_rest_answers(bank, list(before["transactions"]), before["recording"])
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert (status, audit["total"]) == (200, audit["expected"])
@@ -71,6 +81,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             subprocess.run(restore, cwd=ROOT, check=True)
             balances = {row["id"]: row["balance"] for row in bank.rest("GET", "audit/")[1]["accounts"]}
             assert balances == {row["id"]: row["balance"] for row in before["accounts"]}
+        if "many" in before:
+            assert transfer_many(data_dir, before["many"]["progress"]) == before["many"]
     for name in before.keys() & {"accounts", *STORED_COLLECTIONS}:
         key = "name" if name == "scenarios" else "id"
         rows = {row[key]: row for row in after[name]}
