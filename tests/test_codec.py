@@ -30,13 +30,10 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import ClientReply, ClientRequest, WhoLeads
 from consensus.protocol.messages.control import ControlMessage, Hello, Role, Welcome
 from consensus.protocol.messages.entries import Batch, Entry
-from consensus.protocol.messages.migration import TRACE_NAMES as MIGRATION_NAMES
 from consensus.protocol.messages.migration import MigrationMessage
-from consensus.protocol.messages.paxos import TRACE_NAMES as PAXOS_NAMES
 from consensus.protocol.messages.paxos import PaxosMessage
 from consensus.protocol.messages.records import Record
 from consensus.protocol.messages.rows import Row, decode_rows, encode_rows
-from consensus.protocol.messages.txn import TRACE_NAMES as TXN_NAMES
 from consensus.protocol.messages.txn import TxnMessage
 
 PROTOCOL_DOCS = Path(__file__).parents[1] / "docs" / "protocol"
@@ -297,9 +294,3 @@ def test_log_entry_and_journal_record_tags_match_the_docs(page: str, union: Any)
     documented_names = {int(tag): name for tag, name in rows}
     assert documented_names == {tag_of(kind): kind.__name__ for kind in typing.get_args(union)}
     assert len(rows) == len(typing.get_args(union))
-
-
-def test_every_traced_message_has_a_name_in_the_trace() -> None:
-    assert set(PAXOS_NAMES) == set(typing.get_args(PaxosMessage))
-    assert set(TXN_NAMES) == set(typing.get_args(TxnMessage))
-    assert set(MIGRATION_NAMES) == set(typing.get_args(MigrationMessage))

@@ -33,6 +33,7 @@ from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.messages.migration import STEP_NAMES
 from consensus.protocol.messages.txn import VoteRow
 from consensus.protocol.types import KEPT_PREFIX, AccountId, Ballot, ClusterId, SessionId, Slot, TxId
+from consensus.protocol.vocabulary import ENTRIES, NO_OP
 
 SAMPLE_RUN: Final = 4
 """This many consecutive transactions of a session are sampled together. A power of two."""
@@ -43,22 +44,6 @@ TRACED_SLOTS_MAX: Final = 32
 """How many of the slots that a new leader proposes again its event lists."""
 ACCOUNTS_MAX: Final = 64
 """How many accounts the event of an applied slot describes."""
-_ENTRY_NAMES: Final[dict[type, str]] = {
-    entries.OpenSession: "session",
-    entries.Transact: "transfer",
-    Bulk: "bulk",
-    entries.Abort: "abort",
-    entries.NewView: "new view",
-    entries.EvictSessions: "session",
-    entries.Resolve: "resolve",
-    entries.CrossPrepare: "prepare",
-    entries.PartPrepare: "prepare",
-    entries.Decide: "decision",
-    entries.PartDecide: "decision",
-    entries.Finish: "finish",
-    entries.Audit: "audit",
-}
-"""Names of entries in the trace; an entry that is not listed here is named ``move``."""
 _PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
 _BATCH_ENTRIES: Final = (entries.MoveReserve, entries.MoveInstall, entries.MoveFlip, entries.MoveActivate)
 
@@ -388,11 +373,11 @@ def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
     names: dict[str, None] = {}  # an ordered set
     tx_count = 0
     for entry in batch.entries:
-        names[_ENTRY_NAMES.get(type(entry), "move")] = None
+        names[ENTRIES[type(entry)].traced] = None
         if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
             tx_count += len(entry.items)
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
             tx_count += len(entry.rows)
         elif isinstance(entry, Bulk):
             tx_count += len(entry.amounts)
-    return {"has": list(names) or ["no-op"], "count": tx_count}
+    return {"has": list(names) or [NO_OP.traced], "count": tx_count}

@@ -8,31 +8,31 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 
 from consensus.core.tracing import is_traced_batch
 from consensus.node.sampling import kept_ids_in
 from consensus.protocol import codec
-from consensus.protocol.messages import migration, paxos, txn
+from consensus.protocol.messages import migration, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import KEPT_PREFIX, NodeId
+from consensus.protocol.vocabulary import TRACED_NAMES
 from consensus.trace.electiontrace import ElectionTrace
 from consensus.trace.message_summary import ELECTION_KINDS, ELECTION_TAGS, batch_fields
 from consensus.trace.readtrace import ReadTrace
 from consensus.trace.slottrace import SlotTrace
 
-_NAME_BY_TYPE: Final = {**paxos.TRACE_NAMES, **txn.TRACE_NAMES, **migration.TRACE_NAMES}
 _NAME_BY_TAG: Final[dict[Any, str]] = {
-    message_type.__struct_config__.tag: name for message_type, name in _NAME_BY_TYPE.items()
+    message_type.__struct_config__.tag: name for message_type, name in TRACED_NAMES.items()
 }
 _TWO_PHASE_BY_TAG: Final = {
     message_type.__struct_config__.tag: message_type
     for message_type in (txn.TxPrepare, txn.TxVote, txn.TxDecision, txn.TxAck)
 }
 _TWO_PHASE_KINDS: Final = frozenset(_TWO_PHASE_BY_TAG.values())
-_MOVE_KINDS: Final = frozenset(migration.TRACE_NAMES) - {migration.MapNews}
+_MOVE_KINDS: Final = frozenset(get_args(migration.MigrationMessage)) - {migration.MapNews}
 _MOVE_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in _MOVE_KINDS)
 _INSPECTED_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys() | _MOVE_TAGS
 _INSPECTED_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS | _MOVE_KINDS
@@ -187,7 +187,7 @@ class MessageTrace:
             "n": sender,
             "mid": message_id,
             "to": self._node,
-            "m": _NAME_BY_TYPE.get(type(message), ""),
+            "m": TRACED_NAMES.get(type(message), ""),
             "bytes": size_bytes,
         }
 

@@ -19,25 +19,15 @@ from consensus.protocol.messages import entries, migration, paxos, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.types import AccountId, NodeId, SessionId, Slot
-from consensus.trace.slot_summary import ENTRY_WORDS
+from consensus.protocol.vocabulary import ENTRIES, MESSAGES, NO_OP, word_of_decision
+from consensus.simulation.chosen import Choice
 
 Mark = dict[str, Any]
 
 SESSION: Final = b"client".ljust(16, b".")
 """The session of the visitor's requests. Its number 1 is called A, 2 is B, and so on."""
 COLUMNS: Final = 8
-HOUSEKEEPING: Final = frozenset(("session", "finish", "reserve", "audit", "no-op"))
-_TYPES: Final[dict[type[Message], str]] = {
-    **paxos.TRACE_NAMES,
-    **txn.TRACE_NAMES,
-    **migration.TRACE_NAMES,
-    paxos.HeartbeatAck: "heartbeat.ack",
-    paxos.IndexQuery: "read.query",
-    paxos.IndexReply: "read.index",
-    paxos.LearnerQuery: "learner.query",
-    paxos.LearnerReply: "learner.reply",
-    txn.TxPending: "tx.pending",
-}
+HOUSEKEEPING: Final = frozenset(words.word for words in (*ENTRIES.values(), NO_OP) if words.is_housekeeping)
 
 
 class Deed(NamedTuple):
@@ -59,37 +49,41 @@ def letter_of(session: SessionId, number: int) -> str:
 def deeds_of(value: bytes) -> tuple[Deed, ...]:
     """What a slot's value does. Housekeeping is listed only if the slot holds nothing else."""
     deeds = [deed for entry in decode_batch(value).entries for deed in _deeds_of_entry(entry)]
-    return tuple([deed for deed in deeds if deed.word not in HOUSEKEEPING] or deeds[:1] or [Deed("no-op")])
+    return tuple([deed for deed in deeds if deed.word not in HOUSEKEEPING] or deeds[:1] or [Deed(NO_OP.word)])
 
 
 def _deeds_of_entry(entry: entries.Entry) -> Iterator[Deed]:
+    word = ENTRIES[type(entry)].word
     match entry:
         case entries.Transact():
             for item in entry.items:
                 paid = sum(change for change in item.legs[1::2] if change > 0)
-                yield Deed("transfer", letter_of(entry.session, item.number), paid)
+                yield Deed(word, letter_of(entry.session, item.number), paid)
         case entries.CrossPrepare():
             for cross in entry.items:
                 changes = zip(cross.legs[1::2], cross.homes, strict=False)
                 own_change = sum(change for change, home in changes if home == cross.homes[0])
-                yield Deed("prepare", letter_of(entry.session, cross.number), own_change)
+                yield Deed(word, letter_of(entry.session, cross.number), own_change)
         case entries.PartPrepare():
             for row in entry.rows:
-                yield Deed("prepare", letter_of(row.session, row.number), sum(row.legs[1::2]))
-        case entries.Decide():
-            for made in entry.rows:
-                yield Deed("abort" if made.status else "commit", letter_of(made.session, made.number))
-        case entries.PartDecide():
-            for told in entry.rows:
-                yield Deed("commit" if told.commit else "abort", letter_of(told.session, told.number))
+                yield Deed(word, letter_of(row.session, row.number), sum(row.legs[1::2]))
+        case entries.Decide() | entries.PartDecide():
+            for decision in entry.rows:
+                yield Deed(word_of_decision(decision), letter_of(decision.session, decision.number))
         case entries.Abort():
-            yield Deed("abort", letter_of(entry.session, entry.number))
+            yield Deed(word, letter_of(entry.session, entry.number))
         case entries.NewView():
-            yield Deed("NEW-VIEW", leader=entry.ballot.node)
+            yield Deed(word, leader=entry.ballot.node)
         case Bulk():
-            yield Deed(f"{len(entry.amounts):,} transfers")
+            yield _deed_of_bulk(entry.amounts)
         case _:
-            yield Deed(ENTRY_WORDS[type(entry)])
+            yield Deed(word)
+
+
+def _deed_of_bulk(amounts: list[int]) -> Deed:
+    if len(amounts) == 1:
+        return Deed(ENTRIES[Bulk].word, amount=amounts[0])
+    return Deed(f"{len(amounts):,} transfers" if amounts else ENTRIES[entries.OpenSession].word)
 
 
 def is_housekeeping(value: bytes) -> bool:
@@ -117,6 +111,15 @@ def cells_of(replica: Replica, slots: list[Slot]) -> dict[Slot, Mark]:
 def _cell(entry: LogEntry) -> Mark:
     state = "chosen" if entry.chosen else "accepted"
     return {"state": state, "deeds": deed_marks(entry.value), "ballot": entry.ballot}
+
+
+def chosen_marks(chosen: Mapping[Slot, Choice], slots: list[Slot]) -> dict[Slot, Mark]:
+    """A cluster's ``chosen``: the truth about these slots, whatever its nodes know."""
+    return {
+        slot: {"ballot": choice.ballot, "by": sorted(choice.by), "deeds": deed_marks(choice.value)}
+        for slot in slots
+        if (choice := chosen.get(slot)) is not None
+    }
 
 
 def role_of(replica: Replica) -> str:
@@ -147,7 +150,7 @@ def open_slot(replica: Replica) -> Slot:
 
 
 def message_of(source: NodeId, target: NodeId, message: Message) -> Mark:
-    mark: Mark = {"from": source, "to": target, "type": _TYPES[type(message)]}
+    mark: Mark = {"from": source, "to": target, "type": MESSAGES[type(message)].type}
     if ballot := getattr(message, "ballot", None):
         mark["b"] = ballot
     if isinstance(message, txn.TxnMessage):

@@ -23,11 +23,12 @@ import msgspec
 from consensus.core.replica import inspect
 from consensus.core.step_io import Event
 from consensus.protocol import codec
-from consensus.protocol.messages import migration, paxos, txn
+from consensus.protocol.messages import paxos, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Refusal, Refused, Replies, reason_name
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, TxId
+from consensus.protocol.vocabulary import TRACED_NAMES
 from consensus.simulation.node import SimNode
 from consensus.trace import events as trace
 from consensus.trace.blocks import LineWriter
@@ -48,11 +49,6 @@ CONNECTION: Final = "sim"
 _TRACE_LEVEL: Final = 1
 _WHOLE_BANK: Final = 0
 """The node id of an event that concerns the bank as a whole."""
-_NAME_BY_MESSAGE_TYPE: Final[dict[type[Message], str]] = {
-    **paxos.TRACE_NAMES,
-    **txn.TRACE_NAMES,
-    **migration.TRACE_NAMES,
-}
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
 _TX_IN_SLOT_EVENTS: Final = frozenset(("tx.apply", "tx.lock"))
 """Events of a transaction that occur while a slot is applied."""
@@ -231,7 +227,7 @@ class Tracer:
             "bytes": size_bytes,
             "why": why,
         }
-        fields["m"] = _NAME_BY_MESSAGE_TYPE.get(type(message), "")
+        fields["m"] = TRACED_NAMES[type(message)]
         rows = getattr(message, "rows", ()) if isinstance(message, txn.TxnMessage) else ()
         tx_ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
         subjects = [{"tx": tx} for tx in tx_ids] or list(batch_fields(message).values())

@@ -15,12 +15,16 @@ import msgspec
 from consensus.protocol.messages import migration, paxos
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import Ballot, Slot
+from consensus.protocol.vocabulary import TRACED_NAMES
 
 AGAIN_MAX: Final = 32
 """Maximum number of slots in the field ``again`` of a promise's trace event.
 
 The field lists the slots that the sender has accepted but does not know to be chosen.
 """
+_NO_MORE: Final[Mapping[str, Any]] = MappingProxyType({})
+_Summary = tuple[Ballot, Slot, Slot, Mapping[str, Any]]
+"""A :class:`Head` without its name."""
 
 
 class Head(NamedTuple):
@@ -37,7 +41,7 @@ class Head(NamedTuple):
     ballot: Ballot
     slot: Slot
     watermark: Slot
-    more: Mapping[str, Any] = MappingProxyType({})
+    more: Mapping[str, Any] = _NO_MORE
 
     def fields(self) -> dict[str, Any]:
         """The fields for ``msg.*`` events. For a commit or a heartbeat, the watermark serves as the slot."""
@@ -79,50 +83,51 @@ WATERMARK_ONLY_MESSAGES: Final = frozenset(("commit", "heartbeat"))
 """Messages that have no slot field, and only report how far the log is chosen."""
 
 
-def _summarize_promise(message: paxos.Promise) -> Head:
+def _summarize_promise(message: paxos.Promise) -> _Summary:
     unchosen_slots = [entry.slot for entry in message.entries if not entry.chosen][:AGAIN_MAX]
-    return Head("promise", message.ballot, 0, message.watermark, {"again": unchosen_slots or None})
+    return (message.ballot, 0, message.watermark, {"again": unchosen_slots or None})
 
 
-def _summarize_new_view(message: paxos.NewViewNotice) -> Head:
+def _summarize_new_view(message: paxos.NewViewNotice) -> _Summary:
     reproposed_range = {"first": message.first, "last": message.last}
-    return Head("newview", message.ballot, 0, message.watermark, reproposed_range)
+    return (message.ballot, 0, message.watermark, reproposed_range)
 
 
-def _summarize_chosen(message: paxos.Chosen) -> Head:
+def _summarize_chosen(message: paxos.Chosen) -> _Summary:
     slots = (
         {"first": message.entries[0].slot, "last": message.entries[-1].slot}
         if message.entries
         else {"checkpoint": message.checkpoint or None}
     )
-    return Head("catchup", Ballot(0, 0), 0, message.watermark, slots)
+    return (Ballot(0, 0), 0, message.watermark, slots)
 
 
-def _summarize_chunk(message: paxos.StateChunk) -> Head:
-    return Head("snapshot", Ballot(0, 0), 0, message.slot, {"chunk": message.index, "done": message.last})
+def _summarize_chunk(message: paxos.StateChunk) -> _Summary:
+    return (Ballot(0, 0), 0, message.slot, {"chunk": message.index, "done": message.last})
 
 
-_SLOT_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
-    paxos.Accept: lambda m: Head("accept", m.ballot, m.slot, m.watermark),
-    AcceptHead: lambda m: Head("accept", m.ballot, m.slot, m.watermark),
-    paxos.Accepted: lambda m: Head("accepted", m.ballot, m.slot, 0),
-    paxos.Commit: lambda m: Head("commit", m.ballot, 0, m.watermark),
-    paxos.Heartbeat: lambda m: Head("heartbeat", m.ballot, 0, m.watermark),
+_SLOT_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], _Summary]]] = {
+    paxos.Accept: lambda m: (m.ballot, m.slot, m.watermark, _NO_MORE),
+    AcceptHead: lambda m: (m.ballot, m.slot, m.watermark, _NO_MORE),
+    paxos.Accepted: lambda m: (m.ballot, m.slot, 0, _NO_MORE),
+    paxos.Commit: lambda m: (m.ballot, 0, m.watermark, _NO_MORE),
+    paxos.Heartbeat: lambda m: (m.ballot, 0, m.watermark, _NO_MORE),
 }
-_ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
-    paxos.PreVote: lambda m: Head("prevote", m.ballot, 0, m.watermark),
-    paxos.PreVoteReply: lambda m: Head("prevote", m.ballot, 0, 0, {"granted": m.granted}),
-    paxos.Prepare: lambda m: Head("prepare", m.ballot, 0, m.watermark),
+_ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], _Summary]]] = {
+    paxos.PreVote: lambda m: (m.ballot, 0, m.watermark, _NO_MORE),
+    paxos.PreVoteReply: lambda m: (m.ballot, 0, 0, {"granted": m.granted}),
+    paxos.Prepare: lambda m: (m.ballot, 0, m.watermark, _NO_MORE),
     paxos.Promise: _summarize_promise,
     paxos.NewViewNotice: _summarize_new_view,
-    paxos.Nack: lambda m: Head("nack", m.ballot, 0, 0),
+    paxos.Nack: lambda m: (m.ballot, 0, 0, _NO_MORE),
     # Catching up is as rare as an election, and is traced like one. Only the answer has a watermark.
-    paxos.Fetch: lambda m: Head("catchup", Ballot(0, 0), 0, 0, {"first": m.first, "last": m.last}),
+    paxos.Fetch: lambda m: (Ballot(0, 0), 0, 0, {"first": m.first, "last": m.last}),
     paxos.Chosen: _summarize_chosen,
-    paxos.StateRequest: lambda m: Head("snapshot", Ballot(0, 0), 0, 0, {"chunk": m.index}),
+    paxos.StateRequest: lambda m: (Ballot(0, 0), 0, 0, {"chunk": m.index}),
     paxos.StateChunk: _summarize_chunk,
 }
 _SUMMARIZERS: Final = {**_SLOT_SUMMARIZERS, **_ELECTION_SUMMARIZERS}
+_NAMES: Final = {**TRACED_NAMES, AcceptHead: TRACED_NAMES[paxos.Accept]}
 SLOT_KINDS: Final = frozenset(_SLOT_SUMMARIZERS)
 ELECTION_KINDS: Final = frozenset(_ELECTION_SUMMARIZERS)
 # A tag is the number that identifies the class of an encoded message.
@@ -145,4 +150,4 @@ def batch_fields(message: Message) -> dict[int, dict[str, str]]:
 def head_of(message: Message | bytes) -> Head:
     """Summarize a message of ``SLOT_KINDS`` or ``ELECTION_KINDS``, given decoded or as bytes."""
     decoded = _decode(message) if isinstance(message, bytes) else message
-    return _SUMMARIZERS[type(decoded)](decoded)
+    return Head(_NAMES[type(decoded)], *_SUMMARIZERS[type(decoded)](decoded))

@@ -11,29 +11,16 @@ from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.types import KEPT_PREFIX, TxId
+from consensus.protocol.vocabulary import DECISION, ENTRIES, LOCK, NO_OP, SESSION, TRANSFER, word_of_decision
 
 TXS_MAX: Final = 8
 ENTRY_WORDS: Final[dict[type, str]] = {
-    entries.OpenSession: "session",
-    entries.EvictSessions: "session",
-    entries.Abort: "abort",
-    entries.Resolve: "abort",
-    entries.NewView: "NEW-VIEW",
-    entries.Finish: "finish",
-    entries.Audit: "audit",
-    entries.MovePrepare: "freeze",
-    entries.MoveReserve: "reserve",
-    entries.MoveInstall: "copy",
-    entries.MoveInstallOpen: "copy",
-    entries.MoveFlip: "flip",
-    entries.MoveActivate: "activate",
-    entries.MoveRollback: "rollback",
-    entries.MoveDrop: "drop",
-    entries.MoveFinish: "finish",
+    kind: words.word
+    for kind, words in ENTRIES.items()
+    if words.word not in (TRANSFER.word, LOCK.word, DECISION.word)
 }
 """The entries that are not listed here hold transactions; see :func:`_rows`."""
-_INCIDENTAL: Final = ("session", "reserve", "finish")
-"""These name a slot only if it holds nothing else."""
+_INCIDENTAL: Final = tuple(dict.fromkeys(words.word for words in ENTRIES.values() if words.is_incidental))
 
 
 def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
@@ -54,7 +41,8 @@ def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
     main = {word: count for word, count in holds.items() if word not in _INCIDENTAL and count}
     total = sum(main.values())
     if total <= 1:
-        value = rows[0][1] if rows else next((word for word in (*main, *_INCIDENTAL) if holds[word]), "no-op")
+        words = (word for word in (*main, *_INCIDENTAL) if holds[word])
+        value = rows[0][1] if rows else next(words, NO_OP.word)
     elif rows and _is_kept(rows[0][0]) and not rows[0][1].endswith(" transfers"):
         value = f"{rows[0][1]} +{total - 1:,}"
     elif len(main) == 1 and rows:
@@ -70,19 +58,16 @@ def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
 
 
 def _counts(entry: entries.Entry) -> dict[str, int]:
-    if isinstance(entry, entries.Transact):
-        return {"transfer": len(entry.items)}
+    word = ENTRIES[type(entry)].word
+    if isinstance(entry, entries.Transact | entries.CrossPrepare):
+        return {word: len(entry.items)}
     if isinstance(entry, Bulk):
-        return {"transfer": len(entry.amounts)} if entry.amounts else {"session": 1}
-    if isinstance(entry, entries.CrossPrepare):
-        return {"prepare": len(entry.items)}
+        return {word: len(entry.amounts)} if entry.amounts else {SESSION.word: 1}
     if isinstance(entry, entries.PartPrepare):
-        return {"prepare": len(entry.rows)}
-    if isinstance(entry, entries.Decide):
-        return Counter("abort" if row.status else "commit" for row in entry.rows)
-    if isinstance(entry, entries.PartDecide):
-        return Counter("commit" if row.commit else "abort" for row in entry.rows)
-    return {ENTRY_WORDS[type(entry)]: 1}
+        return {word: len(entry.rows)}
+    if isinstance(entry, entries.Decide | entries.PartDecide):
+        return Counter(map(word_of_decision, entry.rows))
+    return {word: 1}
 
 
 def _is_kept(tx: TxId) -> bool:
@@ -100,16 +85,14 @@ def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
         return ((TxId(entry.session, item.number), _transfer(item.legs)) for item in entry.items)
     if isinstance(entry, Bulk):
         size = len(entry.amounts)
-        word = f"{entry.amounts[0]}→{entry.receivers[0]}" if size == 1 else f"{size:,} transfers"
+        word = f"{entry.senders[0]}→{entry.receivers[0]}" if size == 1 else f"{size:,} transfers"
         return iter([(TxId(entry.session, entry.number), word)] if size else [])
     if isinstance(entry, entries.CrossPrepare):
-        return ((TxId(entry.session, item.number), "prepare") for item in entry.items)
+        return ((TxId(entry.session, item.number), LOCK.word) for item in entry.items)
     if isinstance(entry, entries.PartPrepare):
-        return ((TxId(row.session, row.number), "prepare") for row in entry.rows)
-    if isinstance(entry, entries.Decide):
-        return ((TxId(row.session, row.number), "abort" if row.status else "commit") for row in entry.rows)
-    assert isinstance(entry, entries.PartDecide)
-    return ((TxId(row.session, row.number), "commit" if row.commit else "abort") for row in entry.rows)
+        return ((TxId(row.session, row.number), LOCK.word) for row in entry.rows)
+    assert isinstance(entry, entries.Decide | entries.PartDecide)
+    return ((TxId(row.session, row.number), word_of_decision(row)) for row in entry.rows)
 
 
 def _transfer(legs: tuple[int, ...]) -> str:

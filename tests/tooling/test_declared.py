@@ -1,4 +1,4 @@
-"""The faults and figures of a node are declared once; a script hands them to the pages."""
+"""Faults, figures and words are declared once; a script hands them to the pages."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from consensus.protocol import faults
 from scripts import declared
 
 
-def test_the_generated_module_is_up_to_date() -> None:
-    assert declared.TARGET.read_text(encoding="utf-8") == declared.build_module(), "run scripts/declared.py"
+def test_the_generated_files_are_up_to_date() -> None:
+    for path, text in declared.build_files().items():
+        assert path.read_text(encoding="utf-8") == text, f"run scripts/declared.py for {path.name}"
 
 
 def test_released_states_offer_the_released_actions() -> None:

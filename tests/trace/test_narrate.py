@@ -163,4 +163,4 @@ def test_election_is_narrated_with_its_cause_quorum_and_reproposed_slots() -> No
 
 def test_browser_has_the_same_sentence_file() -> None:
     browser_sentences = json.loads((ROOT / "static/js/base/sentences.json").read_text(encoding="utf-8"))
-    assert browser_sentences == WRITTEN, "copy consensus/trace/sentences.json to static/js/base/"
+    assert browser_sentences == WRITTEN, "run scripts/declared.py"

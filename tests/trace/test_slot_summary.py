@@ -32,6 +32,7 @@ def batch(*held: entries.Entry) -> bytes:
         ([entries.MoveReserve(1, 1, 0), entries.MoveInstall(1, 1, [], [])], "copy"),
         ([entries.Transact(PLAIN, 0, [entries.Item(1, (1, -1, 2, 1))] * 1200)], "1,200 transfers"),
         ([Bulk(KEPT, 0, 1, 1, 0).with_transfers([1] * 3000, [2] * 3000, [1] * 3000)], "3,000 transfers"),
+        ([Bulk(KEPT, 0, 1, 1, 0).with_transfers([21], [700], [5])], "21→700"),
         ([entries.MoveFlip(1), entries.Decide([entries.DecideRow(PLAIN, 1, 0)])], "2 entries"),
     ],
 )

@@ -31,13 +31,13 @@ def test_pattern_finds_reason_codes_in_the_source() -> None:
 
 @pytest.mark.parametrize("code", sorted(all_codes()))
 def test_every_code_has_a_text(code: str) -> None:
-    assert in_words(code) != code, "add it to `words` in consensus/trace/sentences.json and its copy"
+    assert in_words(code) != code, "add it to `words` in consensus/trace/sentences.json"
 
 
 @pytest.mark.parametrize("status", [status for status in Status if status is not Status.COMMITTED])
 def test_abort_has_an_explanation_that_does_not_repeat_its_text(status: Status) -> None:
     code = status.name.lower()
-    assert explained(code), "add it to `explained` in consensus/trace/sentences.json and its copy"
+    assert explained(code), "add it to `explained` in consensus/trace/sentences.json"
     assert in_words(code) not in explained(code)
 
 

@@ -238,26 +238,3 @@ PaxosMessage = (
     | IndexQuery
     | IndexReply
 )
-
-TRACE_NAMES: dict[type[Message], str] = {
-    PreVote: "prevote",
-    PreVoteReply: "prevote",
-    Prepare: "prepare",
-    Promise: "promise",
-    NewViewNotice: "newview",
-    Accept: "accept",
-    Accepted: "accepted",
-    Commit: "commit",
-    Nack: "nack",
-    Heartbeat: "heartbeat",
-    HeartbeatAck: "heartbeat",
-    Fetch: "catchup",
-    Chosen: "catchup",
-    StateRequest: "snapshot",
-    StateChunk: "snapshot",
-    LearnerQuery: "catchup",
-    LearnerReply: "catchup",
-    IndexQuery: "heartbeat",
-    IndexReply: "heartbeat",
-}
-"""The name of each message type in the trace, used as the field ``m`` of ``msg.*`` events."""

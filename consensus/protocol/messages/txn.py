@@ -139,12 +139,3 @@ def split_rows(rows: list[RowT], rows_max: int) -> list[list[RowT]]:
 
 
 TxnMessage = TxPrepare | TxVote | TxDecision | TxAck | TxResolve | TxPending
-
-TRACE_NAMES: dict[type[Message], str] = {
-    TxPrepare: "tx.prepare",
-    TxVote: "tx.vote",
-    TxDecision: "tx.decision",
-    TxAck: "tx.ack",
-    TxResolve: "resolve",
-    TxPending: "resolve",
-}

@@ -4,40 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from consensus.protocol.messages import paxos, txn
+from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import Ballot
+from consensus.protocol.vocabulary import LOCK, MESSAGES, TRANSFER
 from consensus.simulation.scene import deeds_of
 
 CARGO_MAX: Final = 2
-_MESSAGE_LABELS: Final = {
-    "NewViewNotice": "NEW-VIEW",
-    "TxPrepare": "can commit?",
-    "TxVote": "vote",
-    "TxDecision": "decision",
-    "TxAck": "ack",
-    "TxResolve": "decided?",
-    "TxPending": "not yet",
-}
-_MESSAGE_NAMES: Final = {
-    "NewViewNotice": "NEW-VIEW",
-    "PreVote": "pre-vote",
-    "PreVoteReply": "answer to a pre-vote",
-    "Heartbeat": "heartbeat",
-    "HeartbeatAck": "answer to a heartbeat",
-    "Chosen": "chosen values",
-    "TxPrepare": "request for a vote",
-    "TxVote": "vote",
-    "TxDecision": "decision",
-    "TxAck": "acknowledgement",
-    "TxResolve": "question",
-    "TxPending": "answer",
-    "MoveInstall": "copy",
-    "MoveReply": "confirmation",
-    "MoveFlip": "news of the flip",
-    "MoveActivate": "confirmation",
-    "MoveRollback": "news of the rollback",
-}
+_LABELS_BY_CLASS_NAME: Final = {kind.__name__: words.label for kind, words in MESSAGES.items()}
 _NODE_MOVES: Final = {
     "stand": "Fire its timer: stand for election",
     "announce": "Announce what is chosen",
@@ -59,36 +33,42 @@ def of_ballot(ballot: Ballot) -> str:
 def of_value(value: bytes) -> str:
     """As its cell reads on the stage."""
     deed, *others = deeds_of(value)
-    words = {"transfer": f"pay {deed.amount:,}", "prepare": "lock"}.get(deed.word, deed.word)
+    words = {TRANSFER.word: f"pay {deed.amount:,}", LOCK.word: LOCK.label}.get(deed.word, deed.word)
     return f"{words} and {len(others)} more" if others else words
 
 
-def _either(answers: set[bool], yes: str, no: str, mixed: str) -> str:
-    return yes if answers == {True} else no if answers == {False} else mixed
-
-
 def name_of_message(message: Message) -> str:
-    """The kind of a message, for a sentence."""
-    kind = type(message).__name__
-    return _MESSAGE_NAMES.get(kind, kind)
+    """The kind of a message between nodes, for a sentence."""
+    return MESSAGES[type(message)].noun
 
 
 def of_message(message: Message, is_short: bool = False) -> str:
-    kind = type(message).__name__
+    if type(message) not in MESSAGES:  # a client's request, or the answer to one
+        return type(message).__name__
+    label = MESSAGES[type(message)].label
     match message:
-        case paxos.Prepare() | paxos.Promise() if not is_short:
-            return f"{kind} {of_ballot(message.ballot)}"
-        case paxos.Accept():
-            return f"Accept slot {message.slot}"
-        case paxos.Accepted():
-            return f"Accepted slot {message.slot}"
+        case paxos.Prepare() | paxos.Promise() | paxos.Nack() if not is_short:
+            return f"{label} {of_ballot(message.ballot)}"
+        case paxos.Accept() | paxos.Accepted():
+            return f"{label} slot {message.slot}"
         case paxos.Commit():
-            return f"Chosen up to {message.watermark}"
+            return f"{label} up to {message.watermark}"
+        case paxos.PreVoteReply():
+            return _verdict(message, {message.granted})
         case txn.TxVote():
-            return _either({not row.status for row in message.rows}, "vote: yes", "vote: no", "votes")
+            return _verdict(message, {not row.status for row in message.rows})
         case txn.TxDecision():
-            return _either({row.commit for row in message.rows}, "commit!", "abort!", "decisions")
-    return _MESSAGE_LABELS.get(kind, kind)
+            return _verdict(message, {row.commit for row in message.rows})
+        case migration.MoveReply():
+            return migration.STEP_NAMES.get(message.step, label)
+    return label
+
+
+def _verdict(message: Message, answers: set[bool]) -> str:
+    words = MESSAGES[type(message)]
+    assert words.verdicts is not None
+    yes, no = words.verdicts
+    return yes if answers == {True} else no if answers == {False} else f"{words.label}s"
 
 
 def of_cargo(message: Message, first_slot: int) -> list[str]:
@@ -112,7 +92,7 @@ def of_node_move(move: str) -> str:
 def of_turn(move: str) -> str:
     """A move in the tree of tries, such as ``Accept→n2``."""
     verb, subject, kind = [*move.split(" "), "", ""][:3]
-    arrow = f"{_MESSAGE_LABELS.get(kind, kind)}→n{subject.partition('-')[2]}"
+    arrow = f"{_LABELS_BY_CLASS_NAME.get(kind, kind)}→n{subject.partition('-')[2]}"
     if verb in ("deliver", "request"):
         return arrow + (", crash" if move.endswith(" crash") else "")
     if verb in ("drop", "double"):

@@ -16,10 +16,8 @@ from consensus.protocol.messages.client import (
     reason_name,
 )
 from consensus.protocol.messages.entries import (
-    Audit,
     CrossPrepare,
     Decide,
-    Finish,
     Item,
     NewView,
     OpenSession,
@@ -41,6 +39,7 @@ from consensus.protocol.messages.paxos import (
 )
 from consensus.protocol.messages.records import AcceptedValue, Promised, Record
 from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrepare, TxResolve, TxVote
+from consensus.protocol.vocabulary import ENTRIES, MESSAGES, word_of_decision
 
 NOTHING: Final = "nothing"
 SESSION: Final = "a client begins"
@@ -60,12 +59,9 @@ def _describe_entry(entry: Any) -> str:
     if isinstance(entry, CrossPrepare | PartPrepare):
         rows: list[Any] = entry.items if isinstance(entry, CrossPrepare) else entry.rows
         return "prepare: " + ", ".join(_describe_legs(row.legs) for row in rows)
-    if isinstance(entry, Decide):  # a nonzero status is the reason to abort
-        return ", ".join("abort" if row.status else "commit" for row in entry.rows)
-    if isinstance(entry, PartDecide):
-        return ", ".join("commit" if row.commit else "abort" for row in entry.rows)
-    text_by_type: dict[type, str] = {OpenSession: SESSION, Finish: "the payment is over", Audit: "audit"}
-    return text_by_type.get(type(entry), type(entry).__name__)
+    if isinstance(entry, Decide | PartDecide):
+        return ", ".join(map(word_of_decision, entry.rows))
+    return SESSION if isinstance(entry, OpenSession) else ENTRIES[type(entry)].word
 
 
 def _describe_payment(item: Item) -> str:
@@ -143,8 +139,8 @@ def describe_message(sent_message: Message) -> str:
             return "Begin a session."
         case TxPending():
             return "The payment is not decided yet."
-        case _:
-            return type(sent_message).__name__
+    words = MESSAGES.get(type(sent_message))
+    return words.meaning if words else type(sent_message).__name__  # only a client's messages have no row
 
 
 def move_in_words(move: str) -> str:

@@ -2,8 +2,9 @@
 
 import { VERBS } from "../base/declared.js";
 import { count } from "../base/format.js";
+import { CAPTIONS as SHARED, MOVE_STEPS } from "../base/vocabulary.js";
 import { inWords } from "../base/words.js";
-import { ballotText, isBetweenClusters, writeValue } from "./notation.js";
+import { ballotText, filled, isBetweenClusters, writeValue } from "./notation.js";
 import { accountsText } from "./storycards.js";
 import { entryOf, messageLabel } from "./storyscene.js";
 
@@ -32,40 +33,6 @@ const membersOf = ({ world }, id) =>
 const sent = ({ events }, type) => events.filter(({ k, m }) => k === "msg.send" && m === type);
 const others = (moment, sends) => `cluster ${list(sends.map(({ to }) => clusterOf(moment, to)))}`;
 
-/** By the entry of a migration: its phase, why it is proposed, and what has happened once it is applied. */
-const MOVE_STEPS = {
-  freeze: [
-    "Freeze",
-    "A migration begins with a Paxos round",
-    (cluster, what) => `${cluster} freezes ${what}: reads go on, and transfers are turned away.`,
-  ],
-  reserve: ["Copy", "The copy comes in several parts", (cluster) => `${cluster} has logged a part of the copy.`],
-  copy: [
-    "Copy",
-    "The copy must survive a crash too",
-    (cluster, what) => `${cluster} has a copy of ${what}, but is not the owner yet.`,
-  ],
-  flip: [
-    "Flip",
-    "The copy is safe in the other cluster",
-    (cluster, what) => `The flip is the commit point: ${cluster.toLowerCase()} gives up ${what}.`,
-  ],
-  activate: [
-    "Activate",
-    "The source has given the batch up",
-    (cluster, what) => `${cluster} is the owner now, and serves ${what}.`,
-  ],
-  rollback: [
-    "Roll back",
-    "No copy was confirmed in time",
-    (cluster, what) => `The batch is rolled back: ${cluster.toLowerCase()} keeps ${what}, and transfers go on.`,
-  ],
-  drop: [
-    "Drop",
-    "The source has rolled the batch back",
-    (cluster) => `${cluster} drops the batch. It has never been the owner.`,
-  ],
-};
 const MOVE_NEWS = {
   "move.reserve": "announces the batch to",
   "move.install": "sends the copy to",
@@ -122,17 +89,14 @@ function proposeLock(moment) {
   if (asked.length > 0) return `${proposes}, and asks ${others(moment, asked)} to vote.`;
   if (clusterOf(moment, head.n) === story.clusters[0]) return `${proposes}.`;
   if (isAborted(moment)) return `The request for a vote left before A aborted, and arrives first: ${proposes}.`;
-  return `Cluster ${clusterOf(moment, head.n)} needs a Paxos round before it can vote: ${proposes}.`;
+  return filled(SHARED.round_before_vote, { cluster: clusterOf(moment, head.n), proposes });
 }
 
 function proposeDecision(moment, word) {
   const { head, story } = moment;
-  const proposes = `n${head.n} proposes “${word}” for slot ${head.s}.`;
-  if (clusterOf(moment, head.n) !== story.clusters[0])
-    return `Cluster ${clusterOf(moment, head.n)} logs the decision too: ${proposes}`;
-  return word === "commit"
-    ? `Every cluster is ready. The decision must survive a crash, so ${proposes}`
-    : `Without a yes from everyone, ${proposes}`;
+  const fields = { cluster: clusterOf(moment, head.n), proposes: `n${head.n} proposes “${word}” for slot ${head.s}` };
+  if (fields.cluster !== story.clusters[0]) return filled(SHARED.logs_decision, fields);
+  return word === "commit" ? filled(SHARED.all_ready, fields) : `Without a yes from everyone, ${fields.proposes}.`;
 }
 
 function valueText({ head, story }, word) {
@@ -150,8 +114,8 @@ function propose(moment) {
   const again = slots.filter(({ value }) => value !== "NEW-VIEW");
   if (again.length < slots.length) return proposeView(moment, again);
   const word = story.subject.tx || story.batch ? wordAt(moment, head.n, head.s) : "";
-  const [, reason] = moveStepAt(moment, head.n, head.s) || [];
-  if (reason) return `${reason}: n${head.n} proposes “${word}” for slot ${head.s}.`;
+  const step = moveStepAt(moment, head.n, head.s);
+  if (step) return filled(step.proposal, { node: head.n, slot: head.s });
   if (word === "prepare" || sent(moment, "tx.prepare").length > 0) return proposeLock(moment);
   if (word === "commit" || word === "abort") return proposeDecision(moment, word);
   return `n${head.n} puts ${valueText(moment, word)} into slot ${head.s}${sent(moment, "accept").length > 0 ? " and sends Accept to the others" : ""}.`;
@@ -214,7 +178,7 @@ function applied(moment) {
   const step = events
     .map(({ k, n, s }) => k === "paxos.applied" && n === head.n && moveStepAt(moment, n, s))
     .findLast(Boolean);
-  if (step) return step[2](`Cluster ${cluster}`, accountsText(story.batch));
+  if (step) return filled(step.result, { cluster, accounts: accountsText(story.batch) });
   const [lock, result] = ["tx.lock", "tx.apply"].map((kind) => events.find(({ k, n }) => k === kind && n === head.n));
   if (story.request?.bulk && (lock || result)) return appliedBulk(moment, cluster, lock, result);
   if (lock) return appliedLock(cluster, accounts[0], lock);
@@ -233,7 +197,7 @@ function vote(moment) {
   if (!yes) return `${votes}${because(why)}.`;
   return isAborted(moment)
     ? `${votes}, but too late: this vote and the abort cross on their way.`
-    : `${votes}. From now on it must wait for the decision.`;
+    : filled(SHARED.votes_yes, { cluster: clusterOf(moment, n) });
 }
 
 function fault(moment) {
@@ -331,9 +295,8 @@ function heal({ head, story, world }) {
 
 const CAPTIONS = {
   request,
-  query: ({ head }) => `n${head.n} only follows. It asks the leader which slot it must have applied.`,
-  confirm: ({ head }) =>
-    `n${head.n} might have been deposed without knowing it. So it first asks whether it still leads.`,
+  query: ({ head }) => filled(SHARED.asks_index, { node: head.n }),
+  confirm: ({ head }) => filled(SHARED.asks_confirmation, { node: head.n }),
   confirmed: ({ heads }) => `${they(heads, "know")} of no higher ballot.`,
   index: ({ head }) => `A majority has confirmed n${head.n}. It names the slot up to which the log was chosen.`,
   propose,

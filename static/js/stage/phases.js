@@ -40,7 +40,7 @@ function phaseOfRound(moment, previous) {
     return "tx" in story.subject || "slot" in story.subject ? ROUND[kind] : "Accept";
   const cluster = clusterOf(moment, head.n);
   const slot = story.slots[cluster].findLast((number) => number <= head.s);
-  if (story.batch) return moveStepAt(moment, head.n, slot)?.[0] ?? "";
+  if (story.batch) return moveStepAt(moment, head.n, slot)?.phase ?? "";
   const word = wordAt(moment, head.n, slot) ?? "";
   // "Prepare" is the name of Paxos's first phase, so that of two-phase commit is named after its effect.
   if (word === "prepare" || word.endsWith(" transfers")) return previous === "Vote" ? "" : "Lock";

@@ -3,7 +3,6 @@
 import { count } from "../../base/format.js";
 import { overlap } from "../layout.js";
 import { box, classes, flag, group, hueOf, mark, nameOf, round, tintOf, widthOf, words } from "../marks.js";
-import { MESSAGE_MEANINGS } from "../notation.js";
 import { pointOn } from "../ways.js";
 import { requestOf } from "./cards.js";
 import { pillOf, trailOf } from "./messages.js";
@@ -289,7 +288,7 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
   const taken = [];
   const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
-    const { id, from, to, tx, look, lost, isFlying, label, remark, type } = arrow;
+    const { id, from, to, tx, look, lost, isFlying, label, remark, meaning } = arrow;
     const attributes = {
       "data-hue": lanes.get(from).hue ?? lanes.get(to).hue,
       "data-tint": tintOf(tx),
@@ -298,9 +297,7 @@ function arrowsOf(arrows, { lanes, left, right }, pick) {
       "data-flying": flag(isFlying && !lost),
     };
     const name = (node) => (lanes.get(node).node ? nameOf(lanes.get(node).node) : node);
-    const title = [`${label}, ${name(from)} to ${name(to)}`, remark ?? MESSAGE_MEANINGS[type]]
-      .filter(Boolean)
-      .join(": ");
+    const title = [`${label}, ${name(from)} to ${name(to)}`, remark ?? meaning].filter(Boolean).join(": ");
     const pill = {
       ...arrow,
       cargo: [],

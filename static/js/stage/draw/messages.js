@@ -1,7 +1,6 @@
 /** The messages on their way, as pills on a trail. Each has a `trip`, along which picture.js moves it. */
 
 import { badge, box, classes, curve, flag, group, hueOf, mark, round, tintOf, words } from "../marks.js";
-import { MESSAGE_MEANINGS } from "../notation.js";
 import { pointOn } from "../ways.js";
 import { BADGE_WIDTH, CARGO_HEIGHT, PILL_HEIGHT, cargoWidth, restingMessages } from "./resting.js";
 
@@ -60,10 +59,10 @@ export function pillOf(message, attributes, pick) {
   return { ...pill, trip: { way, share, place, lost } };
 }
 
-function titleOf({ look, label, from, to, type, isQuiet }) {
+function titleOf({ look, label, from, to, meaning = "", isQuiet }) {
   if (look === "client") return label;
   const routine = isQuiet ? "Routine: " : "";
-  return `${routine}${label}, n${from} to n${to}. ${MESSAGE_MEANINGS[type] ?? ""}`.trim();
+  return `${routine}${label}, n${from} to n${to}. ${meaning}`.trim();
 }
 
 /** Messages between clusters share an arc in both directions, so each points its way. */

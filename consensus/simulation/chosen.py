@@ -1,0 +1,40 @@
+"""Which values are chosen, by the definition: a majority has accepted the value in one ballot.
+
+No node can tell this from its own state, since it learns of a choice later or never. Only a simulation,
+which sees every disk, knows it at once.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection
+from typing import NamedTuple
+
+from consensus.protocol.types import Ballot, NodeId, Slot, majority
+
+
+class Choice(NamedTuple):
+    """``by`` are the nodes that have accepted ``value`` in ``ballot``, also after it was chosen."""
+
+    ballot: Ballot
+    value: bytes
+    by: set[NodeId]
+
+
+class Acceptances:
+    """The history of one cluster's acceptances. An acceptance counts even after it is overwritten."""
+
+    def __init__(self, members: Collection[NodeId]) -> None:
+        self._majority = majority(len(members))
+        self._nodes: defaultdict[tuple[Slot, Ballot, bytes], set[NodeId]] = defaultdict(set)
+        self.chosen: dict[Slot, Choice] = {}
+        """The first choice in each slot."""
+
+    def note(self, node: NodeId, slot: Slot, ballot: Ballot, value: bytes) -> bool:
+        """Note an acceptance that is on the node's disk. Returns whether it has made the slot chosen."""
+        nodes = self._nodes[slot, ballot, value]
+        nodes.add(node)
+        if slot in self.chosen or len(nodes) < self._majority:
+            return False
+        self.chosen[slot] = Choice(ballot, value, nodes)
+        return True
