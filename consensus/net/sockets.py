@@ -9,10 +9,12 @@ stuck connections.
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import struct
+import threading
+from concurrent.futures import Future
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final
 
 CONNECT_EVERY_S: Final = 0.2
@@ -26,11 +28,9 @@ Addresses = list[tuple[Any, ...]]
 
 _cached_addresses: dict[tuple[str, int], Addresses] = {}
 """The last successful lookup of each (host, port). Lookups often fail while the network is down."""
-_pending_lookups: set[tuple[str, int]] = set()
-"""Each (host, port) that is being looked up.
-
-A lookup blocks a thread. So while one is pending, further callers use the cached result if there is one.
-"""
+_lookups: dict[tuple[str, int], Future[Addresses]] = {}
+"""The latest lookup of each (host, port). It blocks a thread and cannot be cancelled, so callers share it."""
+os.register_at_fork(after_in_child=_lookups.clear)  # the child lacks the threads that would finish them
 _TCP_INFO_OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)  # the option exists on Linux
 _TCP_INFO_LAYOUT: Final = struct.Struct("=2xBB52xI")
 """The fields ``tcpi_retransmits``, ``tcpi_probes`` and ``tcpi_last_ack_recv`` of ``struct tcp_info``."""
@@ -67,7 +67,7 @@ async def _attempt(host: str, port: int, attempt_number: int) -> socket.socket:
     Each attempt starts at a different address, so that an unreachable address does not block all attempts.
     """
     loop = asyncio.get_running_loop()
-    addresses = await _look_up(host, port)
+    addresses = await look_up(host, port)
     start_index = attempt_number % len(addresses)
     last_error: OSError | None = None
     for family, socket_type, protocol, _, address in addresses[start_index:] + addresses[:start_index]:
@@ -87,25 +87,45 @@ async def _attempt(host: str, port: int, attempt_number: int) -> socket.socket:
     raise last_error
 
 
-async def _look_up(host: str, port: int) -> Addresses:
+async def look_up(host: str, port: int) -> Addresses:
+    """The addresses of ``host``, or the last known ones while its name server is slow or fails.
+
+    Raises:
+        OSError: the name cannot be resolved, and never was.
+    """
     with suppress(socket.gaierror):  # a numeric address needs no DNS lookup, so this call does not block
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    loop, cache_key = asyncio.get_running_loop(), (host, port)
-    cached_result = _cached_addresses.get(cache_key)
-    if cached_result is not None and cache_key in _pending_lookups:
+    cached_result = _cached_addresses.get((host, port))
+    lookup = _lookups.get((host, port))
+    if lookup is None or lookup.done():
+        lookup = _lookups[host, port] = _start_lookup(host, port)
+    elif cached_result is not None:
         return cached_result
-    _pending_lookups.add(cache_key)
-    lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
-    lookup.add_done_callback(partial(_on_lookup_done, cache_key))
-    await asyncio.wait([lookup], timeout=None if cached_result is None else LOOKUP_TIMEOUT_S)
-    # If the lookup has succeeded, _on_lookup_done has refreshed the cache. If not, the old entry is used.
-    return _cached_addresses[cache_key] if cached_result is not None else lookup.result()
+    if cached_result is None:
+        return await asyncio.wrap_future(lookup)
+    try:
+        async with asyncio.timeout(LOOKUP_TIMEOUT_S):
+            return await asyncio.wrap_future(lookup)
+    except OSError:  # which includes the timeout
+        return cached_result
 
 
-def _on_lookup_done(cache_key: tuple[str, int], lookup: asyncio.Task[Addresses]) -> None:
-    _pending_lookups.discard(cache_key)
-    if not lookup.cancelled() and lookup.exception() is None:
-        _cached_addresses[cache_key] = lookup.result()
+def _start_lookup(host: str, port: int) -> Future[Addresses]:
+    """Look up in a thread of its own. In the event loop's small pool, slow names would hold up all others."""
+    lookup: Future[Addresses] = Future()
+    lookup.set_running_or_notify_cancel()  # from now on, a caller that gives up cannot cancel it for the others
+
+    def run() -> None:
+        try:
+            addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        except Exception as error:
+            lookup.set_exception(error)
+        else:
+            _cached_addresses[host, port] = addresses
+            lookup.set_result(addresses)
+
+    threading.Thread(target=run, name=f"look up {host}", daemon=True).start()
+    return lookup
 
 
 def is_local(host: str) -> bool:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import ipaddress
 import logging
-import socket
 from collections.abc import Iterable
 
+from consensus.net import sockets
 from consensus.net.tls import MAKE_CERTIFICATES
 from consensus.protocol.topology import Node
 
@@ -36,10 +35,9 @@ async def warn_if_unreachable(me: Node, listening: Iterable[str], hosts: Iterabl
     """
     if not all(map(_is_loopback, listening)):
         return
-    loop = asyncio.get_running_loop()
     for host in sorted({*hosts} - {me.host}):
         try:
-            address_infos = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            address_infos = await sockets.look_up(host, 0)
         except OSError:
             continue  # skip a host name that does not resolve
         if not all(_is_loopback(str(socket_address[0])) for *_, socket_address in address_infos):

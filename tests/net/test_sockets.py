@@ -96,6 +96,45 @@ async def test_cached_address_is_used_while_the_name_server_hangs(
         release_lookups.set()
 
 
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+def test_names_that_hang_are_looked_up_once_and_hold_up_no_other(
+    monkeypatch: pytest.MonkeyPatch, listener: socket.socket, new_loop: Any
+) -> None:
+    original_getaddrinfo = socket.getaddrinfo
+    release_lookups, hanging_hosts = threading.Event(), []
+    gone = [f"gone-{number}.invalid" for number in range(40)]  # more than a pool has threads
+    port = listener.getsockname()[1]
+
+    def hang_if_gone(host: str, port: int, **options: Any) -> Any:
+        if options.get("flags") == socket.AI_NUMERICHOST:
+            return original_getaddrinfo(host, port, **options)
+        if host not in gone:
+            return original_getaddrinfo("127.0.0.1", port, **options)
+        hanging_hosts.append(host)
+        release_lookups.wait(30)
+        raise socket.gaierror(socket.EAI_NONAME, "no such name")
+
+    async def dial_all() -> None:
+        for _ in range(3):  # each round gives up, as a dial does at its timeout
+            dials = [asyncio.create_task(sockets.connect(host, port)) for host in gone]
+            await until(lambda: len(hanging_hosts) >= len(gone))
+            for host in ("peer.invalid", "127.0.0.1"):
+                (await sockets.connect(host, port)).close()
+            for task in dials:
+                task.cancel()
+        assert sorted(hanging_hosts) == sorted(gone)
+        release_lookups.set()
+        with pytest.raises(socket.gaierror):
+            await sockets.connect(gone[0], port)
+
+    monkeypatch.setattr(socket, "getaddrinfo", hang_if_gone)
+    try:
+        with asyncio.Runner(loop_factory=new_loop) as runner:
+            runner.run(asyncio.wait_for(dial_all(), 20))
+    finally:
+        release_lookups.set()
+
+
 class FakeSocket:
     """A socket that reports the given values in its ``TCP_INFO``."""
 
