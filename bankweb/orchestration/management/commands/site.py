@@ -27,6 +27,7 @@ from consensus.protocol.topology_hosts import ALL_INTERFACES
 from consensus.supervisor.supervisor import site_command
 
 DEFAULT_PORT: Final = 8000
+EXIT_NO_ADDRESS: Final = 1
 EXIT_CONFIG: Final = 2
 _STANDARD_PORTS: Final = {"http": 80, "https": 443}
 
@@ -59,12 +60,25 @@ class Command(LightCommand):
             reason = error.strerror if isinstance(error, CertificateError) else error
             self.stderr.write(f"site: {reason}")
             return EXIT_CONFIG
-        return self._exec_site(topology, topology_path, secret, options)
+        address = _local_site_address(topology)
+        if address is None and topology.sites and not options["host"]:
+            # Not EXIT_CONFIG: at boot, the address or its name may come late, and systemd must try again.
+            self.stderr.write(
+                f"site: this machine does not have the address of {' or '.join(topology.sites)}; "
+                "if a proxy has it, say with --host where the site is to listen"
+            )
+            return EXIT_NO_ADDRESS
+        return self._exec_site(topology, topology_path, secret, address, options)
 
     def _exec_site(
-        self, topology: Topology, topology_path: Path, secret: str, options: dict[str, Any]
+        self,
+        topology: Topology,
+        topology_path: Path,
+        secret: str,
+        address: tuple[str, int] | None,
+        options: dict[str, Any],
     ) -> NoReturn:
-        default_host, default_port = _local_site_address(topology) or ("127.0.0.1", DEFAULT_PORT)
+        default_host, default_port = address or ("127.0.0.1", DEFAULT_PORT)
         host, port = options["host"] or default_host, options["port"] or default_port
         listen_host = options["host"] or _listen_address(default_host)
         os.environ |= {
