@@ -15,7 +15,6 @@ from bankweb.lab.lessons import lessons
 from bankweb.lab.models import KEPT_MAX as STORED_RUNS_MAX
 from bankweb.lab.models import REPORT, SCENARIO, Verdict, records
 from bankweb.lab.service import lab
-from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
 from bankweb.rest.problems import Problem
@@ -23,7 +22,6 @@ from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer, attachment
 from bankweb.runs.records import RUNNING
 from consensus.course.report import htmlfile
-from consensus.scenarios.checking import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import without_placeholders
 
@@ -95,7 +93,7 @@ class ScenarioList(BankView):
                 "about": scenario.about,
                 "next": scenario.next,
                 "steps": [without_placeholders(step.caption) for step in scenario.steps],
-                "misfit": misfit(scenario, topology()) or None,
+                "misfit": requests.live_misfit(scenario) or None,
                 "last": summary(latest_run_by_scenario[name]) if name in latest_run_by_scenario else None,
             }
             for name, scenario in {**scenarios(), **uploaded_scenarios}.items()

@@ -6,6 +6,7 @@ import asyncio
 from typing import Any, Final
 
 import msgspec
+from django.conf import settings
 
 from bankweb.lab import lessons, reports
 from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict
@@ -15,7 +16,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import members
 from bankweb.rest.problems import Problem, brief, invalid
 from consensus.scenarios.checking import misfit
-from consensus.scenarios.scenario import scenarios
+from consensus.scenarios.scenario import Scenario, scenarios
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 from consensus.simulation.schedule import Fault
@@ -91,13 +92,20 @@ def _verify_parameters(fields: dict[str, Any]) -> dict[str, Any]:
     return parameters
 
 
+def live_misfit(scenario: Scenario) -> str:
+    """Why ``scenario`` cannot run on the live bank, or "" if it can."""
+    if settings.BANK_SEPARATE_NODES:
+        return "scenarios need control of the nodes' processes, which this site has not started"
+    return misfit(scenario, topology())
+
+
 async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
     name, bank = request.name, SHOWN if request.bank == "live" else request.bank
     scenario = await asyncio.to_thread(lessons.find, name)
     if scenario is None:
         raise invalid("name", f"must be one of {', '.join(scenarios())}, or a lesson, not {brief(name)}")
     if bank == SHOWN:
-        misfit_reason = misfit(scenario, topology())
+        misfit_reason = live_misfit(scenario)
         if misfit_reason:
             raise Problem("conflict", f"cannot run on the live bank: {misfit_reason}")
     parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if request.by_step else {})

@@ -19,12 +19,13 @@ from django.urls import reverse
 
 from bankweb.lab.estimates import runs_ahead
 from bankweb.lab.models import Verdict
+from bankweb.lab.requests import live_misfit
 from bankweb.lab.service import PRIVATE, SHOWN, is_step_by_step, lab, runs_on_live_bank
 from bankweb.observatory import recordings
 from bankweb.orchestration.bank import topology
 from bankweb.runs.records import FINAL_STATUSES, QUEUED
 from consensus.protocol.topology_file import generate
-from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, misfit
+from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import FIRST_SCENARIO
 from consensus.trace.events import plain_topology
@@ -166,7 +167,7 @@ def _next_scenario(row: Verdict) -> dict[str, str]:
     current_scenario = built_in_scenarios.get(row.parameters["scenario"])
     name = current_scenario.next if current_scenario else FIRST_SCENARIO
     next_scenario = built_in_scenarios[name]
-    stays_on_live_bank = runs_on_live_bank(row) and not misfit(next_scenario, topology())
+    stays_on_live_bank = runs_on_live_bank(row) and not live_misfit(next_scenario)
     bank = SHOWN if stays_on_live_bank else PRIVATE
     return {"name": name, "title": next_scenario.title, "about": next_scenario.about, "bank": bank}
 

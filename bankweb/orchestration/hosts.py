@@ -7,7 +7,7 @@ from typing import Any
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import state_of
-from bankweb.orchestration.processes import start_command
+from bankweb.orchestration.processes import is_on_kubernetes, start_command
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.topology_hosts import nodes_by_host
 from consensus.protocol.types import NodeId
@@ -18,7 +18,8 @@ def host_rows() -> list[dict[str, Any]]:
 
     ``is_gone`` is true if no node on the host answers. ``start`` is the command that restarts its nodes.
 
-    The list is empty for a bank on one host, because there the nodes are restarted automatically.
+    On Kubernetes, a host is a pod, and ``pod`` is its name. The list is empty for a bank on one host, because
+    there the nodes are restarted automatically.
     """
     node_ids_by_host = nodes_by_host(topology())
     if len(node_ids_by_host) == 1:
@@ -29,6 +30,7 @@ def host_rows() -> list[dict[str, Any]]:
             "nodes": nodes,
             "is_gone": all(state_of(node) == "down" for node in nodes),
             "start": start_command(nodes),
+            "pod": host.partition(".")[0] if is_on_kubernetes() else "",
         }
         for host, nodes in node_ids_by_host.items()
     ]

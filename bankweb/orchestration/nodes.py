@@ -47,7 +47,7 @@ def node_row(node: NodeId) -> dict[str, Any]:
         **{figure.name: int(view.status.get(figure.name) or 0) for figure in FIGURES},
         "uptime_s": float(view.status.get("uptime_s") or 0.0),
         "clock": None if clock_reading is None else clock_reading.document(),
-        "actions": actions_in(state),
+        "actions": list(filter(processes.is_offered, actions_in(state))),
         "reason": _why_down(node) if state == "down" else "",
     }
 

@@ -7,6 +7,7 @@ and :func:`refresh` updates them.
 from __future__ import annotations
 
 import logging
+import os
 import time
 from collections import Counter
 from pathlib import Path
@@ -47,6 +48,11 @@ _action_count: Counter[NodeId] = Counter()
 
 def _socket_path() -> Path:
     return Path(settings.BANK_DATA) / "supervisor.sock"
+
+
+def is_offered(action: str) -> bool:
+    """Whether this site can carry out ``action``. Only a supervisor can act on a node's process."""
+    return not (settings.BANK_SEPARATE_NODES and action in OPERATIONS)
 
 
 def state(node: NodeId) -> str:
@@ -102,7 +108,7 @@ async def act(operation: str, node: NodeId) -> None:
     if not _socket_path().exists():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
         is_multi_host = topology().init  # true if the command `init` forms the bank
-        if is_multi_host and operation == "restart":
+        if is_multi_host and operation == "restart" and not is_on_kubernetes():
             text += f"; on {topology().nodes[node].host}: {start_command([node])}"
         raise Problem("unavailable", text)
     try:
@@ -115,6 +121,10 @@ async def act(operation: str, node: NodeId) -> None:
         raise Problem("conflict", str(error)) from error
     _action_count[node] += 1
     _update(node, status)
+
+
+def is_on_kubernetes() -> bool:
+    return "KUBERNETES_SERVICE_HOST" in os.environ  # every pod has this variable
 
 
 def start_command(nodes: list[NodeId]) -> str:

@@ -16,6 +16,8 @@
     commas; needed only behind a proxy that does not pass on the ``Host`` header unchanged.
 ``PAXOS_BANK_TLS``
     folder of the certificates, if the site itself serves HTTPS. The command ``site`` sets it.
+``PAXOS_BANK_SEPARATE_NODES``
+    not empty if the nodes run without the site's supervisor. The command ``site`` sets it.
 ``PAXOS_BANK_DJANGO_SECRET``
     key that signs cookies; default: the data folder's file ``django-secret``.
 ``PAXOS_BANK_AMBIENT``
@@ -34,6 +36,7 @@ from pathlib import Path
 from django.core.exceptions import ImproperlyConfigured
 
 from consensus import project
+from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
 from consensus.supervisor.folder import DataFolder, FolderError
 
 BASE_DIR = project.folder()
@@ -54,6 +57,7 @@ BANK_TOPOLOGY = os.environ.get("PAXOS_BANK_TOPOLOGY", "")
 BANK_SECRET = _secret("secret", "PAXOS_BANK_SECRET")
 BANK_TOKEN = _secret("token", "PAXOS_BANK_TOKEN")
 BANK_TLS = os.environ.get("PAXOS_BANK_TLS", "")
+BANK_SEPARATE_NODES = bool(os.environ.get(SEPARATE_NODES_VARIABLE))
 BANK_ACTOR = "local"
 """The user name for anyone who signs in with the admin token, ``BANK_TOKEN``."""
 
@@ -148,6 +152,10 @@ STATICFILES_DIRS = [BASE_DIR / "static"]
 # --- who may do what -----------------------------------------------------------------------------
 
 AUTHENTICATION_BACKENDS = ["django.contrib.auth.backends.ModelBackend"]
+AUTH_PASSWORD_VALIDATORS = [
+    {"NAME": f"django.contrib.auth.password_validation.{name}Validator"}
+    for name in ("UserAttributeSimilarity", "MinimumLength", "CommonPassword", "NumericPassword")
+]
 LOGIN_URL = "sign-in"
 KNOX_TOKEN_MODEL = "identity.PersonalToken"
 REST_KNOX = {"TOKEN_MODEL": KNOX_TOKEN_MODEL, "TOKEN_PREFIX": "person-"}
@@ -155,7 +163,7 @@ LOGIN_REDIRECT_URL = "cluster"
 
 # Browsers share cookies between the ports of a host. If two local banks used the same cookie name,
 # signing in to one would sign the user out of the other.
-_COOKIE_SUFFIX = hashlib.sha256(str(BANK_DATA).encode()).hexdigest()[:8]
+_COOKIE_SUFFIX = hashlib.sha256(os.fsencode(BANK_DATA)).hexdigest()[:8]
 SESSION_COOKIE_NAME = f"bank_session_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_AGE = 14 * 24 * 3600
 SESSION_COOKIE_HTTPONLY = True
@@ -197,7 +205,8 @@ SPECTACULAR_SETTINGS = {
     "TITLE": "Paxos Bank",
     "DESCRIPTION": (
         "A bank whose accounts are sharded over Paxos clusters. Errors are RFC 9457 problem documents "
-        "(`application/problem+json`) that name the field. Sign in with `Authorization: Token <token>`."
+        "(`application/problem+json`) that name the field. "
+        "Sign in with `Authorization: Bearer <token>`, or `Token <token>`."
     ),
     "VERSION": "1",
     "SERVE_INCLUDE_SCHEMA": False,

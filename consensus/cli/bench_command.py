@@ -51,8 +51,10 @@ from consensus.cli.harness import check_rounds
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import TOKEN_VARIABLE, site_backend
 from consensus.client.admin_client import AdminClient
+from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
+from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder, require_running
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
@@ -413,6 +415,9 @@ async def measure_load(
 
 
 def running_bank(folder: str) -> tuple[Topology, str]:
+    if os.environ.get(SEPARATE_NODES_VARIABLE):  # the site's folder has neither the topology nor the secret
+        path = Path(os.environ["PAXOS_BANK_TOPOLOGY"])
+        return topology_file.load(path), shared_secret(path)
     data_folder = DataFolder(folder)
     require_running(data_folder.path)
     topology = data_folder.stored_topology() if data_folder.path.is_dir() else None

@@ -113,7 +113,7 @@ async def look_up(host: str, port: int) -> Addresses:
 def _start_lookup(host: str, port: int) -> Future[Addresses]:
     """Look up in a thread of its own. In the event loop's small pool, slow names would hold up all others."""
     lookup: Future[Addresses] = Future()
-    lookup.set_running_or_notify_cancel()  # from now on, a caller that gives up cannot cancel it for the others
+    lookup.set_running_or_notify_cancel()  # so a caller that gives up cannot cancel it for the others
 
     def run() -> None:
         try:

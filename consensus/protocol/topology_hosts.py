@@ -18,6 +18,8 @@ from consensus.protocol.types import NodeId
 ALL_INTERFACES: Final = "0.0.0.0"
 TLS_FOLDER: Final = "tls"
 """The folder of the certificates, next to the topology file."""
+SEPARATE_NODES_VARIABLE: Final = "PAXOS_BANK_SEPARATE_NODES"
+"""Set in the site of a multi-host bank, and so in the commands that it runs."""
 
 
 def generate_hosts(

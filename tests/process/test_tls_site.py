@@ -5,14 +5,19 @@ With TLS, the site uses a different transport from the plain one that the other 
 
 from __future__ import annotations
 
+import asyncio
+import json
 import re
 import socket
 import subprocess
 import sys
 import urllib.request
+from contextlib import ExitStack
 from http.cookiejar import CookieJar
 from pathlib import Path
 
+from consensus.client.formation import form
+from consensus.net.secret import shared_secret
 from consensus.net.tls import client_context
 from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import generate_hosts
@@ -58,3 +63,30 @@ def test_websocket_frames_and_large_responses_arrive_over_tls(tmp_path: Path) ->
                 assert response.read() == largest_script.read_bytes()
         finally:
             site.kill()
+
+
+def test_benchmark_runs_on_the_live_bank_of_separate_nodes(tmp_path: Path) -> None:
+    port, node_port = ports.free_ports(2)
+    url = f"https://{HOST}:{port}"
+    topology = generate_hosts([HOST], clusters=1, nodes=1, accounts=20, base_port=node_port, sites=[url])
+    certificates.make([HOST], topology_file.dump(topology), tmp_path, 1)
+    path = tmp_path / HOST / "nodes.yaml"
+
+    def rest(route: str, body: object = None) -> dict:
+        token = (tmp_path / "site" / "token").read_text().strip()
+        headers = {"Authorization": f"Token {token}", "Content-Type": "application/json"}
+        request = urllib.request.Request(f"{url}/api/{route}", body and json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, context=client_context(str(path.parent / "tls"))) as response:
+            return json.load(response)
+
+    with ExitStack() as stack:
+        for name, *options in (("site",), ("node", "--node", "1")):
+            command = [sys.executable, "manage.py", name, *options, "--topology", path]
+            process = subprocess.Popen([*command, "--data-dir", tmp_path / name], cwd=ROOT)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+        until_blocking(lambda: is_listening(port) and is_listening(node_port), "both listen", WAIT_S)
+        asyncio.run(form(topology_file.load(path), shared_secret(path)))
+        route = f"benchmarks/{rest('benchmarks/', {'bank': 'live', 'transactions': 10})['id']}/"
+        until_blocking(lambda: rest(route)["status"] in ("done", "failed"), "the benchmark ends", WAIT_S)
+        assert rest(route)["status"] == "done", rest(route)["error"]

@@ -116,3 +116,28 @@ async def test_restart_of_a_remote_node_is_refused_with_the_command_for_its_host
     monkeypatch.setattr(processes, "topology", lambda: THREE_HOSTS)
     with pytest.raises(Problem, match=r"; on 10\.20\.0\.2: systemctl restart paxos-bank-node@4$"):
         await processes.act("restart", 4)
+
+
+async def test_site_of_separate_nodes_offers_nothing_that_needs_a_supervisor(
+    site: Site, workers: dict[int, FakeWorker], settings
+) -> None:
+    await site.sign_in()
+    assert "Kill the leader" in (await site.get("/", token=None)).text
+    settings.BANK_SEPARATE_NODES = True
+    await until(lambda: node_row(1)["state"] == "up")
+    page = (await site.get("/", token=None)).text
+    assert set(re.findall(r'data-act="(\w+)"', page)) == {"fail", "recover"} and "Fail the leader" in page
+    assert (await site.get("/api/nodes/1/")).json["actions"] == ["fail"]
+    misfits = {row["misfit"] for row in (await site.get("/api/scenarios/")).json["results"]}
+    refusal = await site.post("/api/scenarios/", {"name": "first-transfer", "bank": "live"})
+    [reason] = misfits
+    assert refusal.status == 409 and reason in refusal.json["detail"] and "processes" in reason
+
+
+async def test_notices_on_kubernetes_name_its_commands(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await site.sign_in()
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    pods = generate_hosts([f"cluster-{cluster}-{pod}.nodes" for cluster in "12" for pod in "012"], clusters=2)
+    monkeypatch.setattr(hosts, "topology", lambda: pods)
+    page = (await site.get("/", token=None)).text
+    assert "kubectl describe pod cluster-2-1<" in page and "systemctl" not in page

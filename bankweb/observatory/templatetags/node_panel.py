@@ -7,6 +7,7 @@ from typing import Any
 from django import template
 
 from bankweb.observatory.templatetags.words import lag_of
+from bankweb.orchestration import processes
 from consensus.protocol.faults import NODE_ACTIONS, NodeAction
 from consensus.protocol.messages.node_status import LISTED, Figure
 
@@ -15,7 +16,13 @@ register = template.Library()
 
 @register.simple_tag
 def node_actions() -> list[NodeAction]:
-    return list(NODE_ACTIONS.values())
+    return [action for name, action in NODE_ACTIONS.items() if processes.is_offered(name)]
+
+
+@register.simple_tag
+def leader_fault() -> str:
+    """What the stage's button does to a leader."""
+    return "kill" if processes.is_offered("kill") else "fail"
 
 
 @register.simple_tag

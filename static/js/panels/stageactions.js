@@ -8,18 +8,22 @@ import { toast } from "../shell/toasts.js";
 /** @param {import("./bankstage.js").BankStage} stage */
 export function startStageActions({ store, actions, moves }, stage) {
   const killButton = find("[data-do=kill]");
+  // A site cannot kill nodes that it has not started, but it can make them fail.
+  const fault = killButton.dataset.fault === "fail"
+    ? { act: "fail", words: "Fail", undo: "recover", undoWords: "Recover", isOut: ({ up }) => up === "failed" }
+    : { act: "kill", words: "Kill", undo: "restart", undoWords: "Restart", isOut: ({ up }) => up === "down" };
   /** The node that the button acts on. It restarts a dead node first, so that it never takes a cluster's majority. */
   const target = () => {
     const { nodes, clusters } = store.head;
     const ids = Object.values(clusters).map(({ id }) => id);
-    const cluster = stage.stage.picture.opened ?? Object.values(nodes).find(({ up }) => up === "down")?.cluster ?? ids[0];
-    const dead = clusters[cluster]?.nodes.find((id) => nodes[id].up === "down");
-    return dead ? { node: dead, act: "restart" } : { node: clusters[cluster]?.leader, act: "kill" };
+    const cluster = stage.stage.picture.opened ?? Object.values(nodes).find(fault.isOut)?.cluster ?? ids[0];
+    const dead = clusters[cluster]?.nodes.find((id) => fault.isOut(nodes[id]));
+    return dead ? { node: dead, act: fault.undo } : { node: clusters[cluster]?.leader, act: fault.act };
   };
   let shown = null;
   const showTarget = () => {
     shown = target();
-    text(killButton, shown.act === "kill" ? "Kill the leader" : `Restart n${shown.node}`);
+    text(killButton, shown.act === fault.act ? `${fault.words} the leader` : `${fault.undoWords} n${shown.node}`);
     killButton.ariaDisabled = shown.node ? null : "true";
   };
   store.subscribe(showTarget);

@@ -23,7 +23,7 @@ from consensus.net.secret import SECRET_VARIABLE, SecretMissingError, shared_sec
 from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.protocol.topology_hosts import ALL_INTERFACES
+from consensus.protocol.topology_hosts import ALL_INTERFACES, SEPARATE_NODES_VARIABLE
 from consensus.supervisor.supervisor import site_command
 
 DEFAULT_PORT: Final = 8000
@@ -86,6 +86,7 @@ class Command(LightCommand):
             "PAXOS_BANK_TOPOLOGY": str(topology_path),
             "PAXOS_BANK_DATA": str(Path(options["data_dir"]).absolute()),
             "PAXOS_BANK_TLS": topology.tls,
+            SEPARATE_NODES_VARIABLE: "1",
         }
         os.environ.setdefault("PAXOS_BANK_HOSTS", ",".join(_allowed_hosts(topology, host)))
         os.chdir(project.folder())
