@@ -19,7 +19,7 @@ from consensus.client.connection import NodeLink
 from consensus.client.outage import Outage
 from consensus.client.routing import Leadership
 from consensus.client.session import Pending, Session
-from consensus.protocol import codec
+from consensus.protocol import codec, session_rules
 from consensus.protocol.messages.bulk import BULK_LEVEL, SubmitBulk
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.messages.entries import Item
@@ -308,11 +308,7 @@ class ClusterChannel:
         elif reason == Refusal.UNSUPPORTED:
             for pending in refused:
                 self._host.give_up(pending)
-        elif reason == Refusal.SESSION_UNKNOWN and self.id not in session.opened:
-            # The cluster has not opened the session yet, so it is safe to open it and try again.
-            self._open_sent_at.pop(session.id, None)
-            self.resend(refused)
-        elif reason in (Refusal.SESSION_UNKNOWN, Refusal.SESSION_EXPIRED):
+        elif session_rules.is_lost(reason, is_opened=self.id in session.opened):
             if message.numbers and not refused:
                 # The refusal is for a late copy of a transaction, and nothing waits for its answer.
                 return
@@ -321,6 +317,10 @@ class ClusterChannel:
             self._host.session_lost(session)
             for pending in refused:
                 self._host.give_up(pending)
+        elif reason == Refusal.SESSION_UNKNOWN:
+            # The cluster has not opened the session yet, so it is safe to open it and try again.
+            self._open_sent_at.pop(session.id, None)
+            self.resend(refused)
         elif refused:
             # If the payer has a new owner, send the transaction there now. Retry the others here later.
             retry_here: list[Pending] = []

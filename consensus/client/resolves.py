@@ -10,7 +10,7 @@ import msgspec
 from consensus.client.cluster_channel import RESEND_S, ClusterChannel, Host
 from consensus.client.connection import NodeLink
 from consensus.client.results import NEVER_ARRIVED, NO_MAJORITY, UNKNOWN, TxResult, from_outcome, refusal_name
-from consensus.protocol import codec
+from consensus.protocol import codec, session_rules
 from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest
 from consensus.protocol.types import OPEN_NUMBERS_MAX, AccountId, ClusterId, SessionId, TxId
 
@@ -107,6 +107,7 @@ class Resolves:
             else:
                 payer_by_number = batches.setdefault((cluster, resolve.tx_id.session), {})
                 payer_by_number[resolve.tx_id.number] = resolve.payer
+                self._count_as_unanswered(resolve.tx_id)
         for link, opener in openers:
             link.send(codec.encode(opener))
         for (cluster, session), payer_by_number in batches.items():
@@ -117,6 +118,12 @@ class Resolves:
                 if link is not None:
                     payers = tuple([payer_by_number[number] for number in chunk])
                     link.send(codec.encode(ResolveRequest(session, chunk, payers)))
+
+    def _count_as_unanswered(self, tx_id: TxId) -> None:
+        """A resolve's refusal looks like that of an attempt, and must not cancel one that may have run."""
+        session = self._host.session(tx_id.session)
+        if session is not None and (pending := session.pending.get(tx_id.number)) is not None:
+            pending.unanswered += 1
 
     def leader_up(self, cluster: ClusterId) -> None:
         """Resend all requests of a cluster, because it has a new leader or the leader has reconnected."""
@@ -149,7 +156,7 @@ class Resolves:
             if resolve is None:
                 continue
             resolve.refusal = message.reason
-            if message.reason == Refusal.SESSION_EXPIRED and self._may_open(resolve):
+            if self._may_open(resolve):
                 resolve.is_opening, resolve.resend_s = True, 0.0
                 self._send_soon()
             elif message.reason in _FINAL_REFUSALS:
@@ -159,8 +166,9 @@ class Resolves:
 
     def _may_open(self, resolve: PendingResolve) -> bool:
         own_session = self._host.session(resolve.tx_id.session)
-        was_evicted = own_session is not None and resolve.clusters[0] in own_session.opened
-        return resolve.opener is not None and not was_evicted
+        is_opened = own_session is not None and resolve.clusters[0] in own_session.opened
+        may_open = session_rules.may_open_to_resolve(resolve.refusal, is_opened=is_opened)
+        return may_open and resolve.opener is not None
 
     def on_opened(self, message: Opened) -> None:
         for resolve in self._opening(message.session):

@@ -15,6 +15,7 @@ import msgspec
 
 from consensus.client.errors import ClientError
 from consensus.client.results import TxResult
+from consensus.protocol import session_rules
 from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.messages.entries import Item
@@ -40,7 +41,8 @@ class Pending(msgspec.Struct, gc=False, eq=False):
         deadline_s: when the client gives up, on the monotonic clock.
         sent_to: the node that the last attempt was sent to; 0 before the first attempt.
         resend_s: when the next attempt is due.
-        unanswered: the number of attempts that were not refused. If above 0, the transaction may have run.
+        unanswered: the number of attempts and resolves that were not refused. If above 0, the transaction may
+            have run.
         refusal: the reason of the last refusal; 0 if there was none.
         queued: whether the transaction is waiting to be sent, in its cluster's queue or after a delay.
         bulk: the request, if the transaction is a bulk. ``item`` then has only the number.
@@ -155,7 +157,7 @@ class Session:
     @property
     def in_doubt(self) -> bool:
         """Whether a transaction may have run whose outcome the client lacks."""
-        return bool(self.unknown) or any(pending.unanswered for pending in self.pending.values())
+        return bool(self.unknown) or session_rules.is_in_doubt(self.pending.values())
 
     @property
     def idle(self) -> bool:

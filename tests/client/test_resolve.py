@@ -231,3 +231,23 @@ async def test_wait_open_succeeds_only_once_the_payers_cluster_has_opened_the_se
     assert not await client.wait_open(tx_id, (1,), timeout_s=0.2)
     bank.nodes[1].script = None
     assert await client.wait_open(tx_id, (1,))
+
+
+async def test_refused_resolve_does_not_answer_an_attempt(bank: FakeBank, connect: Any) -> None:
+    """The transfer is still in the leader's hands, so it must not end as ``refused``."""
+    client = await connect(bank)
+
+    def still_open(node: FakeNode, message: Any) -> list[Any] | None:
+        if isinstance(message, ResolveRequest):
+            return [Refused(message.session, message.numbers, Refusal.IN_DOUBT)]
+        return [] if isinstance(message, Submit) else None
+
+    bank.nodes[1].script = still_open
+    tx_id = client.new_tx_id()
+    transfer = asyncio.create_task(client.transfer(1, 2, 1, tx_id=tx_id, deadline_s=60))
+    await until(bank.nodes[1].submits)
+    resolve = asyncio.create_task(client.resolve(tx_id, deadline_s=60))
+    await until(lambda: sum(isinstance(message, ResolveRequest) for message in bank.nodes[1].heard) >= 2)
+    await client.transfer(3, 4, 1, deadline_s=0.01)  # by now, the refusals have arrived
+    await client.close()
+    assert ((await transfer).outcome, (await resolve).outcome) == ("unknown", "unknown")

@@ -77,6 +77,14 @@ def _is_local(local_accounts: Mapping[AccountId, object], item: Item) -> bool:
     )
 
 
+def _may_have_evicted(state: BankState) -> bool:
+    """A table that has evicted need not be full, because an eviction can be chosen without its Open.
+
+    But it stays at least half full: a leader evicts only when its queued entries could fill the table.
+    """
+    return len(state.sessions) >= SESSIONS_MAX // 2
+
+
 class Admission:
     """Tracks the leader's open transactions, and the client connections to which their replies go."""
 
@@ -298,12 +306,12 @@ class Admission:
         entry = OpenSession(message.session)
         if self.queue.has_control(entry):
             return
-        # Each queued control entry may open another session.
-        is_full = len(state.sessions) + self.queue.control_count >= SESSIONS_MAX
-        if is_full and message.in_doubt:
+        if message.in_doubt and _may_have_evicted(state):
             self._refuse(connection, message.session, [], Refusal.SESSION_EXPIRED)
             return
-        if is_full and session is None and state.sessions:
+        # Each queued control entry may open another session.
+        is_full = len(state.sessions) + self.queue.control_count >= SESSIONS_MAX
+        if is_full and session is None and len(state.sessions) > SESSIONS_MAX // 2:
             self.queue.add_control(EvictSessions([state.longest_idle()]))
         if not self.queue.add_control(entry):
             self._refuse(connection, message.session, [], Refusal.OVERLOADED)

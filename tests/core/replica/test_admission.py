@@ -248,14 +248,14 @@ def test_exceeding_the_session_limit_evicts_the_longest_idle_session(monkeypatch
     assert list(node.replica.machine.state.sessions) == [ALICE, b"c" * 16]
 
 
-@pytest.mark.parametrize("sessions_max", [2, 3])
+@pytest.mark.parametrize("sessions_max", [2, 3, 5, 6])
 def test_session_in_doubt_is_opened_only_where_nothing_can_have_been_evicted(
     sessions_max: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admission_module, "SESSIONS_MAX", sessions_max)
     node = LeaderHarness(sessions=(ALICE, BOB))
     node.request(Open(b"c" * 16, in_doubt=True))
-    opened = [b"c" * 16] if sessions_max == 3 else []
+    opened = [b"c" * 16] if sessions_max == 6 else []
     assert list(node.replica.machine.state.sessions) == [ALICE, BOB, *opened]
 
 

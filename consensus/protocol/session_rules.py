@@ -1,0 +1,35 @@
+"""The rules by which a client treats its session. The library and the simulator's client both follow them.
+
+A cluster that has evicted a session has forgotten what it ran (docs/protocol/sessions.md).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Protocol
+
+from consensus.protocol.messages.client import Refusal
+
+
+class Attempted(Protocol):
+    @property
+    def unanswered(self) -> int:
+        """How many requests about a transaction were sent and not refused."""
+
+
+def is_in_doubt(waiting: Iterable[Attempted]) -> bool:
+    """Whether an Open must say ``in_doubt``, because one of the session's transactions may have run."""
+    return any(transaction.unanswered for transaction in waiting)
+
+
+def is_lost(reason: int, *, is_opened: bool) -> bool:
+    """Whether a refusal ends the session, whose transactions could run twice if it were opened again.
+
+    ``is_opened`` says whether the refusing cluster has ever confirmed the session to this client.
+    """
+    return reason == Refusal.SESSION_EXPIRED or (reason == Refusal.SESSION_UNKNOWN and is_opened)
+
+
+def may_open_to_resolve(reason: int, *, is_opened: bool) -> bool:
+    """Whether a refused resolve is followed by an Open with ``in_doubt``, in case the first was lost."""
+    return reason == Refusal.SESSION_EXPIRED and not is_opened
