@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test controls deep sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs screenshots requirements clean
+.PHONY: help setup run start stop status lint check test controls deep test-kubernetes sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -79,11 +79,14 @@ deep: $(DEV) ## Slow tests: every crash point, rare mutations, banks in Java and
 	@scripts/setup.sh servers
 	@scripts/test.sh deep
 
+test-kubernetes: $(DEV) ## The Kubernetes guide on a real cluster in namespaces, as root: ARGS="--steps leader,drain"
+	@exec $(PY) -m tests.kubernetes $(ARGS)
+
 sim: $(DEV) ## The simulation under 100 seeds, of one cluster and of several
 	@exec $(PY) manage.py simulate --seeds 1..100 $(ARGS)
 
-soak: $(DEV) ## The simulation under many seeds and long runs: ARGS="--seeds 1..5000 --steps 50000"
-	@exec $(PY) manage.py simulate $(or $(ARGS),--seeds 1..2000 --steps 20000)
+soak: $(DEV) ## The simulation under 2,000 seeds from a random start, in long runs: ARGS="--seeds 1..5000 --steps 50000"
+	@exec $(PY) manage.py simulate $(or $(ARGS),--random-seeds 2000 --steps 20000)
 
 exhaustive: $(DEV) ## Every interleaving of small worlds on the real replica, millions of states: ARGS="quick"
 	@exec $(PY) manage.py simulate --exhaustive $(or $(ARGS),all)

@@ -2,7 +2,7 @@
 # Runs the tests and prints their totals. Usage: test.sh fast | all | deep | controls
 #   fast      tests that need neither a real bank nor a browser, except those marked "long" (make check)
 #   all       four phases: fast tests, JavaScript, real processes, the browser (make test)
-#   deep      tests that are too slow for "all" (make deep)
+#   deep      tests that are too slow for "all", and the simulation from a random seed (make deep)
 #   controls  every browser test; fails if a page has a control that no test used (make controls)
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -61,6 +61,7 @@ if [ "${1:-all}" = fast ]; then
   fast_in_parts
 elif [ "$1" = deep ]; then
   py deep deep "${parallel[@]}"
+  phase seeds .venv/bin/python manage.py simulate --random-seeds 300
 elif [ "$1" = controls ]; then
   export BROWSER_CONTROLS="$results/controls"
   py browser "not alone" "${parallel[@]}" tests/browser

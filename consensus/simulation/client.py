@@ -1,8 +1,8 @@
 """A simulated client, which submits transactions, resends them under the same TxId, and reads balances.
 
-It follows the rules of the client library, but has no event loop. The simulator
-(:class:`~consensus.simulation.world.World`) calls ``tick`` periodically and ``receive`` for each reply. A
-:class:`Checker` compares every reply with its model of the cluster that sent the reply.
+It follows the rules of the client library (:mod:`consensus.protocol.session_rules`), but has no event loop.
+The simulator (:class:`~consensus.simulation.world.World`) calls ``tick`` periodically and ``receive`` for
+each reply. A :class:`Checker` compares every reply with its model of the cluster that sent the reply.
 
 A transaction is sent to the cluster that, as far as the client knows, owns the paying account. It is *open*
 until its outcome arrives. If it is still open at its deadline, the client resolves it.
@@ -18,6 +18,7 @@ from typing import Final
 
 import msgspec
 
+from consensus.protocol import session_rules
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.bulk import NOT_RUN, SubmitBulk, changed_accounts
 from consensus.protocol.messages.client import (
@@ -62,15 +63,21 @@ Frame = tuple[NodeId, list[Message]]
 class Place:
     """The client's state for one cluster. ``target`` is the presumed leader, which gets the requests."""
 
-    __slots__ = ("cluster", "open_sent_us", "opened", "target", "urgent")
+    __slots__ = ("cluster", "is_presumed_open", "open_sent_us", "opened", "target", "urgent")
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.target: NodeId = cluster.first_leader
         self.opened = False
+        self.is_presumed_open = False
+        """After a restart, the client resolves first, and opens the session only where it is missing."""
         self.open_sent_us = LONG_AGO_US
         self.urgent = False
         """Whether the leader has changed, so that all pending requests must be resent to ``target`` now."""
+
+    @property
+    def has_session(self) -> bool:
+        return self.opened or self.is_presumed_open
 
 
 class Routes:
@@ -247,6 +254,7 @@ class Transaction(msgspec.Struct):
     resolving: bool = False
     again_us: int = 0
     bulk: SubmitBulk | None = None
+    unanswered: int = 0
 
 
 class SimClient:
@@ -270,6 +278,8 @@ class SimClient:
         self.habits = habits
         self.checker = checkers[cluster.id]
         self.draining = False
+        self.counts_refusals = False
+        """Whether a refusal answers one attempt, as it does over TCP. Not so if the network duplicates."""
         self.committed = 0
         self.commit_times_us: list[int] = []
         self.aborted = 0
@@ -297,7 +307,7 @@ class SimClient:
     def _begin_session(self) -> None:
         self.session = self._rng.raw(16)
         for place in self._routes.places.values():
-            place.opened = False
+            place.opened = place.is_presumed_open = False
         self._is_ending_session = False
         """Whether the client only waits for its open transactions, and then begins a new session."""
         self._is_inherited_session = False
@@ -330,7 +340,7 @@ class SimClient:
         frames: list[Frame] = []
         habits, rng = self.habits, self._rng
         new_txs: list[Transaction] = []
-        if not self._home.opened:
+        if not self._home.opened and not self._is_inherited_session:
             self._open_session_in(self._home, now_us, frames)
         else:
             if habits.restarts and self._open_by_number and not self.draining and rng.chance(habits.restarts):
@@ -355,6 +365,8 @@ class SimClient:
         self.restarts += 1
         self._is_inherited_session = self._is_ending_session = True
         self._routes.reset()
+        for place in self._routes.places.values():
+            place.opened, place.is_presumed_open = False, True
         self._retry_queue.clear()
         self._reads.pending.clear()
         for tx in self._open_by_number.values():
@@ -368,7 +380,8 @@ class SimClient:
             if not place.urgent:
                 self._routes.rotate(place)
             place.open_sent_us = now_us
-            frames.append((place.target, [Open(self.session)]))
+            in_doubt = self._is_inherited_session or session_rules.is_in_doubt(self._open_by_number.values())
+            frames.append((place.target, [Open(self.session, in_doubt)]))
 
     def _begin(self, now_us: int) -> list[Transaction]:
         """Start a random number of transactions, and return those for the home cluster.
@@ -423,11 +436,10 @@ class SimClient:
             place_txs = [tx for tx in older_txs if tx.place is place]
             if not place_txs and (place is not self._home or not new_txs):
                 continue
-            has_session = place.opened or self._is_inherited_session
-            if place_txs and not has_session and place is not self._home:
+            if place_txs and not place.has_session:
                 self._open_session_in(place, now_us, frames)
                 next_due_us = min(next_due_us, place.open_sent_us + retry_us)
-            elif has_session:
+            elif place.has_session:
                 overdue = self._select_overdue(place, place_txs, now_us)
                 self._submit(place, overdue, new_txs if place is self._home else [], now_us, frames)
                 for tx in place_txs:
@@ -473,6 +485,8 @@ class SimClient:
             else:
                 to_submit.append(tx)
         to_submit += new_txs
+        for tx in (*overdue, *new_txs):
+            tx.unanswered += 1
         self._next_resend_us = min(self._next_resend_us, now_us + self.habits.retry_us)
         messages: list[Message] = []
         if items := [tx.item for tx in to_submit if tx.bulk is None]:
@@ -513,7 +527,7 @@ class SimClient:
         elif isinstance(message, ReadReplies):
             self._reads.replied(now_us, place, message)
         elif isinstance(message, Opened):
-            if message.session == self.session and not place.opened:
+            if message.session == self.session and not place.has_session:
                 place.opened = True
                 self._next_resend_us = now_us
                 return True
@@ -570,34 +584,47 @@ class SimClient:
 
     def _on_refused(self, now_us: int, node: NodeId, place: Place, message: Refused) -> bool:
         reason = message.reason
+        refused = [tx for number in message.numbers if (tx := self._open_by_number.get(number)) is not None]
+        if self.counts_refusals:
+            for tx in refused:
+                tx.unanswered -= 1
         if reason == Refusal.NOT_LEADER:
             return self._routes.follow(node, place, message.leader)
         if reason in (Refusal.WRONG_OWNER, Refusal.MIGRATING):
             self._on_moved(now_us, place, message)
             return False
-        if reason == Refusal.SESSION_EXPIRED or (reason == Refusal.SESSION_UNKNOWN and place.opened):
-            affected_numbers = [
-                number
-                for number in (message.numbers or self._open_by_number)
-                if number in self._open_by_number
-            ]
-            if not affected_numbers:
-                return False
-            if self._is_inherited_session:
-                # The payer's cluster does not know the session, so no node can report these outcomes.
-                for number in affected_numbers:
-                    del self._open_by_number[number]
-                return False
+        if not session_rules.is_lost(reason, is_opened=place.opened):
+            return False
+        if not message.numbers:
+            self._on_open_refused(place)
+            return False
+        return bool(refused) and self._on_session_lost(now_us, place, reason, refused)
+
+    def _on_open_refused(self, place: Place) -> None:
+        """The cluster may have evicted outcomes of the session, so those that it would have stay unknown."""
+        if not place.has_session:
+            self._is_ending_session = True
+            self._give_up([tx for tx in self._open_by_number.values() if tx.place is place])
+
+    def _on_session_lost(self, now_us: int, place: Place, reason: int, refused: list[Transaction]) -> bool:
+        if not self._is_inherited_session:
             # A cluster may forget a session with open transactions only by evicting it.
             if self.session not in self._checkers[place.cluster.id].bank.evicted:
-                raise Violation(
-                    invariant="open numbers are remembered",
-                    detail=f"{Refusal(reason).name} for {affected_numbers}",
-                )
+                detail = f"{Refusal(reason).name} for {[tx.item.number for tx in refused]}"
+                raise Violation("open numbers are remembered", detail)
             self.sessions_lost += 1
             self._begin_session()
             return True
+        if session_rules.may_open_to_resolve(reason, is_opened=place.opened):
+            place.is_presumed_open = False
+            self._next_resend_us = now_us
+            return True
+        self._give_up(refused)
         return False
+
+    def _give_up(self, transactions: list[Transaction]) -> None:
+        for tx in transactions:
+            del self._open_by_number[tx.item.number]
 
     def _on_moved(self, now_us: int, place: Place, message: Refused) -> None:
         """Handle a refusal caused by a migration: resend to the cluster that now owns the paying account."""

@@ -122,7 +122,9 @@ class World:
             if config.habits.alone and self.clients:
                 break
             number = len(self.clients) + 1
-            self.add(SimClient(config.seed, number, cluster, config.habits, self.checkers, other_clusters))
+            client = SimClient(config.seed, number, cluster, config.habits, self.checkers, other_clusters)
+            client.counts_refusals = not config.profile.duplicate
+            self.add(client)
 
     def add(self, client: SimClient) -> None:
         assert client.number not in self.clients

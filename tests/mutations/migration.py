@@ -15,6 +15,7 @@ from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.migration.source import OutgoingBatch, Source
 from consensus.core.twophase import participant
+from consensus.protocol import session_rules
 from consensus.protocol.messages.entries import MoveFlip
 from consensus.protocol.messages.migration import (
     MovedAccount,
@@ -61,6 +62,11 @@ def what_moves_in_opens_its_session(patch: Patch) -> None:
         original_merge(self, slot, moved_session, True)
 
     patch.setattr(MigrationRules, "_merge", merge_as_opened)
+
+
+def open_is_never_in_doubt(patch: Patch) -> None:
+    """Defect 47: a client opens its session where the outcome that it lacks was evicted, and retries."""
+    patch.setattr(session_rules, "is_in_doubt", lambda waiting: False)
 
 
 def flips_before_it_is_installed(patch: Patch) -> None:
@@ -126,6 +132,7 @@ FOUND_BY_MOVES: dict[Mutation, range] = {
 """Mutations that are detected by simulations with migrations, each with the seeds to try."""
 RARE: tuple[Mutation, ...] = (
     a_yes_is_for_whatever_legs,
+    open_is_never_in_doubt,
     outcomes_stay_behind,
     unknown_batches_are_rolled_back,
     what_moves_in_opens_its_session,

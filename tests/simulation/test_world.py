@@ -93,6 +93,16 @@ def test_command_prints_the_expected_json_fields(tmp_path: Path, capsys: pytest.
     assert coverage["faults"] == {"crash_leader": 1} and coverage["crashes"] >= 1
 
 
+def test_random_seeds_are_printed_and_then_run(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("secrets.randbelow", lambda bound: 6)
+    _simulate_in_process("--random-seeds", "2", "--steps", "50", "--jobs", "1", "--scenario", "calm")
+    output = capsys.readouterr()
+    assert "--seeds 7..8" in output.err
+    assert [run["seed"] for run in json.loads(output.out)["runs"]] == [7, 8]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_scenario_injects_only_its_declared_faults(name: str) -> None:

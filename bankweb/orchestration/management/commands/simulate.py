@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import secrets
 import sys
 from functools import partial
 from pathlib import Path
@@ -35,6 +36,7 @@ EXIT_FAILED = 1
 EXIT_USAGE = 2
 PROGRESS_EVERY_STATES = 100_000
 PROGRESS_EVERY_SEEDS = 100
+RANDOM_START_MAX = 10**9
 
 
 def seed_range(text: str) -> range:
@@ -46,6 +48,13 @@ def seed_range(text: str) -> range:
     if not seeds:
         raise argparse.ArgumentTypeError(f"{text!r} holds no seed: the first is above the last")
     return seeds
+
+
+def random_seeds(count: str) -> range:
+    if not count.isdecimal() or not int(count):
+        raise argparse.ArgumentTypeError(f"{count!r} is not a number of seeds, such as 500")
+    first = 1 + secrets.randbelow(RANDOM_START_MAX)
+    return range(first, first + int(count))
 
 
 def _step_page_url(step: StepBefore, disabled_rule: str) -> str:
@@ -67,6 +76,12 @@ class Command(LightCommand):
         what_to_run = parser.add_mutually_exclusive_group()
         what_to_run.add_argument("--seed", type=int, help="run only this seed")
         what_to_run.add_argument("--seeds", type=seed_range, help="a range of seeds, A..B (default: 1)")
+        what_to_run.add_argument(
+            "--random-seeds",
+            type=random_seeds,
+            metavar="N",
+            help="N seeds from a random start, which is printed",
+        )
         parser.add_argument(
             "--steps", type=int, help=f"minimum number of replica steps in a run (default: {STEPS})"
         )
@@ -104,6 +119,9 @@ class Command(LightCommand):
         if options["exhaustive"] is not None:
             self._search_exhaustively(options["exhaustive"], options["json"], options["without"])
             return
+        if (drawn := options["random_seeds"]) is not None:
+            options["seeds"] = drawn
+            self.stderr.write(f"to repeat this run: --seeds {drawn[0]}..{drawn[-1]}")
         disabled_rule = options["without"]
         schedule, scenario = None, options["scenario"] or ""
         seed, steps = options["seed"], options["steps"]
