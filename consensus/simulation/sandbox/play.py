@@ -8,6 +8,7 @@ beats pass until nothing more happens.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from itertools import islice
 from typing import Annotated, Final
 
@@ -20,6 +21,7 @@ from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.damage import Damage, DamageError
 from consensus.simulation.sandbox.ending import check_at_rest, ending_of, is_at_rest
 from consensus.simulation.sandbox.news import Moment, News
+from consensus.simulation.sandbox.one_value import play as one_value
 from consensus.simulation.sandbox.picture import scene_of
 from consensus.simulation.sandbox.shape import RefusedError, shape_of
 from consensus.simulation.stepping import rules
@@ -42,6 +44,7 @@ class Request(msgspec.Struct, frozen=True):
         ahead: how many beats are wanted after the last move.
         kept: keep ``rule`` on after all, and end at the first beat in which that makes a difference.
         hint: also say how a puzzle could be solved from the end of the moves.
+        one: the number of nodes of the mode *One value*, which has moves and rules of its own, and no bank.
     """
 
     bank: str = "2x3"
@@ -52,6 +55,7 @@ class Request(msgspec.Struct, frozen=True):
     ahead: _Count = BEATS_MAX + 1
     kept: bool = False
     hint: bool = False
+    one: str = ""
 
 
 class Beat(msgspec.Struct, omit_defaults=True):
@@ -75,10 +79,12 @@ class Answer(msgspec.Struct, omit_defaults=True):
 
 def play(request: Request) -> Answer:
     """Not for two threads at once: switching a rule off patches the replicas' classes."""
-    if request.rule and request.rule not in rules.RULES:
+    if request.rule and request.rule not in rules.RULES and not request.one:
         return Answer([], f"There is no rule “{request.rule[:40]}”.")
     if len(request.moves) > 2 * MOVES_MAX or sum(map(_is_by_hand, request.moves)) > MOVES_MAX:
         return Answer([], f"A sandbox takes {MOVES_MAX} moves. Go back, or start again.")
+    if request.one:
+        return _one_value(request)
     if request.kept:
         return _with_the_rule(request)
     answer = Answer([])
@@ -95,6 +101,17 @@ def play(request: Request) -> Answer:
 
 def play_json(request: bytes | str) -> bytes:
     return msgspec.json.encode(play(msgspec.json.decode(request, type=Request)))
+
+
+def _one_value(request: Request) -> Answer:
+    answer = Answer([])
+    try:
+        with closing(one_value.steps(request.one, request.moves, request.rule, request.ahead)) as steps:
+            for step in islice(steps, request.first, request.last + 1):
+                answer.beats.append(Beat(step.caption, 0, step.scene, step.move, end=step.end))
+    except RefusedError as refusal:
+        answer.refused = str(refusal)
+    return answer
 
 
 def _is_by_hand(move: str) -> bool:

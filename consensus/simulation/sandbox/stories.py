@@ -1,12 +1,14 @@
-"""The stories of Learn, in ``stories.yaml``, and the puzzles. A story is moves, captions and questions."""
+"""The stories of Learn, its chapters, and the puzzles. A story is moves, captions and questions."""
 
 from __future__ import annotations
 
 from functools import cache
 from pathlib import Path
+from typing import Final, NamedTuple
 
 import msgspec
 
+from consensus.simulation.sandbox.shape import shape_of
 from consensus.simulation.stepping.rules import RULES
 from consensus.text_files import strict_yaml
 
@@ -19,18 +21,50 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     answer: int
 
 
-class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """``card`` is the beat that its card shows, and ``scenario`` one that does the same on real processes."""
+class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A story of a ``bank``, or of ``one`` value on that many nodes, where a ``rule`` may be off.
+
+    ``card`` is the beat that its card shows, and ``scenario`` one that does the same on real processes.
+    """
 
     name: str
     title: str
     about: str
-    bank: str
+    bank: str = ""
+    one: str = ""
+    rule: str = ""
     moves: list[str]
     card: int
     captions: dict[int, str] = {}
     questions: dict[int, Question] = {}
     scenario: str = ""
+
+    def __post_init__(self) -> None:
+        if bool(self.bank) == bool(self.one):
+            raise ValueError("a story needs either `bank` or `one`")
+        if self.rule and self.bank:
+            raise ValueError("only a story of one value can have a `rule`")
+
+    @property
+    def chapter(self) -> str:
+        if self.one:
+            return "one-value"
+        if any(move.startswith("move ") for move in self.moves):
+            return "moving"
+        return "log" if len(shape_of(self.bank).topology.clusters) == 1 else "clusters"
+
+
+class Chapter(NamedTuple):
+    title: str
+    about: str
+
+
+CHAPTERS: Final = {
+    "one-value": Chapter("One value", "How nodes agree, although messages get lost and nodes crash."),
+    "log": Chapter("A log", "A leader gets one value after another chosen: the transfers of a bank."),
+    "clusters": Chapter("Two clusters", "Two-phase commit changes accounts in both, or in neither."),
+    "moving": Chapter("Moving accounts", "Accounts that pay each other belong in one cluster."),
+}
 
 
 class Puzzle(msgspec.Struct, frozen=True):
@@ -46,9 +80,18 @@ class Puzzle(msgspec.Struct, frozen=True):
     moves: list[str]
 
 
-@cache
 def stories() -> list[Story]:
-    document, _ = strict_yaml.load(Path(__file__).with_suffix(".yaml").read_text(encoding="utf-8"))
+    """Those of the bank."""
+    return _stories_in("stories.yaml")
+
+
+def one_value_stories() -> list[Story]:
+    return _stories_in("one_value/stories.yaml")
+
+
+@cache
+def _stories_in(file: str) -> list[Story]:
+    document, _ = strict_yaml.load((Path(__file__).parent / file).read_text(encoding="utf-8"))
     return msgspec.convert(document, list[Story])
 
 

@@ -1,0 +1,113 @@
+"""A node of single-decree Paxos: the bank's ``Paxos``, which only ever proposes for slot 1.
+
+It differs in three things. It campaigns when it is told to, without a pre-vote. Having won, it proposes one
+value in place of NEW-VIEW. And what it has learned stays out of its log, as Lamport keeps the learner apart
+from the acceptor, so that a later proposer finds a chosen value only by the rule of the highest ballot.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from consensus.core.context import Context
+from consensus.core.paxos.acceptor import Acceptor
+from consensus.core.paxos.log import Log
+from consensus.core.paxos.paxos import Leader, Paxos, Phase
+from consensus.protocol.messages.paxos import Accept, Chosen, SlotValue
+from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId, Position, Slot
+
+SLOT: Final = 1
+
+
+class Vote(NamedTuple):
+    """A value, and the ballot in which a node has accepted it."""
+
+    ballot: Ballot
+    value: str
+
+
+class _NoBank:
+    """The ``Host`` of a log that is never applied."""
+
+    checkpoint = applied = 0
+    is_receiving_state = False
+
+    def _ignore(self, source: NodeId = 0) -> None:
+        return
+
+    answer_reads = on_lead = on_step_down = on_leader_change = _ignore
+    receive_state = replace_damaged_checkpoint = _ignore
+
+
+class _Acceptor(Acceptor):
+    def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
+        """A restart without the rule ``accepted-ballot`` may have given this ballot to another value."""
+        if entry := self.log.get(slot):
+            entry.ballot = BALLOT_NONE
+        return super().accept(ballot, slot, value, traced)
+
+
+class Member(Paxos):
+    """Proposer, acceptor and learner. ``knows`` is the value that it has learned to be chosen."""
+
+    def __init__(self, ctx: Context, promised: Ballot, vote: Vote | None, last_round: int) -> None:
+        log = Log(0)
+        if vote:
+            log.accept(SLOT, vote.ballot, vote.value.encode())
+        super().__init__(ctx, _NoBank(), _Acceptor(ctx, log, promised, learner=False), {})
+        self.election.highest_round = last_round
+        self.wish = ""
+        self.knows = ""
+
+    @property
+    def vote(self) -> Vote | None:
+        entry = self.log.get(SLOT)
+        return Vote(entry.ballot, entry.value.decode()) if entry else None
+
+    @property
+    def asks_in(self) -> Ballot | None:
+        """The ballot for which it collects promises."""
+        return self.election.ballot if self.election.phase is Phase.PREPARE else None
+
+    @property
+    def waits_in(self) -> Ballot | None:
+        """The ballot for which it collects promises or acceptances."""
+        return self.leader.ballot if self.leader and self.leader.in_flight else self.asks_in
+
+    def want(self, value: str, prepares: bool = True) -> Ballot:
+        """Begin a ballot that is higher than any that this node has heard of."""
+        if self.leader:
+            self.step_down()
+        election = self.election
+        self.wish = value
+        election.ballot = Ballot(max(self.acceptor.promised.round, election.highest_round) + 1, self.ctx.me)
+        if prepares:
+            self._prepare()
+        else:
+            self.acceptor.promise(election.ballot)
+            self._become_leader({}, [])
+        return election.ballot
+
+    def _become_leader(self, values: dict[Slot, SlotValue], quorum: list[NodeId]) -> None:
+        self._lead(self.election.ballot)
+        self.propose(values[SLOT].value if SLOT in values else self.wish.encode())
+
+    def on_accept(self, sender: NodeId, message: Accept) -> None:
+        """Without the rule ``promise``, a lower ballot can replace the proposer's own acceptance."""
+        super().on_accept(sender, message)
+        if self.leader and self.vote and self.vote.ballot != self.leader.ballot:
+            self.step_down()
+
+    def _advance_watermark(self, leader: Leader) -> None:
+        """The proposer is the distinguished learner, which tells the others (Paxos Made Simple, 2.3)."""
+        entry = self.log.get(SLOT)
+        if entry and entry.chosen:
+            entry.chosen = False
+            del leader.in_flight[SLOT]
+            self.knows = entry.value.decode()
+            self.ctx.send(
+                self.ctx.others, Chosen(SLOT, 0, [SlotValue(SLOT, leader.ballot, True, entry.value)])
+            )
+
+    def on_chosen(self, sender: NodeId, message: Chosen) -> None:
+        self.knows = message.entries[0].value.decode()

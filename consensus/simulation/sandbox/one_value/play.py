@@ -1,0 +1,95 @@
+"""From moves to beats. A number lets that many beats of *Play* pass, and so does the end of the moves."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from typing import Any, Final, NamedTuple
+
+from consensus.protocol.types import BALLOT_NONE
+from consensus.simulation.sandbox.one_value import moves, rules
+from consensus.simulation.sandbox.one_value.facts import Fact, facts_since, sentence_of
+from consensus.simulation.sandbox.one_value.outlook import may_be_chosen
+from consensus.simulation.sandbox.one_value.world import World
+from consensus.simulation.sandbox.shape import RefusedError
+
+SIZES: Final = ("3", "4", "5")
+OPENING: Final = "These nodes must agree on one value. Click a node to let it propose X, Y or Z."
+
+
+class Step(NamedTuple):
+    """A beat. ``world`` is as the beat shows it only until the next one is asked for."""
+
+    world: World
+    facts: list[Fact]
+    move: str = ""
+    deed: str = ""
+
+    @property
+    def caption(self) -> str:
+        if not self.facts:
+            return "Nothing happens: a node needs no message from itself." if self.move else OPENING
+        sentences = [sentence_of(fact, self.world) for fact in self.facts]
+        if self.facts[0].kind == "wants" and {fact.kind for fact in self.facts} <= {"wants", "reports"}:
+            sentences.append("Whom does the Prepare reach?")
+        return " ".join(sentences)
+
+    @property
+    def end(self) -> str:
+        """How it has come out, if *Play* has nothing more to do."""
+        chosen = self.world.chosen
+        if len(chosen) > 1:
+            return "broken"
+        return "" if moves.offered(self.world) else f"{chosen[0] if chosen else 'nothing'} chosen"
+
+    @property
+    def scene(self) -> dict[str, Any]:
+        """static/js/sandbox/onevalue/drawing.js describes it."""
+        world, offered = self.world, moves.offered(self.world)
+        nodes = [
+            {
+                "id": node,
+                "state": "down" if node in world.down else "up",
+                "promised": None if member.acceptor.promised == BALLOT_NONE else member.acceptor.promised,
+                "vote": member.vote,
+                "knows": member.knows,
+            }
+            for node, member in world.members.items()
+        ]
+        flights = [
+            {"from": each.sender, "to": each.receiver, "kind": each.kind, "ballot": each.ballot}
+            | {"cause": each.cause, "isNext": each in offered}
+            for each in world.flights
+        ]
+        return {
+            "nodes": nodes,
+            "events": list(world.events),
+            "flights": flights,
+            "chosen": world.chosen,
+            "possible": None if world.off else may_be_chosen(world, moves.VALUES),
+            "off": [rule.without for name, rule in rules.RULES.items() if name in world.off],
+            "prepares": "prepare" not in world.off,
+            "deed": self.deed,
+        }
+
+
+def steps(size: str, made: Sequence[str], rule: str = "", ahead: int = 0) -> Generator[Step]:
+    """``ahead`` is how many beats may pass after the last move. The ``rule`` is off until this is closed."""
+    if size not in SIZES:
+        raise RefusedError(f"One value is played by 3, 4 or 5 nodes, not by “{size[:20]}”.")
+    off = rules.rules_in(rule)
+    with rules.switched_off(off):
+        world = World(int(size), off)
+        step = Step(world, [])
+        yield step
+        for move in (*made, str(ahead)):
+            if not (move.isascii() and move.isdigit() and len(move) < 8):
+                first = len(world.events)
+                deed = moves.make(world, move)
+                yield (step := Step(world, facts_since(world, first), move, deed))
+                continue
+            for _ in range(int(move)):
+                if step.end:
+                    break
+                first = len(world.events)
+                moves.play_on(world)
+                yield (step := Step(world, facts_since(world, first)))

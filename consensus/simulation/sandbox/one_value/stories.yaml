@@ -1,0 +1,125 @@
+# The first chapter of Learn. Beats count from 0; one without a caption keeps the sandbox's own.
+- name: agreeing
+  title: Three nodes agree
+  about: Proposer, acceptor, learner.
+  one: "3"
+  moves: [prepare 1 X, deliver 1-2 Prepare, accept 1 2 late, deliver 2-1 Accepted, learn 1 2.3]
+  card: 5
+  captions:
+    0: Nodes must agree on one of the values that are proposed, and never change their mind. Any node may crash, and any message may be late or lost.
+    1: "n1 wants X, so it is a proposer. It numbers its attempt with a ballot, (1, n1), and asks for promises: Prepare."
+    2: Every node is an acceptor. n1 and n2 have promised to refuse lower ballots, and report no earlier value. They are a majority, so n1 proposes X, and accepts it.
+    3: n2 accepts X too. Its answer is still under way.
+    4: X was chosen the moment a majority had accepted it in one ballot. Only now, with n2’s answer, does n1 know that. Its box turns solid.
+    5: Every node is also a learner. n1 tells the others what is chosen, even n3, which took no part.
+  questions:
+    3: {ask: "Who knows that X is chosen?", choices: ["n1 and n2", "Only n1", "No node"], answer: 2}
+
+- name: without-prepare
+  title: Without Prepare
+  about: Why not just send the value?
+  one: "3"
+  rule: prepare
+  moves: [prepare 1 X 2, accept 1 2, prepare 3 Y 2, accept 3 2]
+  card: 4
+  captions:
+    0: Acceptors cannot just keep the first value that they get, for X, Y and Z could each have one node for ever. So let a higher ballot replace a value, and try that without Prepare.
+    1: n1 sends X at once, and accepts it.
+    2: n2 accepts X too. Two of three are a majority, so X is chosen.
+    3: n3 has heard nothing of that, and asks nobody. It sends Y, in the higher ballot (1, n3).
+    4: n2 replaces X with Y, and Y is chosen too. A proposer must first find out what may have been chosen. That is what Prepare is for.
+  questions:
+    3: {ask: "What does n2 do?", choices: ["It refuses Y", "It accepts Y"], answer: 1}
+
+- name: chosen-stays
+  title: A second proposer
+  about: It wants Y, and X is chosen.
+  one: "5"
+  moves: [prepare 1 X 2.3, accept 1 2.3, prepare 5 Y, deliver 5-4 Prepare, deliver 5-3 Prepare, accept 5 3.4]
+  card: 6
+  captions:
+    0: Five nodes, of which any three are a majority. n1 wants X, and n5 will want Y.
+    3: n5 has heard nothing of X. It wants Y, and sends Prepare (1, n5).
+    4: n4 promises, and has no value to report. n5 needs a third promise.
+    5: Any two majorities share a node, here n3. Its promise reports X, so n5 must propose X in place of its own Y.
+    6: X is chosen again. Once a value is chosen, every higher ballot can propose only that value.
+  questions:
+    4: {ask: "Can it get one that does not report X?", choices: ["Yes", "No"], answer: 1}
+
+- name: maybe-chosen
+  title: It may have been chosen
+  about: A proposer cannot tell.
+  one: "5"
+  moves: [prepare 1 X 2.3, accept 1 3, kill 1, prepare 5 Y 4, deliver 5-3 Prepare, accept 5 3.4]
+  card: 5
+  captions:
+    0: This time, n1 will crash before X is chosen.
+    3: n1 crashes. Only n1 and n3 have accepted X, so it is not chosen.
+    4: n5 wants Y, and has n4’s promise. Next, its Prepare reaches n3.
+    5: n3 reports X. For all that n5 knows, n1, n2 and n3 may have chosen X. So it must propose X.
+    6: X is chosen, in n5’s ballot. n5 has finished what n1 began.
+  questions:
+    4: {ask: "What will n5 propose?", choices: ["X", "Y, since X is not chosen"], answer: 0}
+
+- name: ballots
+  title: Which ballot is higher?
+  about: Two proposers outbid each other.
+  one: "3"
+  moves: [prepare 1 X 2, prepare 3 Y 2, accept 1 2, prepare 1 X 2, accept 3 2, accept 1 2]
+  card: 5
+  captions:
+    0: A ballot is a round and the proposer’s name, so no two proposers ever use the same one.
+    2: In the same round, the higher name wins. (1, n3) is above (1, n1), so n2 promises again, and n3 proposes Y.
+    3: n2 keeps its promise, and refuses the Accept of the lower ballot. n1 gives that ballot up.
+    4: n1 tries again in round 2, and n2 promises. The round counts first, so (2, n1) is above (1, n3).
+    5: Now n2 refuses n3’s Accept. The two could outbid each other for ever. Paxos stays safe, but need not finish.
+    6: n3 holds back, and X is chosen. That is why real systems let one leader propose, and wait for random times.
+  questions:
+    3: {ask: "Which ballot would beat (1, n3)?", choices: ["(1, n2)", "(2, n1)", "None of n1"], answer: 1}
+
+- name: two-reports
+  title: Two values are reported
+  about: Which one is safe?
+  one: "3"
+  moves: [prepare 1 X 2, prepare 2 Y 3, accept 2 3 lost, prepare 3 Z, deliver 3-1 Prepare late, deliver 1-3 Promise, accept 3 1]
+  card: 6
+  captions:
+    0: Three proposers will take turns, and the third will be told of two values.
+    1: n1 gets a majority of promises, and proposes X. Its Accepts are slow, so only n1 has X.
+    2: n2 and n3 promise (2, n2), and report nothing. Now X cannot be chosen in (1, n1) any more. n2 proposes Y.
+    5: n1 reports X from (1, n1), and n3 itself has Y from (2, n2). n3 does not know that Y is chosen.
+    6: The highest ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y may be chosen.
+    7: n1 replaces X with Y, and Y is chosen again. Had n3 taken X, two values would be chosen now.
+  questions:
+    5: {ask: "What must n3 propose?", choices: ["X", "Y", "Z"], answer: 1}
+
+- name: forgotten-promise
+  title: A promise is forgotten
+  about: What must be on disk?
+  one: "3"
+  rule: promise-on-disk
+  moves: [prepare 1 X 2, prepare 3 Y 2, restart 2, accept 1 2, accept 3 2]
+  card: 5
+  captions:
+    0: Here the nodes keep their promises only in memory.
+    2: n2 promises the higher ballot (1, n3), and reports nothing. Relying on that, n3 proposes Y.
+    3: n2 crashes and restarts, and has forgotten its promise. n1’s Accept is still under way.
+    4: n2 accepts X, which it had promised to refuse. X is chosen.
+    5: n2 accepts Y in the higher ballot, and Y is chosen too. A promise must be on disk before it is sent.
+  questions:
+    3: {ask: "What will n2 do with it?", choices: ["Refuse X", "Accept X"], answer: 1}
+
+- name: forgotten-value
+  title: A value is forgotten
+  about: What else must be on disk?
+  one: "3"
+  rule: accepted-on-disk
+  moves: [prepare 1 X 2, accept 1 2, restart 2, prepare 3 Y 2, accept 3 2]
+  card: 5
+  captions:
+    0: Now the promise is on disk, but the accepted value is only in memory.
+    3: n2 crashes and restarts, and has forgotten X. n3 is about to ask it for a promise.
+    4: n2 is the only node that both majorities share, and it reports nothing. So n3 proposes Y.
+    5: Y is chosen too. The accepted value and its ballot must be on disk before a node answers an Accept.
+  questions:
+    3: {ask: "Will n3 hear of X?", choices: ["Yes", "No"], answer: 1}

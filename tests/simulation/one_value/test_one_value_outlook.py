@@ -1,0 +1,101 @@
+"""What may still be chosen is what a search of all orders of delivery gets chosen."""
+
+import random
+from itertools import combinations
+
+import pytest
+
+from consensus.simulation.sandbox.one_value import moves
+from consensus.simulation.sandbox.one_value.outlook import may_be_chosen
+from consensus.simulation.sandbox.one_value.world import World
+from tests.simulation.one_value.runs import random_move
+
+NEW = "a new value"
+
+
+def after(size, made):
+    world = World(size)
+    for move in made:
+        moves.play_on(world) if move == "1" else moves.make(world, move)
+    return world
+
+
+def chosen_by_one_more_ballot(size, made):
+    found = set()
+    for node, *others in combinations(range(1, size + 1), size // 2 + 1):
+        world, reached = after(size, made), ".".join(map(str, others))
+        world.members[node].election.highest_round = 500
+        world.want(node, NEW)
+        for other in others:
+            moves.make(world, f"deliver {node}-{other} Prepare 501")
+        moves.make(world, f"accept {node} {reached}")
+        found |= set(world.chosen)
+    return found
+
+
+def searched(size, made):
+    """Answers that can only end an attempt or tell of it, and Prepares of ended ones, are left out."""
+    start = [*made, *(f"restart {node}" for node in after(size, made).down)]
+    found, seen, tried, waiting = set(), set(), set(), [start]
+    while waiting:
+        path = waiting.pop()
+        world = after(size, path)
+        members = world.members.values()
+        names = {
+            f"{each.sender}-{each.receiver} {each.kind} {each.ballot.round}": each
+            for each in world.flights
+            if (each.kind == "Accept" and each.ballot >= world.members[each.receiver].acceptor.promised)
+            or (
+                each.kind in ("Prepare", "Promise") and world.members[each.ballot.node].asks_in == each.ballot
+            )
+        }
+        votes = tuple(member.vote for member in members)
+        state = (
+            votes,
+            repr([(m.acceptor.promised, m.asks_in and sorted(m.election.promises.items())) for m in members]),
+            repr(sorted((name, each.message) for name, each in names.items())),
+        )
+        if state in seen:
+            continue
+        seen.add(state)
+        if votes not in tried:
+            tried.add(votes)
+            found |= chosen_by_one_more_ballot(size, path)
+        waiting += [[*path, f"deliver {name} late"] for name in names]
+        if NEW in found:
+            return ["X", "Y", "Z"]
+    return sorted(found)
+
+
+@pytest.mark.parametrize(
+    ("size", "made", "possible"),
+    [
+        (3, "prepare 1 X 2", "XYZ"),
+        (3, "prepare 1 X 2,accept 1 2 lost", "X"),
+        (3, "prepare 1 X 2,prepare 3 Y 2", "XY"),
+        (3, "prepare 1 X 2,prepare 2 Y 3,prepare 3 Z", "XY"),
+        (5, "prepare 1 X 4.5,prepare 2 Y 4.5,prepare 3 Z 1.4,accept 3 4", "XY"),
+        (5, "prepare 1 X 4.5,accept 1 4,prepare 2 Y 3.5,prepare 3 Z 5", "XY"),
+        # No node has Y, and no majority is empty. Only the promises under way keep Y possible.
+        (3, "prepare 1 X 2,prepare 3 Y 2 late,prepare 2 Z 1", "XY"),
+        (3, "prepare 1 X 2,prepare 3 Y 2 lost,prepare 2 Z 1", "X"),
+    ],
+)
+def test_messages_under_way_count(size, made, possible):
+    assert "".join(may_be_chosen(after(size, made.split(",")), "XYZ")) == possible
+
+
+@pytest.mark.parametrize(
+    ("size", "runs"),
+    [(3, 80), *(pytest.param(*each, marks=pytest.mark.deep) for each in [(3, 2_000), (4, 200), (5, 60)])],
+)
+def test_a_search_finds_the_same_values(size, runs):
+    counts = set()
+    for seed in range(runs):
+        rng, made = random.Random(seed), []
+        for _ in range(rng.randint(3, 8)):
+            made.append(random_move(rng, after(size, made)))
+        possible = may_be_chosen(after(size, made), "XYZ")
+        assert possible == searched(size, made), made
+        counts.add(len(possible))
+    assert counts >= {1, 3}
