@@ -7,6 +7,11 @@ import io
 
 import openpyxl
 import pytest
+from openpyxl.formatting.rule import Rule
+from openpyxl.styles import Font, PatternFill
+from openpyxl.styles.colors import Color
+from openpyxl.styles.differential import DifferentialStyle
+from openpyxl.styles.numbers import NumberFormat
 
 from consensus.text_files import workbooks
 from consensus.text_files.transfer_table import TableError, read
@@ -132,3 +137,112 @@ def test_workbook_over_the_limit_is_not_read_to_its_end(monkeypatch):
     monkeypatch.setattr(workbooks, "CELLS_MAX", 3 * 200)
     with pytest.raises(TableError, match="1 to 10 transfers"):
         read(workbook(ROWS * 200), 10)
+
+
+def styled(cell="C3", rows=(HEADER, *ROWS), **style):
+    return changed(rows, lambda sheet: [setattr(sheet[cell], *each) for each in style.items()])
+
+
+def resized(kind, key, rows=(HEADER, *ROWS), **sizes):
+    return changed(rows, lambda sheet: [setattr(getattr(sheet, kind)[key], *each) for each in sizes.items()])
+
+
+def with_xml(before="", after=""):
+    data = edited(workbook([HEADER, *ROWS]), b"<sheetData>", f"{before}<sheetData>".encode())
+    return edited(data, b"</sheetData>", f"</sheetData>{after}".encode())
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "[h]:mm", "[ss]", "0%", "#,##0,", '0.0,,"M"', "0.00E+00", ";;;", '"paid"', '"7"', '0"00"', r"0\.00",
+        "-0", "(0)", '[>5]"five";0', "[<5]0;0,",
+    ],
+)  # fmt: skip
+@pytest.mark.parametrize("cell", ["B3", "C3"])
+def test_format_that_shows_another_number_is_refused(code, cell):
+    with pytest.raises(TableError, match=f"{cell} holds") as refusal:
+        transfers(styled(cell, number_format=code))
+    assert refusal.value.line == 3
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "0", "@", "000000", "#,##0.00", "#,##0.00 [$€-407];[Red]-#,##0.00", r'"ACC-"00\-00', "#,##0.-",
+        '_("$"* #,##0.00_);_("$"* \\(#,##0.00\\);_("$"* "-"??_);_(@_)', r"_-* #,##0\ _€_-", "(000) 000-0000",
+        r"[>=100000]##\,##\,##0;##,##0", '[>=1000]0,"K";0', '0 "days"', 'General" kr"', "0;;;",
+    ],
+)  # fmt: skip
+def test_format_that_shows_the_number_is_read(code):
+    table = read(styled(number_format=code), 2)
+    assert (table.amounts, table.remarks) == ([1400, 9], [])
+
+
+def test_text_has_its_own_part_of_a_format():
+    assert transfers(styled("C1", [[1, 2, "3"]], number_format="0%")) == [[1, 2, 3]]
+    with pytest.raises(TableError, match="C1 holds"):
+        transfers(styled("C1", [[1, 2, "3"]], number_format="0;;;"))
+
+
+def test_formats_in_two_currencies_are_refused():
+    def change(sheet):
+        sheet["C1"].number_format, sheet["C2"].number_format = "[$€-407]0", '"$"0'
+
+    with pytest.raises(TableError, match=r"line 2: amount: .*\$.*€"):
+        transfers(changed(ROWS, change))
+
+
+BLANKING = Rule("expression", formula=["TRUE"], dxf=DifferentialStyle(numFmt=NumberFormat(200, ";;;")))
+UNSEEN = {
+    "no height": (lambda: resized("row_dimensions", 2, height=0), "row 2"),
+    "a hair's height": (lambda: resized("row_dimensions", 3, height=0.75), "row 3"),
+    "header": (lambda: resized("row_dimensions", 1, hidden=True), "row 1"),
+    "column": (lambda: resized("column_dimensions", "A", hidden=True), "column A"),
+    "no width": (lambda: with_xml('<cols><col min="2" max="9" width="0"/></cols>'), "columns B, C"),
+    "white": (lambda: styled(font=Font(color=Color(theme=0))), "cell C3"),
+    "like its fill": (
+        lambda: styled(font=Font(color="FF336699"), fill=PatternFill("solid", "336699")),
+        "cell C3",
+    ),
+    "tiny": (lambda: styled(font=Font(sz=1)), "cell C3"),
+    "merged": (lambda: with_xml(after='<mergeCells><mergeCell ref="C2:C3"/></mergeCells>'), "cell C3"),
+    "conditional": (
+        lambda: changed(ROWS, lambda sheet: sheet.conditional_formatting.add("C2", BLANKING)),
+        "cell C2",
+    ),
+}
+
+
+@pytest.mark.parametrize(("make", "fact"), UNSEEN.values(), ids=UNSEEN)
+def test_what_cannot_be_seen_is_named(make, fact):
+    table = read(make(), 2)
+    assert (table.amounts, [fact in remark.text for remark in table.remarks]) == ([1400, 9], [True])
+    with pytest.raises(TableError, match=fact):
+        table.refuse_hidden_rows()
+
+
+def test_styles_that_hide_nothing_paid_need_no_remark():
+    for data in (
+        resized("column_dimensions", "D", [[*HEADER, "value"], *ROWS], hidden=True),
+        styled(font=Font(color="FFFFFF"), fill=PatternFill("solid", "000080")),
+        styled("C1", font=Font(color="FFFFFF")),
+        with_xml(after='<mergeCells><mergeCell ref="C3:E3"/></mergeCells>'),
+    ):
+        assert read(data, 2).remarks == []
+
+
+def test_hidden_column_does_not_win_over_a_visible_one():
+    with pytest.raises(TableError, match=r"line 1: .*'to'.*'Payee'"):
+        transfers(resized("column_dimensions", "B", [[*HEADER, "Payee"], [1, 2, 3, 4]], hidden=True))
+
+
+def test_row_that_is_stored_twice_is_refused():
+    with pytest.raises(TableError, match="row 1 after row 1"):
+        transfers(edited(workbook(ROWS), b'<row r="2"', b'<row r="1"'))
+
+
+def test_empty_cells_count_for_the_limit(monkeypatch):
+    monkeypatch.setattr(workbooks, "CELLS_MAX", 100)
+    with pytest.raises(TableError, match="100 cells"):
+        transfers(edited(workbook(ROWS), b"</sheetData>", b"<row><c/></row>" * 60 + b"</sheetData>"))

@@ -6,6 +6,7 @@ renumbers, skips or reorders: every row below the header is one transfer, or the
 
 from __future__ import annotations
 
+import bisect
 import csv
 import io
 import itertools
@@ -16,10 +17,11 @@ from typing import Final, NamedTuple
 
 from consensus import text_files
 from consensus.spreadsheets import NoTextError, repair_legacy_encoding, whole_number
-from consensus.text_files import tables, workbooks
+from consensus.text_files import number_formats, tables, workbooks
 from consensus.text_files.headers import COMMON_NAMES, GUESSED_NAMES, HEADER_LINES, normalise
 from consensus.text_files.numbers import CHARS_MAX, Numbers
 from consensus.text_files.rows import RowError, quote_cell
+from consensus.text_files.sheet_view import PLAIN, View
 from consensus.text_files.workbooks import Row
 
 WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
@@ -93,13 +95,11 @@ class TransferTable:
         return [cells[place].strip() for cells in self.rows]
 
     def refuse_hidden_rows(self) -> None:
-        """For a caller that cannot ask whether the rows that a filter hides are meant to be paid."""
-        for kind, lines, _ in self.remarks:
+        """For a caller that cannot ask whether what a sheet hides is meant to be paid."""
+        for kind, lines, text in self.remarks:
             if kind == "hidden":
-                raise TableError(
-                    f"the sheet hides {_listed('row', lines)}; show what is to be paid, and delete the rest",
-                    lines[0],
-                )
+                cause = text.partition(". ")[0].removeprefix("The ")
+                raise TableError(f"the {cause}; show what is to be paid, and delete the rest", lines[0])
 
 
 def read(data: bytes, rows_max: int) -> TransferTable:
@@ -108,7 +108,7 @@ def read(data: bytes, rows_max: int) -> TransferTable:
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
     """
-    rows, separator, remarks = _filled_rows(data, HEADER_LINES + rows_max + 1)
+    rows, separator, remarks, view = _filled_rows(data, HEADER_LINES + rows_max + 1)
     first, places = _find_columns(rows)
     header, body = rows[first - 1].cells if first else [], rows[first:]
     if not 1 <= len(body) <= rows_max:
@@ -117,10 +117,12 @@ def read(data: bytes, rows_max: int) -> TransferTable:
     _check_shape(body, header, places, width, separator)
     if first > 1:
         remarks.append(_title_remark(rows[: first - 1]))
-    if hidden := [row.number for row in body if row.is_hidden]:
-        text = f"The sheet hides {_listed('row', hidden)}. Hidden rows are paid like the others."
-        remarks.append(Remark("hidden", hidden, text))
     senders, receivers, amounts = _parse_columns(body, places)
+    if view is not None:
+        if first:
+            _refuse_hidden_rival(rows[first - 1], places, view)
+        _check_formats(body, places)
+        remarks += _hidden_remarks(rows[:first][-1:], body, places, view)
     return TransferTable(
         senders,
         receivers,
@@ -137,12 +139,12 @@ def read(data: bytes, rows_max: int) -> TransferTable:
 # --- rows ----------------------------------------------------------------------------------------
 
 
-def _filled_rows(data: bytes, count_max: int) -> tuple[list[Row], str, list[Remark]]:
-    """The first rows that are not empty, the separator (none in a workbook), and remarks on the file."""
-    file, remarks = io.BytesIO(data), []
+def _filled_rows(data: bytes, count_max: int) -> tuple[list[Row], str, list[Remark], View | None]:
+    """The first rows that are not empty, the separator (none in a workbook), remarks, and a sheet's view."""
+    file, remarks, view = io.BytesIO(data), [], None
     try:
         if workbooks.is_workbook(file):
-            name, rows, others = workbooks.open_table(file)
+            name, rows, others, view = workbooks.open_table(file)
             separator = ""
             if others:
                 text = f"Only the sheet {name!r} is read, not {_listed('sheet', [*map(repr, others)])}."
@@ -150,7 +152,7 @@ def _filled_rows(data: bytes, count_max: int) -> tuple[list[Row], str, list[Rema
         else:
             rows, separator = _text_rows(file)
         filled_rows = (row for row in rows if any(map(str.strip, row.cells)))
-        return list(itertools.islice(filled_rows, count_max)), separator, remarks
+        return list(itertools.islice(filled_rows, count_max)), separator, remarks, view
     except tables.QuoteError as error:
         raise TableError("a quote is not closed at the end of its cell", error.line) from error
     except NoTextError as error:
@@ -180,7 +182,7 @@ def _check_shape(
 ) -> None:
     """Refuse rows whose cells may have shifted, as they do when 1,200 is written without quotes."""
     after_amount = places[2] + 1
-    for line, cells, _ in body:
+    for line, cells, *_ in body:
         if len(cells) == width or (not separator and (header or len(cells) < width)):
             continue  # a workbook's cells cannot shift, and its rows end at their last value
         has_extra_text = any(map(str.strip, cells[max(width, len(header)) :]))
@@ -206,13 +208,13 @@ def _find_columns(rows: list[Row]) -> tuple[int, tuple[int, int, int]]:
     above = list(itertools.takewhile(lambda row: not _may_be_transfer(row.cells), rows[:HEADER_LINES]))
     if not above:
         margin = next(place for place, cell in enumerate(rows[0].cells) if cell.strip()) if rows else 0
-        for line, cells, _ in rows:
+        for line, cells, *_ in rows:
             if any(map(str.strip, cells[:margin])):
                 raise TableError("begins further left than the first row; name the columns in a header", line)
         return 0, (margin, margin + 1, margin + 2)
     candidates = [[_columns_for(field, row.cells) for field in _OWN_NAMES] for row in above]
     index = max(range(len(above)), key=lambda at: (sum(map(bool, candidates[at])), _filled_count(above[at])))
-    line, header, _ = above[index]
+    line, header, *_ = above[index]
     for names, found in zip(_OWN_NAMES.values(), candidates[index], strict=True):
         if len(found) != 1:
             wanted = " or ".join(map(repr, names))
@@ -249,11 +251,76 @@ def _title_remark(rows: list[Row]) -> Remark:
     return Remark("title", lines, f"Left out above the header: {_listed('line', lines)} ({title:.60}).")
 
 
+# --- what a sheet shows --------------------------------------------------------------------------
+
+
+def _refuse_hidden_rival(header: Row, places: tuple[int, int, int], view: View) -> None:
+    """A hidden column must not win over one that a reader of the sheet takes for the same field."""
+    shown = ["" if view.hides_column(place) else title for place, title in enumerate(header.cells)]
+    for field, place in zip(_OWN_NAMES, places, strict=True):
+        if view.hides_column(place) and (rivals := _columns_for(field, shown)):
+            hidden, visible = quote_cell(header.cells[place]), quote_cell(shown[rivals[0]])
+            cause = f"the sheet hides the column {hidden}, and shows {visible}; delete or rename one of them"
+            raise TableError(cause, header.number)
+
+
+def _check_formats(body: list[Row], places: tuple[int, int, int]) -> None:
+    currency = ""
+    for row in body:
+        for field, place in zip(_FIELDS, places, strict=True):
+            section = row.looks.get(place, PLAIN).format
+            if not number_formats.shows_the_number(section):
+                cell = f"{_column_name(place)}{row.number}"
+                cause = f"{cell} holds {quote_cell(row.cells[place])}, which the format {section!r:.40}"
+                raise TableError(f"{field}: {cause} does not show; format it as a number", row.number)
+        if symbol := re.search(_CURRENCY, number_formats.added_text(row.looks.get(places[2], PLAIN).format)):
+            currency = currency or symbol[0]
+            if symbol[0] != currency:
+                raise TableError(f"amount: is in {symbol[0]}, and those above are in {currency}", row.number)
+
+
+def _hidden_remarks(
+    header: list[Row], body: list[Row], places: tuple[int, int, int], view: View
+) -> Iterator[Remark]:
+    rows = header + body
+    if hidden := [row.number for row in rows if row.is_hidden]:
+        text = f"The sheet hides {_listed('row', hidden)}. Hidden rows are paid like the others."
+        yield Remark("hidden", hidden, text)
+    if columns := [_column_name(place) for place in sorted(places) if view.hides_column(place)]:
+        text = f"The sheet hides {_listed('column', columns)}. Hidden columns count like the others."
+        yield Remark("hidden", [rows[0].number], text)
+    if unseen := sorted(_unseen_cells(body, places, view)):
+        cells = _listed("cell", [f"{_column_name(place)}{line}" for line, place in unseen])
+        text = f"The sheet may not show {cells}, because of a font, a merged cell or a conditional format. "
+        yield Remark("hidden", [line for line, _ in unseen], f"{text}The stored values are paid.")
+
+
+def _unseen_cells(rows: list[Row], places: tuple[int, int, int], view: View) -> set[tuple[int, int]]:
+    """Their lines and places. Of an area, only the first cell in each column is given."""
+    lines = [row.number for row in rows]
+    cells = {
+        (row.number, place) for row in rows for place in places if row.looks.get(place, PLAIN).is_invisible
+    }
+    for area in view.covered:
+        index = bisect.bisect_left(lines, area.rows.start)
+        if index < len(lines) and lines[index] in area.rows:
+            cells.update((lines[index], place) for place in places if place in area.places)
+    return cells
+
+
+def _column_name(place: int) -> str:
+    from openpyxl.utils import get_column_letter
+
+    return get_column_letter(place + 1)
+
+
 # --- numbers -------------------------------------------------------------------------------------
 
 
 def _parse_columns(body: list[Row], places: tuple[int, int, int]) -> tuple[list[int], ...]:
-    texts = [[cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, _ in body]
+    texts = [
+        [cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, *_ in body
+    ]
     notation = _Notation({text for row in texts for text in row if not text.isdecimal()})
     columns: tuple[list[int], ...] = ([], [], [])
     for row, row_texts in zip(body, texts, strict=True):

@@ -9,18 +9,19 @@ import io
 import re
 import warnings
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime, time, timedelta
-from itertools import islice, repeat
+from itertools import count, islice, repeat
 from typing import IO, Any, Final, NamedTuple
 
 from consensus.spreadsheets import ZIP, NoTextError
+from consensus.text_files.sheet_view import PLAIN, Look, View, is_row_hidden
 
 UNPACKED_BYTES_MAX: Final = 64 << 20
 """The limit for the XML inside a workbook, and for the text of its cells."""
 CELLS_MAX: Final = 5_000_000
-"""The limit for rows times columns."""
+"""The limit for rows times columns, and for the stored cells and rows, even if they are empty."""
 _TITLE_ROWS_MAX: Final = 100
 _TABLE_COLUMNS_MIN: Final = 3
 _DIGITS: Final = 15
@@ -41,6 +42,8 @@ class Row(NamedTuple):
     cells: list[str]
     """Up to the last that has a value."""
     is_hidden: bool
+    looks: Mapping[int, Look] = {}
+    """By index in ``cells``, for those that are not ``PLAIN``."""
 
 
 class Sheet(NamedTuple):
@@ -49,6 +52,7 @@ class Sheet(NamedTuple):
     """Those that have a value. They are read from the file one by one."""
     others: list[str]
     """The names of the other sheets that are not empty."""
+    view: View
 
 
 def is_workbook(file: IO[bytes]) -> bool:
@@ -84,7 +88,7 @@ def as_csv(file: IO[bytes]) -> str:
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
     previous = 0
-    for number, cells, _ in rows:
+    for number, cells, *_ in rows:
         writer.writerows(repeat([""] * width, number - previous - 1))
         writer.writerow(cells + [""] * (width - len(cells)))
         previous = number
@@ -109,7 +113,8 @@ def open_table(file: IO[bytes]) -> Sheet:
             if any(namespace in settings for namespace in _STRICT_NAMESPACES):
                 file = _with_usual_namespaces(archive)
         book = openpyxl.load_workbook(file, read_only=True, keep_links=False)
-        widths = {sheet.title: _width(sheet) for sheet in book.worksheets}
+        counter = count(1)
+        widths = {sheet.title: _width(sheet, counter) for sheet in book.worksheets}
         visible = [sheet.title for sheet in book.worksheets if sheet.sheet_state == "visible"]
     if not visible:
         raise NoTextError("is a workbook without a visible sheet")
@@ -118,8 +123,9 @@ def open_table(file: IO[bytes]) -> Sheet:
         names = ", ".join(map(repr, titles[:5]))
         raise NoTextError(f"has tables in {len(titles)} sheets ({names}); hide or delete all but one")
     title = max(visible, key=widths.__getitem__)
-    rows = _rows(book[title], is_uncomputed=_UNCOMPUTED.search(settings) is not None)
-    return Sheet(title, rows, [other for other, width in widths.items() if width and other != title])
+    view = View(book[title])
+    rows = _rows(book[title], view, is_uncomputed=_UNCOMPUTED.search(settings) is not None)
+    return Sheet(title, rows, [other for other, width in widths.items() if width and other != title], view)
 
 
 @contextmanager
@@ -147,16 +153,25 @@ def _with_usual_namespaces(archive: zipfile.ZipFile) -> IO[bytes]:
     return file
 
 
-def _stored_rows(sheet: Any) -> Iterator[tuple[int, list[dict[str, Any]], bool]]:
+def _stored_rows(
+    sheet: Any, view: View, counter: Iterator[int]
+) -> Iterator[tuple[int, list[dict[str, Any]], bool]]:
     """Each row with a value or a formula: its number, those of its cells, and whether it is hidden.
 
     This uses openpyxl's private parser. Its public rows do not say whether they are hidden, give either a
     formula or its value, and are padded up to the last cell that has a colour.
+
+    ``counter`` counts the cells and rows that are read, and ``view`` is finished after the last.
     """
     from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
 
+    def count_one() -> None:
+        if next(counter) > CELLS_MAX:
+            raise _too_large(f"{CELLS_MAX:,} cells")
+
     class Parser(WorkSheetParser):
         def parse_cell(self, element: Any) -> dict[str, Any]:
+            count_one()
             return {**super().parse_cell(element), "is_formula": element.find(FORMULA_TAG) is not None}
 
     book = sheet.parent
@@ -164,32 +179,46 @@ def _stored_rows(sheet: Any) -> Iterator[tuple[int, list[dict[str, Any]], bool]]
         formats = book._date_formats, book._timedelta_formats
         parser = Parser(source, sheet._shared_strings, True, book.epoch, *formats)
         for number, cells in parser.parse():
-            is_hidden = parser.row_dimensions.pop(str(number), {}).get("hidden") in ("1", "true")
+            count_one()
+            is_hidden = is_row_hidden(parser.row_dimensions.pop(str(number), {}), parser)
             if filled := [cell for cell in cells if cell["is_formula"] or cell["value"] not in (None, "")]:
                 yield number, filled, is_hidden
+        view.finish(parser)
 
 
-def _width(sheet: Any) -> int:
-    return max((len(cells) for _, cells, _ in islice(_stored_rows(sheet), _TITLE_ROWS_MAX)), default=0)
+def _width(sheet: Any, counter: Iterator[int]) -> int:
+    rows = islice(_stored_rows(sheet, View(sheet), counter), _TITLE_ROWS_MAX)
+    return max((len(cells) for _, cells, _ in rows), default=0)
 
 
-def _rows(sheet: Any, *, is_uncomputed: bool) -> Iterator[Row]:
+def _rows(sheet: Any, view: View, *, is_uncomputed: bool) -> Iterator[Row]:
     height = width = chars = 0
     with _explaining_errors():
-        for number, cells, is_hidden in _stored_rows(sheet):
+        for number, cells, is_hidden in _stored_rows(sheet, view, count(1)):
             for cell in cells:
                 if cell["is_formula"]:
                     _check_formula(cell, is_uncomputed=is_uncomputed)
             texts = {cell["column"]: text for cell in cells if (text := _cell_text(sheet, cell))}
             if not texts:
                 continue
-            height, width = max(height + 1, number), max(width, *texts)
+            if number <= height:  # a spreadsheet would show one row in place of the other
+                raise NoTextError(
+                    f"is a damaged workbook, with row {number} after row {height}; save it again"
+                )
+            height, width = number, max(width, *texts)
             chars += sum(map(len, texts.values()))
             if height * width > CELLS_MAX:
                 raise _too_large(f"{CELLS_MAX:,} cells")
             if chars > UNPACKED_BYTES_MAX:  # many cells can share one long string
                 raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
-            yield Row(number, [texts.get(column, "") for column in range(1, max(texts) + 1)], is_hidden)
+            looks = {
+                cell["column"] - 1: look
+                for cell in cells
+                if (look := view.look(cell["style_id"], cell["value"])) != PLAIN
+            }
+            yield Row(
+                number, [texts.get(column, "") for column in range(1, max(texts) + 1)], is_hidden, looks
+            )
 
 
 def _check_formula(cell: dict[str, Any], *, is_uncomputed: bool) -> None:

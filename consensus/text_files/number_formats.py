@@ -1,0 +1,84 @@
+"""Judges the number formats of a workbook, such as ``#,##0.00`` or ``[h]:mm``, by what they show."""
+
+from __future__ import annotations
+
+import operator
+import re
+from functools import lru_cache
+from typing import Final
+
+GENERAL: Final = "General"
+_TOKEN: Final = re.compile(r'"[^"]*"|\[[^\]]*\]|[\\_*].|general|e[+-]|.', re.IGNORECASE | re.DOTALL)
+_CONDITION: Final = re.compile(r"\[(<=|>=|<>|<|>|=)\s*(-?\d+(?:\.\d+)?)\]")
+_COMPARISONS: Final = {
+    "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge,
+    "=": operator.eq, "<>": operator.ne,
+}  # fmt: skip
+_CHARS_MAX: Final = 255
+"""Excel takes no longer format."""
+_ALTERING: Final = re.compile(r"%|e[+-]|\[(h+|m+|s+)\]|[ymdhs]", re.IGNORECASE)
+"""Tokens for percentages, powers of ten, durations and dates."""
+_PLACEHOLDER: Final = re.compile(r"[0#?@]|general", re.IGNORECASE)
+# In the outline of a format, _DIGIT stands for a placeholder, and _COMMA and _POINT for its own marks.
+_DIGIT, _COMMA, _POINT = "\x01", "\x02", "\x03"
+_MISLEADING: Final = re.compile(
+    rf"""
+    \d                                              # a digit of the format itself
+    | {_DIGIT}{_POINT}?{_COMMA}+(?![{_DIGIT}{_COMMA}])  # a comma at the end divides by a thousand
+    | {_DIGIT}[.,]{_DIGIT}{{1,2}}[^{_DIGIT}]*$      # a mark that makes a fraction of the last digits
+    | ^[^\w{_DIGIT}]*[-−]                           # a minus sign
+    | ^\W*\(.*\)\s*$                                # parentheses, which mean the same
+    """,
+    re.VERBOSE,
+)
+
+
+def section_for(code: str, value: object) -> str:
+    """The part of the format ``code`` that applies to ``value``, which is text or else a positive number."""
+    sections = _sections(code)
+    if isinstance(value, str):
+        return sections[-1] if len(sections) > 3 or "@" in sections[-1] else GENERAL
+    for section in sections:
+        condition = _CONDITION.search(section)
+        if not condition or not isinstance(value, int | float):
+            return section
+        if _COMPARISONS[condition[1]](value, float(condition[2])):
+            return section
+    return GENERAL
+
+
+@lru_cache(maxsize=256)
+def shows_the_number(section: str) -> bool:
+    """Whether a whole number keeps its digits, its size and its sign under this part of a format."""
+    tokens = _TOKEN.findall(section)
+    if len(section) > _CHARS_MAX or any(map(_ALTERING.fullmatch, tokens)):
+        return False
+    outline = "".join(map(_outline, tokens))
+    return _DIGIT in outline and not _MISLEADING.search(outline)
+
+
+@lru_cache(maxsize=256)
+def added_text(section: str) -> str:
+    """What this part of a format shows beside the digits, such as a currency."""
+    return "".join(filter(str.isprintable, "".join(map(_outline, _TOKEN.findall(section)))))
+
+
+@lru_cache(maxsize=256)
+def _sections(code: str) -> tuple[str, ...]:
+    sections = [""]
+    for token in _TOKEN.findall(code[: _CHARS_MAX + 1]):
+        if token == ";":
+            sections.append("")
+        else:
+            sections[-1] += token
+    return tuple(sections)
+
+
+def _outline(token: str) -> str:
+    if _PLACEHOLDER.fullmatch(token):
+        return _DIGIT
+    if token.startswith("[$"):  # a currency and its locale, as in [$€-407]
+        return token[2:-1].partition("-")[0]
+    if token[0] in "[_":  # a colour, a condition, or a gap
+        return ""
+    return {",": _COMMA, ".": _POINT}.get(token, token.lstrip("\\*").strip('"'))

@@ -1,0 +1,127 @@
+"""How a workbook's sheet presents its cells: their formats, and what it keeps from sight."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from consensus.text_files.number_formats import GENERAL, section_for, shows_the_number
+
+HEIGHT_MIN: Final = 3.0
+"""Nothing can be read in a lower row, or in a smaller font. It is in points."""
+WIDTH_MIN: Final = 1.0
+"""The same for a column, in digits."""
+_WHITE: Final = "FFFFFF"
+_BLACK: Final = "000000"
+
+
+class Look(NamedTuple):
+    """The part of its number format that applies to a cell, and whether its font cannot be seen."""
+
+    format: str = GENERAL
+    is_invisible: bool = False
+
+
+PLAIN: Final = Look()
+
+
+class Area(NamedTuple):
+    """Rows count from 1, as in the sheet. Places are columns, from 0."""
+
+    rows: range
+    places: range
+
+
+class View:
+    """The areas are known once the sheet has been read to its end.
+
+    Attributes:
+        covered: the cells that lie under a merged cell, or that a conditional format may disguise.
+    """
+
+    def __init__(self, sheet: Any = None) -> None:
+        self.covered: list[Area] = []
+        self._columns: list[tuple[range, bool]] = []
+        self._are_other_columns_hidden = False
+        self._sheet = sheet
+        self._styles: dict[int, tuple[str, bool]] = {}
+
+    def hides_column(self, place: int) -> bool:
+        stated = [is_hidden for places, is_hidden in self._columns if place in places]
+        return any(stated) if stated else self._are_other_columns_hidden
+
+    def look(self, style_id: int, value: object) -> Look:
+        if style_id not in self._styles:
+            self._styles[style_id] = _style(self._sheet, style_id)
+        code, is_invisible = self._styles[style_id]
+        return Look(code if code == GENERAL else section_for(code, value), is_invisible)
+
+    def finish(self, parser: Any) -> None:
+        """Take the areas from openpyxl's parser of the sheet."""
+        default_width = getattr(getattr(parser, "sheet_format", None), "defaultColWidth", None)
+        self._are_other_columns_hidden = default_width is not None and default_width < WIDTH_MIN
+        self._columns = [
+            (
+                range(int(each["min"]) - 1, int(each.get("max", each["min"]))),
+                _is_hidden(each, "width", WIDTH_MIN),
+            )
+            for each in parser.column_dimensions.values()
+        ]
+        for merged in parser.merged_cells.mergeCell if parser.merged_cells else ():
+            rows, places = _area(merged)
+            self.covered += [Area(rows, places[1:]), Area(rows[1:], places[:1])]
+        self.covered += self._disguised_areas(parser)
+
+    def _disguised_areas(self, parser: Any) -> Iterator[Area]:
+        styles = self._sheet.parent._differential_styles.styles
+        for formatting in parser.formatting:
+            ids = [rule.dxfId for rule in formatting.rules if rule.dxfId in range(len(styles))]
+            codes = [styles[each].numFmt.formatCode for each in ids if styles[each].numFmt]
+            if not all(shows_the_number(section_for(code, 1)) for code in codes):
+                yield from map(_area, formatting.sqref.ranges)
+
+
+def is_row_hidden(attributes: Mapping[str, str], parser: Any) -> bool:
+    if attributes.get("customHeight") in ("1", "true") and "ht" not in attributes:
+        return True  # this is how openpyxl writes a height of 0
+    default_height = getattr(getattr(parser, "sheet_format", None), "defaultRowHeight", None)
+    if default_height is not None and parser.sheet_format.customHeight:
+        attributes = {"ht": str(default_height), **attributes}
+    return _is_hidden(attributes, "ht", HEIGHT_MIN)
+
+
+def _is_hidden(attributes: Mapping[str, str], size: str, size_min: float) -> bool:
+    return attributes.get("hidden") in ("1", "true") or float(attributes.get(size) or size_min) < size_min
+
+
+def _area(cells: Any) -> Area:
+    return Area(range(cells.min_row, cells.max_row + 1), range(cells.min_col - 1, cells.max_col))
+
+
+def _style(sheet: Any, style_id: int) -> tuple[str, bool]:
+    from openpyxl.cell.read_only import ReadOnlyCell
+
+    cell = ReadOnlyCell(sheet, 0, 0, None, style_id=style_id or 0)
+    try:
+        code, font, fill = cell.number_format, cell.font, cell.fill
+    except IndexError:  # a style that the workbook lacks; spreadsheets show such a cell plainly
+        return PLAIN
+    ground = _WHITE if fill is None or not fill.fill_type else _colour(getattr(fill, "fgColor", None), "")
+    ink = _WHITE if "[white]" in code.lower() else _colour(font.color, _BLACK)
+    is_patterned = fill is not None and fill.fill_type not in (None, "solid")
+    return code, (ink == ground and not is_patterned) or (font.sz or HEIGHT_MIN) < HEIGHT_MIN
+
+
+def _colour(colour: Any, default: str) -> str:
+    """A text that is equal for equal colours. The first two of a theme are taken for white and black."""
+    from openpyxl.styles.colors import COLOR_INDEX
+
+    if colour is None or colour.type == "auto":
+        return default
+    if colour.type == "theme":
+        name = {0: _WHITE, 1: _BLACK}.get(colour.theme, f"theme {colour.theme}")
+    elif colour.type == "indexed":
+        name = COLOR_INDEX[colour.indexed][-6:] if colour.indexed < len(COLOR_INDEX) else default
+    else:
+        name = colour.rgb[-6:].upper()
+    return f"{name} {colour.tint:.2f}" if colour.tint else name
