@@ -24,14 +24,29 @@ COMPRESSED_MAGICS: Final = (b"\x1f\x8b", b"BZh", b"\xfd7zX")
 """The first bytes of files compressed with gzip, bzip2 and xz."""
 ZIP: Final = b"PK\x03\x04"
 """The first bytes of a ZIP archive. An Excel workbook is one, too."""
+START_BYTES: Final = 512
+"""So many of its first bytes show what a file is."""
+_ARCHIVES: Final = {
+    **dict(zip(COMPRESSED_MAGICS, ("gzip", "bzip2", "xz"), strict=True)),
+    b"\x28\xb5\x2f\xfd": "zstd",
+    b"7z\xbc\xaf": "7-Zip",
+    b"Rar!\x1a\x07": "RAR",
+    b"\x04\x22\x4d\x18": "LZ4",
+    b"LZIP\x01": "lzip",
+    b"\x5d\x00\x00": "LZMA",
+    b"\x1f\x9d": "compress",
+    b"MSCF\x00": "Cabinet",
+}
+_TAR: Final = re.compile(rb".{257}ustar[\0 ][0 ]|.{99}\0[0-7 ]{6}[0-7 \0]{18}", re.DOTALL)
+"""The header of a member: with POSIX's mark, or else with a padded name, and then numbers in octal."""
 BINARY_FORMATS: Final = {
-    ZIP: "a workbook other than .xlsx, or an archive of several files; save the sheet as CSV or .xlsx",
+    ZIP: "a workbook other than .xlsx, or an archive of several files; save the sheet as CSV, or unpack it",
+    b"PK\x05\x06": "an empty archive",
     b"\xd0\xcf\x11\xe0": "an old Excel workbook, or one with a password; save the sheet as CSV",
     b"%PDF": "a PDF; save the table in it as CSV",
     b"PAR1": "a Parquet file; save the table as CSV",
     b"SQLi": "a database; save the table as CSV",
-    b"\x28\xb5\x2f\xfd": "packed with zstd; unpack it",
-    b"7z\xbc\xaf": "packed with 7-Zip; unpack it",
+    **{magic: f"an archive, packed with {packer}; unpack it" for magic, packer in _ARCHIVES.items()},
 }
 """Maps the first bytes of binary file formats to a message that says what the file is and what to do."""
 
@@ -49,7 +64,7 @@ def decode_file(data: bytes) -> str:
         NoTextError: it is not text, or it is compressed and so might not fit into memory when unpacked.
     """
     if data.startswith((*COMPRESSED_MAGICS, ZIP)):
-        raise NoTextError("is packed, or a workbook; unpack it, or save it as text")
+        raise NoTextError("is packed as an archive, or is a workbook; unpack it, or save it as text")
     check_text(data)
     encoding = encoding_of(data)
     error_handler = "surrogateescape" if encoding == "utf-8-sig" else "strict"
@@ -60,12 +75,18 @@ def decode_file(data: bytes) -> str:
     return repair_legacy_encoding(text).replace("\r\n", "\n").replace("\r", "\n")
 
 
+def is_archive(start: bytes) -> bool:
+    return start.startswith((ZIP, *_ARCHIVES)) or _TAR.match(start) is not None
+
+
 def check_text(start: bytes) -> None:
-    """Reject a binary file, based on its first bytes, ``start``.
+    """Reject a binary file. ``start`` should have its first ``START_BYTES`` or more.
 
     Raises:
         NoTextError: it is not text.
     """
+    if _TAR.match(start):
+        raise NoTextError("is a tar archive; unpack it, and take the file in it")
     for magic, description in BINARY_FORMATS.items():
         if start.startswith(magic):
             raise NoTextError(f"is {description}")

@@ -189,6 +189,8 @@ def describe_trace(trace: Trace, speed: float, has_book: bool = False) -> list[s
         *describe_reading(trace),
         "  first: " + ", ".join(f"{payer} to {payee}: {amount}" for payer, payee, amount in trace.first),
     ]
+    if trace.may_be_dates:
+        lines.append("  if these times are a spreadsheet's dates and not seconds, add --time-format days")
     if trace.numbered and not has_book:
         lines.append(f"  accounts: numbered 1 to {trace.accounts:,} in the order of their first appearance")
     elif trace.numbered:

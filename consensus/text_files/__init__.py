@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
-from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, NoTextError, check_text, encoding_of
+from consensus.spreadsheets import COMPRESSED_MAGICS, START_BYTES, ZIP, NoTextError, check_text, encoding_of
 from consensus.text_files import workbooks
 
 DECOMPRESSION_ERRORS: Final = (OSError, EOFError, zlib.error, lzma.LZMAError, zipfile.BadZipFile)
@@ -70,25 +70,32 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
         OSError: it cannot be read. Reading may raise any of ``DECOMPRESSION_ERRORS``, too.
     """
     byte_stream: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("io.RawIOBase", file))
-    first_bytes = byte_stream.peek(4)[:4]
-    if first_bytes == ZIP:
+    first_bytes = byte_stream.peek(START_BYTES)
+    if first_bytes.startswith(ZIP):
         if not byte_stream.seekable():
             raise NoTextError("is an archive or a workbook, which cannot be read from a pipe")
         if workbooks.is_workbook(byte_stream):
             with byte_stream:
                 return io.TextIOWrapper(io.BytesIO(workbooks.as_csv(byte_stream).encode()), encoding="utf-8")
-        byte_stream = _open_only_member(byte_stream) or byte_stream
-        first_bytes = byte_stream.peek(4)[:4]
+        if member := _open_only_member(byte_stream):
+            byte_stream, first_bytes = member, _start_of_unpacked(member)
     openers: tuple[Any, ...] = (gzip.open, bz2.open, lzma.open)
     for magic, open_compressed in zip(COMPRESSED_MAGICS, openers, strict=True):
         if first_bytes.startswith(magic):
             byte_stream = open_compressed(byte_stream)
-            first_bytes = byte_stream.peek(4)[:4]
+            first_bytes = _start_of_unpacked(byte_stream)
             break
     check_text(first_bytes)
     encoding = encoding_of(first_bytes)
     error_handler = "surrogateescape" if encoding == "utf-8-sig" else "replace"
     return io.TextIOWrapper(byte_stream, encoding=encoding, errors=error_handler)
+
+
+def _start_of_unpacked(stream: Any) -> bytes:
+    start: bytes = stream.peek(START_BYTES)
+    if start.startswith(ZIP):
+        raise NoTextError("is an archive with a workbook or another archive in it; unpack it")
+    return start
 
 
 def _open_only_member(file: Any) -> Any:

@@ -11,7 +11,7 @@ from typing import IO, Any, Final, cast
 
 import msgspec
 
-from consensus.spreadsheets import encoding_of
+from consensus.spreadsheets import START_BYTES, encoding_of, is_archive
 from consensus.text_files import strict_json
 from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
@@ -55,9 +55,11 @@ def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
 def _utf8_readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int], bytes]:
     """A ``readline`` that returns UTF-8, even for a file that an editor or PowerShell has saved in UTF-16."""
     try:
-        first_bytes = stream.peek(4)[:4]
+        first_bytes = stream.peek(START_BYTES)
     except (EOFError, zlib.error, gzip.BadGzipFile):
         return stream.readline  # calling it raises the same error again, and the caller handles that
+    if is_archive(first_bytes):
+        raise TraceError("it is an archive; unpack it, since only a single file in gzip is read")
     encoding = encoding_of(first_bytes)
     if encoding == "utf-8-sig":  # UTF-8, with or without a byte order mark
         if first_bytes.startswith(codecs.BOM_UTF8):

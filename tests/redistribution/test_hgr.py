@@ -59,7 +59,7 @@ def test_every_format_is_parsed_in_every_encoding(format_code: str, encoding: st
         (b"2 3 1\n1 2 1\n4\n", 3, "a net without vertices"),
         (gzip.compress(b"1 2\n1 2\n", mtime=0)[:-9], 0, "the gzip file is damaged"),
         (b"\x1f\x8bnothing", 0, "the gzip file is damaged"),
-        (b"PK\x03\x04", 1, "expected a number"),
+        (b"PK\x03\x04", 0, "it is an archive"),
     ],
 )
 def test_broken_file_is_refused_with_line_number_and_cause(data: bytes, line: int, cause: str) -> None:

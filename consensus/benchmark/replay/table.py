@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
+from consensus.benchmark.replay.serial_dates import is_serial_date, seconds_of_fraction
 from consensus.benchmark.replay.times import is_date_only, is_time_of_day
 from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import whole_line
@@ -87,7 +88,10 @@ def read_sample(file: TextSource) -> list[str]:
     return lines
 
 
-def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str]) -> Table:
+def find_table(
+    path: str, lines: Sequence[str], user_mapping: Mapping[str, str], *, has_weights: bool = False
+) -> Table:
+    """``has_weights`` says that a file without a header has the columns of KONECT's edge lists."""
     # The likeliest header so far, for the error message. Its score is (recognised fields, cells).
     best_score = (0, 0)
     best_names: list[str] = []
@@ -118,7 +122,7 @@ def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str])
             previous_line_number = line_number
     if partial_tables:
         return max(partial_tables, key=lambda table: len(table.columns))
-    if not user_mapping and (headless := _table_without_header(lines)):
+    if not user_mapping and (headless := _table_without_header(lines, has_weights)):
         return headless
     raise _columns_error(path, best_names, best_indexes, user_mapping)
 
@@ -130,18 +134,26 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     cells = rows[0] if rows else ()
     time_index = table.columns["time"]
     time_cell = cells[time_index] if time_index < len(cells) else ""
-    if is_time_of_day(time_cell):
-        date_index = next((index for index, cell in enumerate(cells) if is_date_only(cell)), None)
+    is_fraction = all(
+        seconds_of_fraction(row[time_index]) is not None for row in rows if time_index < len(row)
+    )
+    if is_time_of_day(time_cell) or is_fraction:
+        date_index = next((index for index, cell in enumerate(cells) if _is_day(table, index, cell)), None)
         if date_index is None:
             return table
         return table._replace(columns={**table.columns, "time": date_index}, clock=time_index)
-    if not is_date_only(time_cell):
+    if not _is_day(table, time_index, time_cell):
         return table
     candidate_indexes = [
         index for index, name in enumerate(table.names) if suggests_time_of_day(name) and index < len(cells)
     ]
     clock_index = next((index for index in candidate_indexes if is_time_of_day(cells[index])), None)
     return table._replace(clock=clock_index)
+
+
+def _is_day(table: Table, index: int, cell: str) -> bool:
+    is_named_so = index < len(table.names) and "date" in normalise(table.names[index])
+    return is_date_only(cell) or (is_named_so and cell.strip().isdecimal() and is_serial_date(cell))
 
 
 def _data_rows(table: Table, lines: Sequence[str]) -> list[list[str]]:
@@ -166,7 +178,7 @@ def _rows_fit(table: Table, lines: Sequence[str]) -> bool:
     )
 
 
-def _table_without_header(lines: Sequence[str]) -> Table | None:
+def _table_without_header(lines: Sequence[str], has_weights: bool) -> Table | None:
     """The table of a file without a header, if its rows show clearly which column is which."""
     for separator in SEPARATORS:
         numbered_rows = [
@@ -184,22 +196,29 @@ def _table_without_header(lines: Sequence[str]) -> Table | None:
             return Table(separator, lines_before, list(PAYSIM), find_columns(PAYSIM, {}), kind=type_index)
         if width == 2:  # a list of edges
             table = Table(separator, lines_before, names, {"from": 0, "to": 1})
-            if _begins_with_data(table._replace(lines=first_line_number), rows[0], lines):
+            if has_weights or _begins_with_data(table._replace(lines=first_line_number), rows[0], lines):
                 return table
             continue
-        if width > 4 or not all(map(_is_number, rows[0])):
-            continue
-        # Files from Stanford's SNAP collection of networks have the columns source, target, rating (optional)
-        # and time. Accept the last column as the time if it looks like UNIX seconds (1e8 to 1e11). In a file
-        # with three columns, rising values are enough.
-        times = [float(row[-1]) for row in rows if row[-1].replace(".", "", 1).isdecimal()]
-        is_rising = width == 3 and len(times) > 2 and times == sorted(times) and times[0] < times[-1]
-        if len(times) == len(rows) and (is_rising or 1e8 <= times[0] < 1e11):
-            field_order = ("from", "to", "time") if width == 3 else ("from", "to", "amount", "time")
-            return Table(
-                separator, lines_before, names, {name: position for position, name in enumerate(field_order)}
-            )
+        if width <= len(COLUMNS) and (fields := _fields_of_edges(rows, has_weights)):
+            return Table(separator, lines_before, names, {name: index for index, name in enumerate(fields)})
     return None
+
+
+def _fields_of_edges(rows: Sequence[Sequence[str]], has_weights: bool) -> tuple[str, ...]:
+    """The meaning of three or four columns; empty if it is not clear."""
+    # Files from Stanford's SNAP collection of networks have the columns source, target, rating (optional)
+    # and time. Accept the last column as the time if it looks like UNIX seconds (1e8 to 1e11). In a file
+    # with three columns, rising values are enough.
+    width = len(rows[0])
+    times = [float(row[-1]) for row in rows if row[-1].replace(".", "", 1).isdecimal()]
+    are_numbers = len(times) == len(rows) and all(map(_is_number, rows[0]))
+    is_unix_time = are_numbers and 1e8 <= times[0] < 1e11
+    is_rising = are_numbers and len(times) > 2 and times == sorted(times) and times[0] < times[-1]
+    if width == 4:
+        return ("from", "to", "amount", "time") if has_weights or is_unix_time else ()
+    if is_unix_time or (is_rising and not has_weights):
+        return ("from", "to", "time")
+    return ("from", "to", "amount") if has_weights else ()
 
 
 def looks_like_comment(row: Sequence[str]) -> bool:

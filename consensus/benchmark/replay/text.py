@@ -1,8 +1,9 @@
-"""Opens a trace as the text of a table, also if it is in JSON Lines, and rejects one with too many rows."""
+"""Opens a trace as the text of a table, also if it is in JSON Lines, and limits how much of it is read."""
 
 from __future__ import annotations
 
 import itertools
+import math
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -12,11 +13,14 @@ import msgspec
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.spreadsheets import NoTextError
-from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json
+from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, NoTextError
+from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json, workbooks
 from consensus.text_files.rows import DIVIDER
 
 BLOCK_BYTES: Final = 1 << 20
+UNPACKED_CHARS_MIN: Final = 256 << 20
+"""Any file may unpack to this much, and a larger one to ``UNPACKED_RATIO_MAX`` times its size."""
+UNPACKED_RATIO_MAX: Final = 100
 
 
 def open_text(path: str) -> TextIO:
@@ -32,7 +36,13 @@ def check_line_count(path: str) -> None:
     """Reject a file that has too many lines to replay. Reading stops as soon as the answer is clear."""
     line_count = 0
     try:
+        if not Path(path).is_file():
+            return  # a pipe can be read only once
         with Path(path).open("rb") as file:
+            if file.read(len(ZIP)).startswith((ZIP, *COMPRESSED_MAGICS)):
+                _check_unpacked(path)
+                return
+            file.seek(0)
             while block := file.read(BLOCK_BYTES):
                 line_count += block.count(b"\n")
                 file_bytes, bytes_read = Path(path).stat().st_size, file.tell()
@@ -42,8 +52,39 @@ def check_line_count(path: str) -> None:
                     return  # clearly below the limit, unless the first lines are much longer than the others
                 if line_count > due.REPLAY_ROWS_MAX + 1:  # one extra line for the header
                     raise too_many_rows_error(path)
-    except OSError as error:
+    except DECOMPRESSION_ERRORS as error:
         raise LoadError(f"replay: {path} cannot be read: {error}") from error
+
+
+def _check_unpacked(path: str) -> None:
+    """The size of a packed file says nothing about its lines. Counting them is much faster than parsing."""
+    with Path(path).open("rb") as packed:
+        if workbooks.is_workbook(packed):
+            return  # it has limits of its own
+    line_count, meter = 0, Meter(path)
+    with open_text(path) as file:
+        while text := meter.counted(file.read(BLOCK_BYTES)):
+            line_count += text.count("\n")
+            if line_count > due.REPLAY_ROWS_MAX + 1:
+                raise too_many_rows_error(path)
+
+
+class Meter:
+    """Counts the text that comes out of a file, so that a small upload cannot cause much work."""
+
+    def __init__(self, path: str) -> None:
+        self._path, self._chars = path, 0
+        size = Path(path).stat().st_size if Path(path).is_file() else math.inf
+        self._chars_max = max(UNPACKED_CHARS_MIN, UNPACKED_RATIO_MAX * size)
+
+    def counted(self, text: str) -> str:
+        self._chars += len(text)
+        if self._chars > self._chars_max:
+            raise LoadError(
+                f"replay: {self._path} unpacks to more than {self._chars_max:,} characters, "
+                "which is the limit for a file of its size; replay it as plain CSV"
+            )
+        return text
 
 
 def too_many_rows_error(path: str) -> LoadError:

@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final
 
+from consensus.benchmark.replay.serial_dates import seconds_of_fraction
 from consensus.text_files.numbers import CHARS_MAX, Numbers
 from consensus.text_files.rows import RowError, quote_cell
 
@@ -104,10 +105,11 @@ def is_time_of_day(cell: str) -> bool:
 
 
 def parse_time_of_day(cell: str) -> float:
-    """Parse a cell like 13:45 or 1:45:07 PM as seconds since midnight; NaN for any other text."""
+    """Parse a cell like 13:45, 1:45:07 PM or 0.5 as seconds since midnight; NaN for any other text."""
     match = _TIME_OF_DAY.fullmatch(cell.strip())
     if match is None:
-        return math.nan
+        seconds = seconds_of_fraction(cell)
+        return math.nan if seconds is None else float(seconds)
     hour, minute, second, am_pm = match.groups()
     return _to_24_hour(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
 

@@ -21,7 +21,7 @@ import numpy as np
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay import times
+from consensus.benchmark.replay import serial_dates, spaced, times
 from consensus.benchmark.replay.cells import Block
 from consensus.benchmark.replay.forms import (
     REASONS,
@@ -41,6 +41,7 @@ from consensus.benchmark.replay.table import (
     with_time_of_day,
 )
 from consensus.benchmark.replay.text import (
+    Meter,
     ObjectRows,
     check_line_count,
     is_json_lines,
@@ -54,7 +55,7 @@ from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, whole_line, whole_lines
 from consensus.text_files.headers import normalise
 from consensus.text_files.numbers import MARKS, Numbers
-from consensus.text_files.rows import DIVIDER, RowError
+from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
 
 PROGRESS_S: Final = 1.0
@@ -106,6 +107,7 @@ class Trace(msgspec.Struct, frozen=True):
         reversed: the number of transfers whose payer and payee were swapped, such as cash deposits.
         lowest: the lowest account in the transfers, as ``highest`` is the highest.
         busiest_payer: the name of the account that pays most often, and ``busiest_payments`` how often.
+        may_be_dates: the seconds of a file in the project's own format may be a spreadsheet's dates.
     """
 
     path: str
@@ -130,6 +132,7 @@ class Trace(msgspec.Struct, frozen=True):
     lowest: int = 1
     busiest_payer: str = ""
     busiest_payments: int = 0
+    may_be_dates: bool = False
 
 
 def prepare(
@@ -164,11 +167,21 @@ def prepare(
             rest_of_file: TextSource = file
             has_objects = is_json_lines(sample_lines)
             if has_objects:
-                rest_of_file = ObjectRows(sample_lines, whole_lines(file, CELL_CHARS_MAX))
+                rest_of_file = ObjectRows(
+                    sample_lines, map(Meter(path).counted, whole_lines(file, CELL_CHARS_MAX))
+                )
                 sample_lines = read_sample(rest_of_file)
-            plan = _make_plan(find_table(path, sample_lines, user_mapping), sample_lines, reading)
+            spacing = None if has_objects else spaced.detect(sample_lines)
+            if spacing:
+                sample_lines = spacing.rewritten_sample(sample_lines, user_mapping)
+            table = find_table(
+                path, sample_lines, user_mapping, has_weights=bool(spacing and spacing.has_weights)
+            )
+            plan = _make_plan(path, table, sample_lines, reading)
             with closing(Writer(Path(folder) / "rows", plan.steps_s)) as writer:
-                blocks = _read_blocks(plan.table, sample_lines, rest_of_file, has_objects)
+                blocks = _read_blocks(
+                    plan.table, sample_lines, rest_of_file, has_objects, spacing, Meter(path)
+                )
                 _write_transfers(path, plan, blocks, writer, reading.rows, on_progress)
                 if not writer.count:
                     left_out = plan.left_out
@@ -190,6 +203,7 @@ class _Plan(NamedTuple):
     table: Table
     parser: OwnFormatParser | ForeignFormatParser
     time_format: str
+    may_be_dates: bool = False
 
     @property
     def accounts(self) -> Accounts | None:
@@ -216,7 +230,7 @@ class _Plan(NamedTuple):
         return self.parser.left_out if isinstance(self.parser, ForeignFormatParser) else SkippedRows()
 
 
-def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Plan:
+def _make_plan(path: str, table: Table, lines: Sequence[str], reading: ParseOptions) -> _Plan:
     rows = [row for row, _ in read_rows(lines[table.lines :], table.separator) if any(map(str.strip, row))]
     row_width = min((len(row) for row in rows if len(row) >= len(table.names)), default=0)
     table = with_time_of_day(table, rows)._replace(row_width=row_width)
@@ -229,24 +243,39 @@ def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Pl
     number_parser.detect_decimal_mark(cells_of_field("amount"))
     if not number_parser.mark and table.separator in (",", DIVIDER):  # DIVIDER: JSON
         number_parser.mark = "."
+    names = [normalise(name) for name in table.names]
+    time_name = names[table.columns["time"]] if "time" in table.columns else None
+    time_cells, time_format = list(cells_of_field("time")), ""
+    serial = None if time_name is None or reading.times else serial_dates.likelihood(time_name, time_cells)
     is_all_auto_detected = reading == ParseOptions(rows=reading.rows)
-    if is_all_auto_detected and is_own_format(table, rows[0] if rows else ()):
-        return _Plan(table, OwnFormatParser(table, number_parser), "seconds")
-    normalised_names = [normalise(name) for name in table.names]
-    time_format = ""
-    if "time" in table.columns:
-        time_format = reading.times or times.detect_format(
-            normalised_names[table.columns["time"]], normalised_names, cells_of_field("time"), number_parser
-        )
+    if is_all_auto_detected and serial != "sure" and is_own_format(table, rows[0] if rows else ()):
+        return _Plan(table, OwnFormatParser(table, number_parser), "seconds", may_be_dates=bool(serial))
+    if time_name is not None:
+        time_format = reading.times or times.detect_format(time_name, names, time_cells, number_parser)
+    if time_format == "seconds" and serial:
+        if serial == "possible":
+            raise LoadError(
+                f"replay: {path}: the time {quote_cell(time_cells[0])} may be a serial date, or seconds; "
+                "say which with --time-format days or --time-format seconds"
+            )
+        time_format = "days"
     time_parser = times.Times(time_format or "seconds", number_parser)
     parser = ForeignFormatParser(table, number_parser, time_parser, counts_zeros=reading.counts_zeros)
     return _Plan(table, parser, time_format)
 
 
-def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objects: bool) -> Iterator[Block]:
+def _read_blocks(
+    table: Table,
+    lines: Sequence[str],
+    file: TextSource,
+    has_objects: bool,
+    spacing: spaced.Spaced | None,
+    meter: Meter,
+) -> Iterator[Block]:
 
     def read_lines(chars: int) -> str:
-        return file.read(chars) + whole_line(file, CELL_CHARS_MAX)
+        text = meter.counted(file.read(chars) + whole_line(file, CELL_CHARS_MAX))
+        return spacing.rewritten(text) if spacing else text
 
     Block("".join(lines[: table.lines]), table.separator)  # a quote in the header could take in rows, too
     lines_before = 0 if has_objects else table.lines  # the header of JSON lines is not in the file
@@ -254,7 +283,7 @@ def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objec
     while text:
         quote_count = text.count('"')
         for _ in range(QUOTED_LINES_MAX):
-            if quote_count % 2 == 0 or not (line := whole_line(file, CELL_CHARS_MAX)):
+            if quote_count % 2 == 0 or not (line := read_lines(0)):
                 break
             text += line  # the quoted cell continues on this line
             quote_count += line.count('"')
@@ -274,7 +303,7 @@ def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objec
 def _write_transfers(
     path: str, plan: _Plan, blocks: Iterator[Block], writer: Writer, limit: int, on_progress: Progress | None
 ) -> None:
-    last_report_at_s = time.monotonic()
+    last_report_at_s, lines_read = time.monotonic(), 0
     for block in blocks:
         try:
             transfers_left = (limit or sys.maxsize) - writer.count
@@ -284,7 +313,8 @@ def _write_transfers(
             raise LoadError(f"replay: {path}{line_suffix}: {error}") from error
         if limit and writer.count == limit:
             break
-        if writer.count > due.REPLAY_ROWS_MAX:
+        lines_read += block.lines
+        if lines_read > due.REPLAY_ROWS_MAX:  # also those that are empty or left out
             raise too_many_rows_error(path)
         if on_progress is not None and time.monotonic() - last_report_at_s >= PROGRESS_S:
             on_progress(writer.count)
@@ -343,6 +373,7 @@ def _finish_trace(
         lowest=writer.lowest if account_numbers is None else int(account_numbers.min()),
         busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),
         busiest_payments=busiest_payments,
+        may_be_dates=plan.may_be_dates,
     )
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from consensus.course.testset.errors import Cell, FaultError, Row, slice_cell
-from consensus.spreadsheets import COMPRESSED_MAGICS, NoTextError, check_text, encoding_of
+from consensus.spreadsheets import NoTextError, check_text, encoding_of
 from consensus.text_files import workbooks
 from consensus.text_files.tables import dialect_of
 
@@ -51,8 +51,6 @@ def decode(data: bytes) -> str:
         check_text(data)
     except NoTextError as error:
         raise FaultError(1, 1, f"the file {error}") from error
-    if data.startswith(COMPRESSED_MAGICS):
-        raise FaultError(1, 1, "the file is compressed; unpack it")
     encoding = encoding_of(data)
     if encoding == "utf-8-sig":
         return data.decode(encoding, "surrogateescape")

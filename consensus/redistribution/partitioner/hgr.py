@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, NoReturn
 import numpy as np
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
-from consensus.spreadsheets import encoding_of
+from consensus.spreadsheets import encoding_of, is_archive
 
 VERTICES_MAX: Final = 10_000_000
 """As many as a bank can have accounts. A header may announce them in a few bytes, and each takes memory."""
@@ -191,6 +191,8 @@ def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
                 data = file.read(bytes_max + 1)
         except (OSError, EOFError, zlib.error) as error:
             _fail(name, 0, f"the gzip file is damaged: {error}")
+    if is_archive(data):
+        _fail(name, 0, "it is an archive; unpack it, since only a single file in gzip is read")
     if len(data) > bytes_max:
         _fail(name, 0, f"more than {bytes_max >> 20} MB of text")
     encoding = encoding_of(data)

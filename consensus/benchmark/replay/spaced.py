@@ -1,0 +1,94 @@
+"""Tables whose cells are divided by any white space, such as the edge lists of KONECT and SNAP.
+
+They are rewritten line by line, with one space between the cells, and then read like any other table.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from consensus.benchmark.replay.table import find_columns
+from consensus.text_files.rows import DIVIDER
+
+_NUMBER: Final = r"[+-]?\d[\d.]*(?:[eE][+-]?\d+)?"
+_NUMBERS: Final = re.compile(rf"{_NUMBER}(?:\s+{_NUMBER})+")
+_EDGE: Final = re.compile(rf"\S+\s+\S+(?:\s+{_NUMBER}){{0,2}}")
+_CELLS_OF_TABS: Final = re.compile(r"(?:(?:\d{1,3}(?:[^\S\t]\d{3})+(?:\.\d+)?|\S*)\t)*")
+"""Cells that each end in a tab, and have spaces only between thousands."""
+_OTHER_SYNTAX: Final = re.compile(f'[",;|{DIVIDER}]')
+_KONECT: Final = re.compile(r"\s*%\s*(sym|asym|bip)\b")
+_COMMENT_LINE: Final = re.compile(r"^[%#].*", re.MULTILINE)
+_OTHER_SPACE: Final = re.compile(r"[^\S \n]")
+_ASCII_SPACES: Final = str.maketrans("\t\v\f", "   ")
+_TWO_NAMES: Final = re.compile(r"^(\S+) (\S+)", re.MULTILINE)
+
+
+class Spaced(NamedTuple):
+    """How a file is rewritten.
+
+    Attributes:
+        is_edge_list: it has no header but in a comment, and no name begins like a comment.
+        has_weights: it has KONECT's columns: from, to, and perhaps a weight, and then perhaps a time.
+        is_bipartite: its two columns of names are numbered separately, as users and films are.
+    """
+
+    is_edge_list: bool
+    has_weights: bool
+    is_bipartite: bool
+
+    def rewritten(self, text: str) -> str:
+        """``text`` is whole lines. Comments become empty lines, so that each line keeps its number."""
+        text = text.translate(_ASCII_SPACES) if text.isascii() else _OTHER_SPACE.sub(" ", text)
+        while "  " in text:
+            text = text.replace("  ", " ")
+        text = text.replace(" \n", "\n").replace("\n ", "\n").strip(" ")
+        if self.is_edge_list and ("%" in text or "#" in text):
+            text = _COMMENT_LINE.sub("", text)
+        return _TWO_NAMES.sub(r"left-\1 right-\2", text) if self.is_bipartite else text
+
+    def rewritten_sample(self, lines: Sequence[str], user_mapping: Mapping[str, str]) -> list[str]:
+        """Of the comments at the top, only one that names the columns is kept, as the header."""
+        first = next(index for index, line in enumerate(lines) if _is_row(line))
+        width = len(lines[first].split())
+        top = (line.strip().lstrip("%#").split() for line in lines[:first])
+        return [
+            *(f"{' '.join(words) if _is_header(words, width, user_mapping) else ''}\n" for words in top),
+            *map(self.rewritten, lines[first:]),
+        ]
+
+
+def detect(lines: Sequence[str]) -> Spaced | None:
+    """None if the file that begins with ``lines`` has another separator, or cells with spaces in them."""
+    rows = [line.strip() for line in lines if _is_row(line)]
+    if not rows or any(map(_OTHER_SYNTAX.search, rows)):
+        return None
+    are_numbers = all(map(_NUMBERS.fullmatch, rows))
+    konect = _KONECT.match(lines[0])
+    has_percent = lines[0].lstrip().startswith("%")
+    if has_percent and (are_numbers or (konect and all(map(_EDGE.fullmatch, rows)))):
+        return Spaced(
+            True, has_weights=konect is not None, is_bipartite=konect is not None and konect[1] == "bip"
+        )
+    if any("\t" in row for row in rows):
+        is_spaced = are_numbers and not all(
+            "\t" in row and _CELLS_OF_TABS.fullmatch(f"{row}\t") for row in rows
+        )
+    else:
+        is_spaced = len({len(row.split()) for row in rows}) == 1
+    return Spaced(are_numbers, has_weights=False, is_bipartite=False) if is_spaced else None
+
+
+def _is_row(line: str) -> bool:
+    return line.lstrip()[:1] not in ("", "%", "#")
+
+
+def _is_header(words: list[str], width: int, user_mapping: Mapping[str, str]) -> bool:
+    if len(words) != width or any(re.fullmatch(_NUMBER, word) for word in words):
+        return False
+    found = find_columns(words, user_mapping)
+    # A sentence such as "from users to films" has these words, too.
+    return {"from", "to"} <= found.keys() and (
+        2 * len(found) > width or abs(found["to"] - found["from"]) == 1
+    )
