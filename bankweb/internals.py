@@ -17,6 +17,8 @@ from django.db import close_old_connections, reset_queries
 from django.http import HttpRequest, HttpResponse
 from django.urls import set_script_prefix
 
+from bankweb.authorization import from_header
+
 Scope = dict[str, Any]
 Receive = Callable[[], Awaitable[dict[str, Any]]]
 SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
@@ -62,7 +64,8 @@ def _is_api_call_with_token(scope: Scope) -> bool:
     :func:`bankweb.middleware.is_token_request` makes the same check on a Django request.
     """
     return scope["path"].startswith("/api/") and any(
-        name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
+        name == b"authorization" and from_header(value.decode("latin-1")) is not None
+        for name, value in scope["headers"]
     )
 
 

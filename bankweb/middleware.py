@@ -24,9 +24,12 @@ from django.http import HttpRequest, HttpResponse
 from django.middleware.common import CommonMiddleware
 from django.middleware.csrf import CsrfViewMiddleware
 from django.middleware.gzip import re_accepts_gzip
-from django.utils.cache import patch_vary_headers
+from django.utils.cache import get_conditional_response, patch_vary_headers
+from django.utils.http import parse_http_date_safe
 from whitenoise.middleware import WhiteNoiseMiddleware
+from whitenoise.responders import StaticFile
 
+from bankweb.authorization import from_header
 from bankweb.packed_scripts import packed
 from bankweb.rest.body_limit import exceeded_limit, refusal
 
@@ -36,7 +39,7 @@ Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 def is_token_request(request: HttpRequest) -> bool:
     """Whether this is a REST request with a token (valid or not). Such a request needs no cookies."""
     authorization = request.META.get("HTTP_AUTHORIZATION", "")
-    return request.path_info.startswith("/api/") and authorization.startswith("Token ")
+    return request.path_info.startswith("/api/") and from_header(authorization) is not None
 
 
 class Inline:
@@ -140,27 +143,44 @@ class StaticFiles(WhiteNoiseMiddleware):
         static_file = self.files.get(request.path_info)
         if static_file is None:
             return await self.get_response(request)
-        file_response = static_file.get_response(request.method, request.META)
-        response = HttpResponse(status=int(file_response.status))
-        if file_response.file is not None:
-            with file_response.file:
-                response.content = file_response.file.read()
-        del response["Content-Type"]  # Django's default; WhiteNoise supplies all headers
-        for name, value in file_response.headers:
-            response[name] = value
-        if request.path_info.endswith(".js"):
-            _pack_script(request, response)
+        if not request.path_info.endswith(".js"):
+            return _read_file(static_file, request.method, request.META)
+        if _wants_packed(request):
+            response = _packed_script(request, _read_file(static_file, "GET", {}))
+        else:
+            response = _read_file(static_file, request.method, request.META)
+        patch_vary_headers(response, ("Accept-Encoding",))
         return response
 
 
-def _pack_script(request: HttpRequest, response: HttpResponse) -> None:
-    patch_vary_headers(response, ("Accept-Encoding",))
-    is_whole = response.status_code == 200 and response.content and "Content-Encoding" not in response
-    if is_whole and re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", "")):
-        is_ours = request.path_info.startswith(f"{settings.STATIC_URL}js/")
-        response.content = packed(response.content, is_ours=is_ours)
-        response["Content-Encoding"] = "gzip"
-        response["Content-Length"] = len(response.content)
+def _read_file(static_file: StaticFile, method: str | None, headers: dict[str, Any]) -> HttpResponse:
+    file_response = static_file.get_response(method, headers)
+    response = HttpResponse(status=int(file_response.status))
+    if file_response.file is not None:
+        with file_response.file:
+            response.content = file_response.file.read()
+    del response["Content-Type"]  # Django's default; WhiteNoise supplies all headers
+    for name, value in file_response.headers:
+        response[name] = value
+    return response
+
+
+def _wants_packed(request: HttpRequest) -> bool:
+    """A range is one of the plain file. So a client that resumes a packed script gets all of it again."""
+    wants_plain_range = "HTTP_RANGE" in request.META and "HTTP_IF_RANGE" not in request.META
+    accepts_gzip = re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", ""))
+    return request.method in ("GET", "HEAD") and bool(accepts_gzip) and not wants_plain_range
+
+
+def _packed_script(request: HttpRequest, response: HttpResponse) -> HttpResponse:
+    """Pack the whole file in ``response``. Its bytes are then different ones, so it gets another ETag."""
+    content = packed(response.content, is_ours=request.path_info.startswith(f"{settings.STATIC_URL}js/"))
+    response.content = b"" if request.method == "HEAD" else content
+    response["Content-Encoding"] = "gzip"
+    response["Content-Length"] = len(content)
+    etag = response["ETag"] = response["ETag"].removesuffix('"') + '-gzip"'
+    last_modified = parse_http_date_safe(response.get("Last-Modified", ""))
+    return get_conditional_response(request, etag, last_modified, response)
 
 
 class Nonce:

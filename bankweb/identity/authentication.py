@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 from drf_spectacular.extensions import OpenApiAuthenticationExtension
 from rest_framework.authentication import BaseAuthentication
@@ -26,13 +26,20 @@ class BankAuthentication(BaseAuthentication):
 
 class BankAuthenticationScheme(OpenApiAuthenticationExtension):
     target_class = BankAuthentication
-    name = "token"
+    name: ClassVar = ["token", "bearer"]
 
-    def get_security_definition(self, auto_schema: Any) -> dict[str, str]:
-        return {
-            "type": "apiKey",
-            "in": "header",
-            "name": "Authorization",
-            "description": "`Token <token>`: the bank's token, which is printed at startup, or your own "
-            "from the page `/tokens/`.",
-        }
+    def get_security_requirement(self, auto_schema: Any) -> list[dict[str, list[str]]]:
+        """Either scheme is enough."""
+        return [{name: []} for name in self.name]
+
+    def get_security_definition(self, auto_schema: Any) -> list[dict[str, str]]:
+        which = "the bank's token, which is printed at startup, or your own from the page `/tokens/`."
+        return [
+            {
+                "type": "apiKey",
+                "in": "header",
+                "name": "Authorization",
+                "description": f"`Token <token>`: {which}",
+            },
+            {"type": "http", "scheme": "bearer", "description": f"`Bearer <token>`: {which}"},
+        ]

@@ -14,9 +14,11 @@ from time import monotonic
 from typing import Any, Final
 
 from django.contrib.auth import authenticate
+from django.contrib.auth.forms import UsernameField
 from django.db import connection
 from django.http import HttpRequest
 
+NAME_LENGTH_MAX: Final = 150
 WINDOW_S: Final = 60
 ATTEMPTS_PER_NAME_MAX: Final = 5
 ATTEMPTS_MAX: Final = 100
@@ -39,6 +41,9 @@ async def user_with(request: HttpRequest, name: str, password: str) -> Any:
     Raises:
         TooManyAttemptsError: the password was not checked.
     """
+    name = UsernameField(max_length=NAME_LENGTH_MAX).to_python(
+        name
+    )  # as it was normalised when it was stored
     _count_attempt(name)
     user = await asyncio.get_running_loop().run_in_executor(_hasher, _authenticate, request, name, password)
     if user is not None:

@@ -14,6 +14,7 @@ from django.contrib import messages
 from django.contrib.auth import aupdate_session_auth_hash
 from django.contrib.auth.forms import UserCreationForm
 from django.contrib.auth.models import Group
+from django.contrib.auth.password_validation import validate_password
 from django.core.paginator import Paginator
 from django.db import transaction
 from django.db.models import Q
@@ -57,6 +58,16 @@ class ChangeForm(forms.Form):
     role = forms.ChoiceField(choices=_ROLE_CHOICES)
     password = forms.CharField(required=False, strip=False)
 
+    def __init__(self, data: Any, user: Any) -> None:
+        super().__init__(data)
+        self._user = user
+
+    def clean_password(self) -> str:
+        password: str = self.cleaned_data["password"]
+        if password:
+            validate_password(password, self._user)
+        return password
+
 
 @sync_to_async
 def _actions(query: str, page_number: str | None) -> dict[str, Any]:
@@ -94,9 +105,10 @@ async def change_person(request: HttpRequest, person: int) -> HttpResponse:
     user = await people().filter(pk=person).afirst()
     if user is None:
         raise Http404("there is no such person")
-    form = ChangeForm(request.POST)
-    if not form.is_valid():
-        messages.error(request, "Nothing was changed: the role or the password is not valid.")
+    form = ChangeForm(request.POST, user)
+    if not await sync_to_async(form.is_valid)():
+        reasons = " ".join(error for errors in form.errors.values() for error in errors)
+        messages.error(request, f"Nothing was changed. {reasons}")
         return redirect("people")
     role, password = form.cleaned_data["role"], form.cleaned_data["password"]
     await sync_to_async(_store)(user, Role[role.upper()], password)

@@ -9,23 +9,18 @@ from __future__ import annotations
 import datetime
 from typing import Any, Final
 
-from django.conf import settings
 from django.utils import timezone
 from knox.auth import TokenAuthentication
 from knox.crypto import hash_token
 from rest_framework.exceptions import AuthenticationFailed
 
 from bankweb import store
+from bankweb.authorization import is_personal
 from bankweb.identity.models import PersonalToken
 from bankweb.identity.roles import Person, read_person
 
 DAYS_MAX: Final = 365
 TOKENS_MAX: Final = 50
-
-
-def is_personal(token: str) -> bool:
-    """Whether ``token`` looks like a personal token. This check saves a database query for other strings."""
-    return token.startswith(settings.REST_KNOX["TOKEN_PREFIX"])
 
 
 async def holder_of(token: str) -> Person | None:

@@ -2,21 +2,12 @@
 
 from __future__ import annotations
 
-import hmac
-
 from django.conf import settings
 from django.utils.crypto import salted_hmac
 
-_PREFIX = "Token "
+from bankweb.authorization import from_header, is_bank_token
 
-
-def is_bank_token(text: str) -> bool:
-    """Whether ``text`` is the bank's token, compared in constant time."""
-    return hmac.compare_digest(text.encode(errors="replace"), settings.BANK_TOKEN.encode())
-
-
-def from_header(header: str) -> str | None:
-    return header[len(_PREFIX) :].strip() if header.startswith(_PREFIX) else None
+__all__ = ["digest", "from_header", "is_bank_token"]
 
 
 def digest() -> str:

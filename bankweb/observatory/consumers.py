@@ -19,6 +19,7 @@ from django.db import Error as DatabaseError
 from django.http import HttpRequest
 
 from bankweb import store
+from bankweb.identity.lost_access import access_changed
 from bankweb.identity.sign_in import person_of_key
 from bankweb.identity.socket_gate import CLOSE_NOT_SIGNED_IN
 from bankweb.observatory import bank_identity
@@ -144,8 +145,8 @@ def _decode(text: str | None) -> Any:
 
 
 # --- sessions that end while a page is open -------------------------------------------------------
-# Signing out in any tab closes them immediately. A session can also expire, be deleted, or become invalid
-# because the bank's token has changed. So the sessions of open sockets are also checked every half minute.
+# Signing out in any tab closes them immediately, and so does lost access. A session can also expire, or be
+# ended by another site that shares the database. So the sessions are also checked every half minute.
 
 _log = logging.getLogger(__name__)
 
@@ -179,6 +180,11 @@ class OpenSockets:
         if self._loop is not None and not self._loop.is_closed() and request.session.session_key:
             self._loop.call_soon_threadsafe(self._close_sockets, request.session.session_key)
 
+    def check_soon(self, **_: Any) -> None:
+        """Handle the signal ``access_changed``, which may be sent from any thread."""
+        if self._loop is not None and not self._loop.is_closed() and self._callbacks_by_session:
+            self._loop.call_soon_threadsafe(lambda: start(self.close_ended_sessions()))
+
     def _close_sockets(self, session_key: str) -> None:
         for close in self._callbacks_by_session.pop(session_key, set()):
             start(close())
@@ -206,4 +212,5 @@ def _ended_sessions(session_keys: list[str]) -> list[str]:
 def open_sockets() -> OpenSockets:
     sockets = OpenSockets()
     user_logged_out.connect(sockets.signed_out, weak=False, dispatch_uid=__name__)
+    access_changed.connect(sockets.check_soon, weak=False, dispatch_uid=__name__)
     return sockets

@@ -40,8 +40,22 @@ async def test_wrong_token_is_refused_even_with_a_session(site: Site) -> None:
         answer = await site.get("/api/nodes/", token=token)
         assert answer.status == 401
         assert "neither this bank's token" in answer.json["detail"]
-    bearer_answer = await site.get("/api/nodes/", token=None, headers={"authorization": "Bearer the-token"})
-    assert bearer_answer.status == 200  # "Bearer" is not the "Token" scheme, so the session is used
+    bearer_answer = await site.get("/api/nodes/", token=None, headers={"authorization": "Bearer of-a-proxy"})
+    assert bearer_answer.status == 200  # it is no token of this site, so the session is used
+
+
+@pytest.mark.parametrize("scheme", ["Bearer", "bearer", "Token"])
+async def test_bearer_is_accepted_wherever_token_is(site: Site, scheme: str) -> None:
+    headers = {"authorization": f"{scheme} the-token"}
+    for path in ("/api/nodes/", "/api/metrics/", "/help/"):
+        assert (await site.get(path, token=None, headers=headers)).status == 200
+    transfer = {"sender": 1, "receiver": 2, "amount": 1}
+    assert (await site.post("/api/transactions/", transfer, token=None, headers=headers)).status == 200
+    socket = site.live(origin="", **headers)
+    assert (await socket.connect())[0] and '"type":"key"' in await socket.receive_from(10)
+    await socket.disconnect(timeout=10)
+    wrong = await site.get("/api/nodes/", token=None, headers={"authorization": f"{scheme} wrong"})
+    assert wrong.status == 401 and "neither this bank's token" in wrong.json["detail"]
 
 
 async def test_token_in_the_url_opens_a_session_and_is_removed_by_a_redirect(site: Site) -> None:
@@ -237,3 +251,10 @@ async def test_api_requests_with_a_token_bypass_djangos_handler(
         assert paths_through_django == ["/", "/api/clusters/"]
     finally:
         request_finished.disconnect(on_request_finished)
+
+
+@pytest.mark.long
+async def test_openapi_document_offers_either_scheme(site: Site) -> None:
+    document = (await site.get("/api/schema/", headers={"accept": "application/vnd.oai.openapi+json"})).json
+    assert document["components"]["securitySchemes"]["bearer"]["scheme"] == "bearer"
+    assert document["paths"]["/api/nodes/"]["get"]["security"] == [{"token": []}, {"bearer": []}]

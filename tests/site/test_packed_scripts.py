@@ -49,3 +49,16 @@ async def test_other_clients_ranges_and_libraries_get_the_file_as_it_is(site: Si
     library = "vendor/uplot/uPlot.iife.min.js"
     answer = await site.get(f"/static/{library}", headers=GZIP)
     assert gzip.decompress(answer.body) == (STATIC / library).read_bytes()
+
+
+async def test_packed_and_plain_script_are_two_representations(site: Site) -> None:
+    path, etags = "/static/js/main.js", []
+    for headers in ({}, GZIP):
+        got, head = await site.get(path, headers=headers), await site.request("HEAD", path, headers=headers)
+        assert (head.headers, head.body) == (got.headers, b"")
+        etags.append(got.headers["etag"])
+    plain, gzipped = etags
+    assert (await site.get(path, headers={"if-none-match": gzipped})).status == 200
+    assert (await site.get(path, headers={**GZIP, "if-none-match": plain})).status == 200
+    resumed = await site.get(path, headers={**GZIP, "range": "bytes=10-", "if-range": gzipped})
+    assert (resumed.status, resumed.body) == (200, got.body)

@@ -317,3 +317,29 @@ async def test_people_page_adds_a_person_and_changes_role_and_password(site: Sit
     assert "<strong>The owner</strong> changed ann, who is now viewer" in page
     bank_token_user = await User.objects.aget(username="local")
     assert (await site.form(f"/people/{bank_token_user.pk}/", role="viewer")).status == 404
+
+
+@pytest.mark.parametrize("password", ["1", "password", "8209471635", "annabelle1"])
+async def test_weak_password_is_refused_wherever_one_is_set(site: Site, password: str) -> None:
+    from django.contrib.auth.models import User
+
+    await site.sign_in()
+    twice = {"password1": password, "password2": password, "usable_password": "true"}
+    for path in ("/people/", "/admin/auth/user/add/"):
+        await site.form(path, username="annabelle", role="admin", **twice)
+        assert not await User.objects.filter(username="annabelle").aexists()
+    await create_user(site, "annabelle", "admin")
+    user = await User.objects.aget(username="annabelle")
+    await site.form(f"/admin/auth/user/{user.pk}/password/", **twice)
+    await site.form(f"/people/{user.pk}/", role="viewer", password=password)
+    assert re.search(
+        "Nothing was changed. Th(is|e) password is", (await site.get("/people/", token=None)).text
+    )
+    await user.arefresh_from_db()
+    assert user.is_superuser and user.check_password(PASSWORD)
+
+
+@pytest.mark.parametrize("name", ["M\u00aa", "Jose\u0301", "\uff41nn"])
+async def test_name_signs_in_as_it_was_typed(site: Site, name: str) -> None:
+    await create_user(site, name, "viewer")
+    assert (await sign_in_with_password(site, name))[1].status == 302

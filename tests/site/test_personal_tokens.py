@@ -30,7 +30,6 @@ async def create_token(browser: Site, **fields: Any) -> str:
 
 async def test_token_has_the_role_of_its_user_until_it_is_revoked(site: Site, bank: FakeBank) -> None:
     from bankweb.identity.models import Action, PersonalToken
-    from bankweb.observatory.consumers import open_sockets
 
     for name, role, transfer_status in (("ann", "viewer", 403), ("ben", "operator", 200)):
         await create_user(site, name, role)
@@ -40,7 +39,7 @@ async def test_token_has_the_role_of_its_user_until_it_is_revoked(site: Site, ba
         assert (await program.get("/api/nodes/", token=token)).status == 200
         assert (await program.post("/api/transactions/", TRANSFER, token=token)).status == transfer_status
         assert (await program.get("/admin/", token=token)).status == 403
-        socket = program.live(origin="", authorization=f"Token {token}")
+        socket = program.live(origin="", authorization=f"Bearer {token}")
         assert (await socket.connect())[0]
         assert '"type":"key"' in await socket.receive_from(10)  # the live feed starts with a keyframe
 
@@ -50,7 +49,6 @@ async def test_token_has_the_role_of_its_user_until_it_is_revoked(site: Site, ba
         assert token not in (stored_token.digest, stored_token.token_key)
         assert (await browser.form(f"/tokens/{stored_token.digest}/revoke/")).status == 302
         assert (await program.get("/api/nodes/", token=token)).status == 401
-        await open_sockets().close_ended_sessions()
         while (output := await socket.receive_output(10))["type"] != "websocket.close":
             pass
         assert output["code"] == 4401  # the websocket counterpart of HTTP 401
@@ -74,6 +72,53 @@ async def test_token_stops_working_when_it_expires_or_its_user_is_deactivated(si
     assert (await site.get("/api/nodes/", token=second_token)).status == 200
     await User.objects.filter(username="ann").aupdate(is_active=False)
     assert (await site.get("/api/nodes/", token=second_token)).status == 401
+
+
+@pytest.mark.parametrize("way", ["people", "inactive", "no group", "group deleted", "unnoticed"])
+async def test_access_that_is_given_again_revives_no_token_and_no_session(site: Site, way: str) -> None:
+    from django.contrib.auth.models import Group, User
+
+    await create_user(site, "ann", "viewer")
+    await create_user(site, "ben", "operator")
+    ann, ben = [(await sign_in_with_password(site, name))[0] for name in ("ann", "ben")]
+    tokens = [await create_token(ann), await create_token(ben)]
+    sockets = [ann.live(), Site(site.application).live(origin="", authorization=f"Token {tokens[0]}")]
+    for socket in sockets:
+        assert (await socket.connect())[0] and '"type":"key"' in await socket.receive_from(10)
+    await site.sign_in()
+    user = await User.objects.aget(username="ann")
+    if way == "people":
+        await site.form(f"/people/{user.pk}/", role="nobody")
+    elif way == "inactive":
+        user.is_active = False
+        await user.asave()
+    elif way == "no group":
+        await user.groups.aclear()
+    elif way == "group deleted":
+        await Group.objects.filter(name="viewer").adelete()
+    else:
+        await User.objects.filter(pk=user.pk).aupdate(is_active=False)
+    await site.form(f"/people/{user.pk}/", role="viewer")
+    assert [(await site.get("/api/nodes/", token=token)).status for token in tokens] == [401, 200]
+    assert [(await browser.get("/help/", token=None)).status for browser in (ann, ben)] == [302, 200]
+    for socket in sockets:
+        while (output := await socket.receive_output(10))["type"] != "websocket.close":
+            pass
+        assert output["code"] == 4401
+    assert (await sign_in_with_password(site, "ann"))[1].status == 302
+
+
+async def test_another_role_keeps_tokens_and_sessions(site: Site) -> None:
+    from django.contrib.auth.models import User
+
+    await create_user(site, "ann", "admin")
+    browser, _ = await sign_in_with_password(site, "ann")
+    token = await create_token(browser)
+    await site.sign_in()
+    for role in ("viewer", "operator", "admin"):
+        await site.form(f"/people/{(await User.objects.aget(username='ann')).pk}/", role=role)
+        assert (await site.get("/api/nodes/", token=token)).status == 200
+        assert (await browser.get("/help/", token=None)).status == 200
 
 
 async def test_creating_a_token_requires_a_password_session_and_valid_fields(site: Site) -> None:
