@@ -112,7 +112,7 @@ class MessageWords(NamedTuple):
         label: what its pill reads.
         noun: what a sentence calls it.
         verdicts: the labels of a yes and of a no, if it carries one.
-        simulated: its type in a simulated scene, if that tells more than ``traced``.
+        finer: its type in a simulated scene and in the trace of a read, if that is not ``traced``.
         is_reply: inside a cluster, its pill is hollow.
     """
 
@@ -121,12 +121,12 @@ class MessageWords(NamedTuple):
     noun: str
     meaning: str
     verdicts: tuple[str, str] | None = None
-    simulated: str = ""
+    finer: str = ""
     is_reply: bool = False
 
     @property
     def type(self) -> str:
-        return self.simulated or self.traced
+        return self.finer or self.traced
 
 
 # fmt: off
@@ -169,7 +169,7 @@ MESSAGES: Final[dict[type[Message], MessageWords]] = {
     paxos.HeartbeatAck: MessageWords(
         "heartbeat", "Alive", "answer to a heartbeat",
         "The answer to a heartbeat. A leader that gets none from a majority steps down.",
-        simulated="heartbeat.ack", is_reply=True),
+        finer="heartbeat.ack", is_reply=True),
     paxos.Fetch: MessageWords(
         "catchup", "Fetch", "Fetch",
         "Catching up: a node asks for chosen values that it has missed."),
@@ -185,18 +185,18 @@ MESSAGES: Final[dict[type[Message], MessageWords]] = {
     paxos.LearnerQuery: MessageWords(
         "catchup", "Your promise?", "question about the promise",
         "A node that has lost its disk asks what the others have promised, before it votes again.",
-        simulated="learner.query"),
+        finer="learner.query"),
     paxos.LearnerReply: MessageWords(
         "catchup", "My promise", "answer about the promise",
         "What this node has promised, for a node that has lost its disk.",
-        simulated="learner.reply", is_reply=True),
+        finer="learner.reply", is_reply=True),
     paxos.IndexQuery: MessageWords(
         "heartbeat", "Read index?", "request for the read index",
-        "A follower asks which slot it must have applied before it answers a read.", simulated="read.query"),
+        "A follower asks which slot it must have applied before it answers a read.", finer="read.query"),
     paxos.IndexReply: MessageWords(
         "heartbeat", "Read index", "read index",
         "The slot that the follower must have applied. A majority has confirmed the leader first.",
-        simulated="read.index", is_reply=True),
+        finer="read.index", is_reply=True),
     txn.TxPrepare: MessageWords(
         "tx.prepare", "can commit?", "request for a vote",
         "Two-phase commit: lock your account, and say whether you can commit."),
@@ -215,7 +215,7 @@ MESSAGES: Final[dict[type[Message], MessageWords]] = {
         "Two-phase commit: a participant that has voted yes can only ask for the decision."),
     txn.TxPending: MessageWords(
         "resolve", "not yet", "answer",
-        "Two-phase commit: the coordinator has not decided yet.", simulated="tx.pending"),
+        "Two-phase commit: the coordinator has not decided yet.", finer="tx.pending"),
     migration.MoveReserve: MessageWords(
         "move.reserve", "reserve", "announcement of the batch",
         "Migration: the source announces a batch of accounts."),
@@ -301,6 +301,6 @@ CAPTIONS: Final = {
     "all_ready": "Every cluster is ready. The decision must survive a crash, so {proposes}.",
     "votes_yes": "Cluster {cluster} votes yes. From now on it must wait for the decision.",
     "asks_index": "n{node} only follows. It asks the leader which slot it must have applied.",
-    "asks_confirmation": "n{node} may have been deposed, so it first asks whether it still leads.",
+    "asks_confirmation": "n{node} cannot tell by itself whether it still leads, so it first asks the others.",
 }
 """Templates for ``str.format``. ``proposes`` is a clause such as "n1 proposes A for slot 2"."""

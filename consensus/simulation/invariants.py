@@ -44,6 +44,7 @@ from consensus.protocol.types import (
     TxId,
     majority,
 )
+from consensus.simulation.chosen import Choice
 from consensus.simulation.model import Bank
 from consensus.simulation.model_state import ModelError
 from consensus.simulation.whole_bank import WholeBank, WholeBankError
@@ -281,6 +282,12 @@ class Checker(ReplyChecker):
                 )
             except ModelError as error:
                 raise Violation("money and sessions", str(error)) from error
+
+    def choice_in(self, slot: Slot) -> Choice | None:
+        if slot not in self.chosen:
+            return None
+        ballot = self._chosen_in_ballot[slot]
+        return Choice(ballot, self.chosen[slot], self._acceptors[slot][ballot])
 
     def lost(self, node: NodeId) -> None:
         self._watched[node].damaged = True

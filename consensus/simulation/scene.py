@@ -170,7 +170,7 @@ def _particulars(message: Message) -> Mark:
         case paxos.PreVoteReply():
             return {"granted": message.granted}
         case paxos.Promise():
-            return {"values": [_value(entry) for entry in message.entries if not entry.chosen]}
+            return {"values": [_value(entry) for entry in message.entries]}
         case paxos.Chosen():
             return {"w": message.watermark, "values": [_value(entry) for entry in message.entries]}
         case paxos.Fetch():

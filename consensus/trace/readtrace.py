@@ -17,6 +17,7 @@ from consensus.protocol.messages import paxos
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Level, Read, ReadRefused, ReadReplies, Refusal, Status
 from consensus.protocol.types import NodeId
+from consensus.protocol.vocabulary import MESSAGES, READ_MESSAGES
 from consensus.trace.clock import SYSTEM, Clock
 from consensus.trace.slottrace import EventReporter
 
@@ -26,11 +27,9 @@ ACCOUNTS_MAX: Final = 8
 WAITING_MAX: Final = 64
 """Reads whose client has gone are never answered, so the oldest are forgotten."""
 _LEVEL: Final = 1
-_NAMES: Final[dict[type[Message], str]] = {
-    paxos.Heartbeat: "read.confirm",
-    paxos.HeartbeatAck: "read.ack",
-    paxos.IndexQuery: "read.query",
-    paxos.IndexReply: "read.index",
+_NAMES: Final = {
+    **{kind: words.type for kind, words in READ_MESSAGES.items()},
+    **{kind: MESSAGES[kind].type for kind in (paxos.IndexQuery, paxos.IndexReply)},
 }
 _TAGS: Final = frozenset(kind.__struct_config__.tag for kind in _NAMES)
 _decode: Final = msgspec.msgpack.Decoder(

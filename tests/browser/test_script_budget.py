@@ -5,7 +5,7 @@ import re
 from playwright.sync_api import Page, expect
 
 from tests.browser.stage import back_to_live, beats, moment_url, open_view, start_transfer
-from tests.browser.test_consensus import force_election
+from tests.browser.test_consensus import api_post, force_election
 from tests.browser.test_recordings import wait_for_replay
 
 SCRIPT_BYTES_MAX = 200_000
@@ -50,6 +50,14 @@ def test_the_live_stage_and_its_recording(visit) -> None:
     row.get_by_role("button", name="Play").click()
     loaded = ("/beats.js", "/drawings.js", "/causes.js", "/map.js", "/waterfall.js")
     assert sent_bytes(page, *loaded) <= SCRIPT_BYTES_MAX
+
+
+def test_the_page_of_a_transaction(visit) -> None:
+    visitor = visit()
+    transaction = api_post(visitor, "/api/transactions/", sender=819, receiver=3819, amount=1)
+    page = visitor.open_live_page(f"/transactions/{transaction['id']}/")
+    open_view(page, "Messages")
+    assert sent_bytes(page, "/waterfall.js", "/drawings.js") <= SCRIPT_BYTES_MAX
 
 
 def test_a_route_of_the_rest_api(visit) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,8 @@ class Witness(Tracer):
         self.states: dict[NodeId, list[dict[str, Any]]] = {node: [] for node in topology.nodes}
         """After each step that changed a node, the parts that changed."""
         self.messages: dict[tuple[NodeId, NodeId, int], dict[str, Any]] = {}
+        self.chosen: dict[str, int] = {}
+        """By "<cluster> <slot>": how many events there were when a majority had it on disk in one ballot."""
         self._latest: dict[NodeId, dict[str, Any]] = {node: {} for node in topology.nodes}
         self._lives: dict[NodeId, int] = {}
         self._values: dict[bytes, str] = {}
@@ -44,6 +47,7 @@ class Witness(Tracer):
 
     def stepped(self, world: TracedWorld, node: SimNode, events: list[Event]) -> None:
         before = self.q
+        self._note_choices(node)
         # When several nodes start at once, the trace reports them all at the first one's step.
         started = [
             other for other in world.nodes.values() if other.up and self._lives.get(other.id) != other.life
@@ -77,6 +81,11 @@ class Witness(Tracer):
         if changed:
             self.states[node.id].append({"before": before, "after": self.q, **changed})
 
+    def _note_choices(self, node: SimNode) -> None:
+        checker = node.checker
+        for slot in islice(reversed(checker.chosen), SLOTS_BACK * 10):
+            self.chosen.setdefault(f"{checker.cluster.id} {slot}", self.q)
+
     def _value(self, encoded: bytes) -> str:
         if encoded not in self._values:
             self._values[encoded] = slot_fields(encoded)["value"]
@@ -86,6 +95,7 @@ class Witness(Tracer):
         self, world: TracedWorld, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
     ) -> int:
         before = self.q
+        self._note_choices(world.nodes[source])
         number = super().sent(world, source, to, data, message, lost)
         if self.q > before:
             self.messages[source, to, number] = {
@@ -108,7 +118,8 @@ def compare(seeds: range, folder: Path) -> dict[str, Any]:
             world = World(config)
             world.tracer = witness
             world.run(STEPS)
-        truth = json.dumps({"states": witness.states, "messages": list(witness.messages.values())})
+        messages = list(witness.messages.values())
+        truth = json.dumps({"states": witness.states, "messages": messages, "chosen": witness.chosen})
         (folder / f"{seed}.ndjson").write_bytes(b"\n".join([truth.encode(), *witness.lines]))
     result = subprocess.run(["node", COMPARER, folder], capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr

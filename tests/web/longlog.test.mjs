@@ -55,23 +55,31 @@ test("a phone's log leaves out upkeep and free slots, unless the log has nothing
 const textsOf = (mark, key) =>
   mark.key === key ? mark.children : (mark.children ?? []).flatMap((child) => textsOf(child, key));
 
-function drawnSlot(states, column) {
-  const cellOf = (state) => ({ state, label: "pay 5", txs: ["A"], note: "(2, n1)" });
+function drawnSlot(states, column, facts = {}, row = 60) {
+  const cellOf = (state) => ({ state, label: "pay 5", txs: ["A"], ballotNote: "(2, n1)" });
   const nodes = states.map((state, index) => ({ id: index + 1, state: "up", cells: { 7: cellOf(state) } }));
-  const log = logOf({ id: 1, slot: 7, nodes }, { x: 0, y: 0, row: 60, column, font: 14, slots: [7, 8] }, () => ({}));
-  return [...textsOf(log, "number"), ...textsOf(log, "note")];
+  const log = logOf({ id: 1, slot: 7, nodes, ...facts }, { x: 0, y: 0, row, column, font: 14, slots: [7, 8] }, () => ({}));
+  return [...textsOf(log, "number"), ...textsOf(log, "note"), ...textsOf(log, "ballot")];
 }
 
-test("the current slot is open until a node knows it to be chosen, and each cell has its own state", () => {
+test("the current slot is open until a majority has accepted it, and each cell says what its node knows", () => {
   assert.equal(drawnSlot(["accepted", "accepted"], 150)[0], "slot 7: open");
+  assert.equal(drawnSlot(["accepted", "accepted"], 150, { chosen: { 7: { ballot: [2, 1], by: [1, 2] } } })[0], "slot 7: chosen");
+  assert.equal(drawnSlot(["accepted", "accepted"], 150, { chosen: {}, unsure: [7] })[0], "slot 7");
+  assert.equal(drawnSlot(["accepted"], 150, { chosen: {}, gaps: [7] })[0], "slot 7: gap");
+  assert.equal(drawnSlot(["chosen"], 150, { chosen: {} })[0], "slot 7", "a node that breaks a rule does not make it so");
   assert.deepEqual(drawnSlot(["chosen", "accepted"], 150), [
     "slot 7: chosen",
     "slot 8",
-    "chosen (2, n1)",
+    "known (2, n1)",
     "accepted (2, n1)",
   ]);
 });
 
 test("a narrow column gives up the states, and keeps the number and the ballot", () => {
   assert.deepEqual(drawnSlot(["chosen"], 60), ["7", "slot 8", "(2, n1)"]);
+});
+
+test("a cell of one line keeps its ballot", () => {
+  for (const column of [100, 150]) assert.equal(drawnSlot(["accepted"], column, {}, 26).at(-1), "(2, n1)");
 });

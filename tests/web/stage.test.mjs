@@ -132,8 +132,63 @@ test("a promise carries the value that must survive, and the dead leader promise
   const beats = play(events, parseFollowWord(followWordOf(events[4], bank())).subject);
   assert.deepEqual(beats.map(({ kind }) => kind), ["fault", "silence", "timeout", "stand", "promise", "elected"]);
   assert.deepEqual(beats[1].scene.clusters[0].nodes.map(({ timer }) => timer), [null, 0.5, 0.25]);
-  assert.deepEqual(beats[4].scene.messages[0].cargo.map(({ text }) => text), ["7→12 in slot 1"]);
+  assert.deepEqual(beats[4].scene.messages[0].cargo.map(({ text }) => text), ["7→12 in slot 1 (1, n1)"]);
   assert.deepEqual(foldAll(bank(), events).paxos[1].views.at(-1).promised, [3, 2]);
+});
+
+const progressOf = ({ scene }) =>
+  all(marksOf(scene, layOut(scene, 1240, 540), new Set())).find(({ attributes }) => attributes["data-slot"] === 1).attributes["data-progress"];
+
+test("a slot is chosen once a majority has it on disk, before any node knows", () => {
+  const early = ROUND.map((event) => (event.ts >= 900 ? { ...event, ts: event.ts - 690 } : event));
+  const beats = play(numbered([...early, ...message(3, 1, "accepted", 310, 405, { s: 1, b })]));
+  assert.deepEqual(beats.map(progressOf), [null, "open", "chosen", "chosen", "chosen", "chosen"]);
+  const { scene, caption } = beats[2];
+  assert.deepEqual(scene.clusters[0].chosen[1], { ballot: b, by: [2, 3] });
+  assert.deepEqual(scene.clusters[0].nodes.map(({ cells }) => cells[1].state), ["accepted", "accepted", "accepted"]);
+  assert.match(caption, /slot 1 is chosen, but n1 does not know it yet/);
+  assert.match(beats[3].caption, /knows that slot 1 is chosen/);
+});
+
+test("a majority that needs the leader's own disk is called neither open nor chosen until the leader knows", () => {
+  assert.deepEqual(play(ROUND).map(progressOf), [null, "open", null, "chosen", "chosen", "chosen"]);
+});
+
+/** n5 is elected by n3 and n4, after these acceptances, and proposes `values` from slot 1 on. */
+function takeover(held, values) {
+  const won = [4, 5];
+  const slotsAt = (node) => held.filter(([n]) => n === node).map(([, s]) => s);
+  const events = numbered([
+    ...held.flatMap(([n, s, its, value], ts) => [
+      { k: "paxos.accepted", n, ts, s, b: its, value }, { k: "msg.send", n, to: its[1], m: "accepted", mid: `${ts}`, ts, s, b: its },
+    ]),
+    { k: "timer.fire", n: 5, ts: 200_000, name: "election" }, { k: "paxos.ballot", n: 5, ts: 200_100, b: won, why: "heartbeat_timeout" },
+    ...[3, 4].flatMap((n) => [
+      ...message(5, n, "prepare", 200_200, 200_300, { b: won }), { k: "paxos.ballot", n, ts: 200_400, b: won },
+      ...message(n, 5, "promise", 200_500, 200_600, { b: won, again: slotsAt(n) }),
+    ]),
+    { k: "paxos.leader", n: 5, ts: 200_700, b: won, leader: 5, w: 0, quorum: [3, 4, 5], again: [...new Set(held.map(([, s]) => s))] },
+    ...[...values, "NEW-VIEW"].map((value, index) => ({ k: "paxos.accepted", n: 5, ts: 200_800, s: index + 1, b: won, value })),
+  ]);
+  const { beats } = beatsOf(bank(1, 5), events, { cluster: 1, ballot: won });
+  return Object.fromEntries(beats.map((beat) => [beat.kind, beat]));
+}
+
+test("each promise is told with its own report, and the value of the highest ballot wins", () => {
+  const { promise, propose } = takeover([[3, 1, [1, 1], "7→12"], [4, 1, [2, 2], "8→9"]], ["8→9"]);
+  assert.match(promise.caption, /n3 reports “7→12” from ballot \(1, n1\) in slot 1; n4 reports “8→9” from ballot \(2, n2\)/);
+  assert.match(propose.caption, /highest ballot wins slot 1: n5 proposes “8→9”/);
+  assert.match(takeover([[3, 1, [1, 1], "7→12"]], ["7→12"]).promise.caption, /n3 and n4 promise\. n3 reports/);
+});
+
+test("one value on a majority, but in different ballots, is not chosen", () => {
+  const { promise } = takeover([[2, 1, [1, 1], "7→12"], [3, 1, [1, 1], "7→12"], [4, 1, [2, 2], "7→12"]], ["7→12"]);
+  assert.equal(progressOf(promise), "open");
+});
+
+test("a gap and its no-op are named", () => {
+  const { propose } = takeover([[3, 2, [1, 1], "7→12"]], ["no-op", "7→12"]);
+  assert.match(propose.caption, /“7→12” for slot 2 again\. No promise reports a value for slot 1: a no-op fills the gap/);
 });
 
 test("an election of two candidates plays to its winner, although the round after it was not recorded", () => {

@@ -24,7 +24,7 @@ const TYPES = {
 /** The values of Phase at a batch's source, and of Step at its destination. */
 const PHASES = ["", "frozen", "flipped", "rolled back"];
 const STEPS = ["", "reserved", "copied", "active", "dropped"];
-const report = { wrong: [], unknown: 0, kinds: {}, batchStates: {}, compared: { leader: 0, ballot: 0, cell: 0, message: 0, balance: 0, lock: 0, batch: 0 } };
+const report = { wrong: [], unknown: 0, kinds: {}, batchStates: {}, compared: { leader: 0, ballot: 0, cell: 0, message: 0, balance: 0, lock: 0, batch: 0, "chosen unknown to all": 0, open: 0 } };
 
 function subjectsOf(events, state) {
   const kinds = [
@@ -87,6 +87,20 @@ function compareNodes({ scene, cut }, subject, truth, check) {
   }
 }
 
+/** A slot is chosen by the latest event of the cut if it is marked so, and not yet by the earliest if it reads "open". */
+function compareChoices({ scene, cut }, truth, check) {
+  for (const { id, own = [], nodes, chosen, unsure } of scene.clusters.filter((cluster) => scene.open.includes(cluster.id))) {
+    const places = nodes.map((node) => cut[node.id] ?? 0);
+    for (const slot of own) {
+      const since = truth.chosen[`${id} ${slot}`] ?? Infinity;
+      if (nodes.some(({ cells }) => cells[slot]?.state === "chosen")) continue;
+      if (chosen[slot]) check("chosen unknown to all", since <= Math.max(...places), `slot ${slot} is marked early`);
+      else if (!unsure.includes(slot) && nodes.some(({ cells }) => cells[slot]))
+        check("open", since >= Math.min(...places), `slot ${slot} reads open`);
+    }
+  }
+}
+
 /** A node that has forgotten a batch has finished it. Until then, its card says whether the node has the accounts, and may change them. */
 function compareBatch({ at, state: shown, isAbsent, locked }, id, states, truth, check) {
   const { accounts = [] } = truth.events.find(({ k, cl, batch }) => k.startsWith("mig.") && `${cl}.${batch}` === id) ?? {};
@@ -140,6 +154,7 @@ function compareRun(name, truth, header, events) {
       };
       report.kinds[beat.kind] = (report.kinds[beat.kind] ?? 0) + 1;
       compareNodes(beat, subject, truth, check);
+      compareChoices(beat, truth, check);
       compareMessages(beat, beats.at(-1).cut, first, truth, check);
       const drawn = JSON.stringify(marksOf(beat.scene, layOut(beat.scene, 1240, 540), new Set()));
       if (/undefined|NaN/.test(beat.caption + drawn)) report.wrong.push(`words: ${name} ${word} beat ${index}: ${beat.caption}`);

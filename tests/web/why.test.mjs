@@ -81,7 +81,7 @@ test("a slot's chain names the majority that chose it, and why the new leader pr
   // The arguments after `state` are the cluster and the slot.
   assert.deepEqual(sentencesOf(whySlot(state, 1, 1)), [
     "n3 applied it, after all slots before it",
-    "Chosen in ballot (2, n3): n1, n2, n3 accepted it, 3 of 3 and so a majority",
+    "Chosen in ballot (2, n3): n2, n3 accepted it, 2 of 3 and so a majority",
     "n3 proposed it again in ballot (2, n3), because a promise reported it: it may have been chosen before",
     "n3 stood for election: no heartbeat from n1 for 143.2 ms",
     "n1 is down: its control connection ended",
@@ -149,4 +149,11 @@ test("glossary terms match whole words only, and the longest term wins", () => {
     { text: "Ballots", term: "ballot" }, { text: " of a " }, { text: "two-phase commit", term: "2PC" }, { text: "; slots-per" },
   ]);
   assert.deepEqual(findTerms("nothing"), [{ text: "nothing" }]);
+});
+
+test("acceptances in different ballots do not make a slot chosen", () => {
+  const split = foldAll(begin({ run: "r", src: "live", t0: 0, topology: TOPOLOGY }), [
+    event("paxos.accepted", 1, { n: 1, s: 1, b: [1, 1] }), event("paxos.accepted", 2, { n: 3, s: 1, b: [2, 3] }),
+  ]);
+  assert.match(sentencesOf(whySlot(split, 1, 1))[0], /^Not known as chosen: n3 accepted it in ballot \(2, n3\)/);
 });

@@ -27,7 +27,10 @@ class Figure(NamedTuple):
 FIGURES: Final = (
     Figure("leader", "The node that it follows; 0 if unknown."),
     Figure(
-        "watermark", "Highest slot up to which all slots are chosen.", "Slots known as chosen, up to", True
+        "watermark",
+        "It knows all slots up to this one as chosen.",
+        "Slots known as chosen, up to",
+        True,
     ),
     Figure("applied", "Last slot that it has applied.", "Slots applied, up to", True),
     Figure(
@@ -42,7 +45,7 @@ FIGURES: Final = (
     ),
     Figure(
         "in_flight",
-        "Slots that it has proposed as leader and that are not chosen yet.",
+        "Slots that it has proposed as leader and does not know as chosen yet.",
         "In flight, slots",
         True,
     ),

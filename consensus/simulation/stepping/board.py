@@ -16,6 +16,7 @@ from consensus.protocol.messages.entries import Item, Transact
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import Ballot, NodeId, Slot
 from consensus.simulation import scene as scenes
+from consensus.simulation.invariants import Checker
 from consensus.simulation.stepping import labels
 from consensus.simulation.stepping.cluster import BALANCE, CLIENT, Sent, SteppedCluster
 from consensus.simulation.stepping.two_clusters import LEG_BY_NODE
@@ -102,6 +103,15 @@ def draw(
         title = f"{labels.of_message(each.message)} from n{each.source} to n{each.target}"
         offers.append(Offers(f"message {each.id}", title, _message_moves(each)))
     return Board(scene, [] if view.end else offers, [labels.of_turn(turn.move) for turn in view.turns])
+
+
+def draw_choices(scene: Mark, checkers: Mapping[int, Checker]) -> None:
+    """Mark the slots that are chosen, whatever the nodes know, and the gaps below them."""
+    for mark in scene["clusters"]:
+        choices = {slot: checkers[mark["id"]].choice_in(slot) for slot in mark["slots"]}
+        chosen = {slot: choice for slot, choice in choices.items() if choice is not None}
+        mark["chosen"] = scenes.chosen_marks(chosen, mark["slots"])
+        mark["gaps"] = [slot for slot in choices if slot not in chosen and slot < max(chosen, default=0)]
 
 
 def _message_moves(waiting: Waiting) -> list[tuple[str, str]]:
@@ -232,11 +242,20 @@ def _deeds(sent: list[Message], before: Glance, after: Glance) -> list[str]:
             deeds.append(f"asks for promises for ballot {labels.of_ballot(message.ballot)}")
         elif isinstance(message, paxos.Promise):
             reported = [entry for entry in message.entries if entry.slot in after.accepted]
-            values = [f"“{labels.of_value(entry.value)}”" for entry in reported[:2]]
-            deeds += ["promises", f"reports {', '.join(values) or 'no value'}"]
+            deeds += ["promises", f"reports {_reports(reported)}"]
         elif isinstance(message, txn.TxVote | txn.TxDecision | paxos.Fetch | paxos.Chosen):
             deeds.append(f"sends “{labels.of_message(message)}”")
     return list(dict.fromkeys(deeds))
+
+
+def _reports(reported: list[paxos.SlotValue]) -> str:
+    if len(reported) > 2:
+        return f"{len(reported)} values"
+    values = (
+        f"“{labels.of_value(each.value)}” {'as chosen' if each.chosen else labels.of_ballot(each.ballot)}"
+        for each in reported
+    )
+    return ", ".join(values) or "no value"
 
 
 def _slots(slots: list[Slot]) -> str:
@@ -251,9 +270,9 @@ def caption_of_conflict(conflict: Conflict, overwriting: Sent | None, lost: Item
     ]
     harm = f" A committed payment of {lost.legs[3]} is lost." if lost else ""
     if len(sides) > 1:
-        return f"Slot {conflict.slot} is chosen twice: {', '.join(sides)}.{harm}"
+        return f"Slot {conflict.slot} counts as chosen twice: {', '.join(sides)}.{harm}"
     if sides and overwriting and isinstance(overwriting.message, paxos.Accept):
         value, rival = labels.of_value(next(iter(chosen))), labels.of_value(overwriting.message.value)
         writer = f"n{overwriting.source} overwrites it with “{rival}”"
-        return f"“{value}” is chosen in slot {conflict.slot}, yet {writer}.{harm}"
+        return f"“{value}” counts as chosen in slot {conflict.slot}, yet {writer}.{harm}"
     return ""

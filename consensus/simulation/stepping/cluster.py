@@ -10,6 +10,7 @@ are enough to reach everything that can go wrong, because the cluster behaves as
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 from consensus.core.paxos.paxos import Phase
@@ -19,9 +20,10 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Accept, PreVoteReply
-from consensus.protocol.messages.records import Record
+from consensus.protocol.messages.records import AcceptedValue, Record
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, NodeId, Slot
+from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.config import topology_of
 from consensus.simulation.exhaustive import meaning_of
 from consensus.simulation.invariants import Checker
@@ -70,10 +72,21 @@ class Unchecked(Checker):
     """Checks nothing, so that a cluster with a safety rule switched off runs on until the damage shows."""
 
     def appended(self, record: Any) -> None: ...
-    def synced(self, node: NodeId, records: list[Record]) -> None: ...
     def booted(self, node: NodeId, replica: Any) -> None: ...
     def stepped(self, node: NodeId, life: int, replica: Any) -> None: ...
     def leaving(self, node: NodeId, replica: Any, message: Message) -> None: ...
+
+    @cached_property
+    def _acceptances(self) -> Acceptances:
+        return Acceptances(self.cluster.members)
+
+    def synced(self, node: NodeId, records: list[Record]) -> None:
+        for record in records:
+            if isinstance(record, AcceptedValue):
+                self._acceptances.note(node, record.slot, record.ballot, record.value)
+
+    def choice_in(self, slot: Slot) -> Choice | None:
+        return self._acceptances.chosen.get(slot)
 
 
 class Film:

@@ -311,6 +311,7 @@ def _board(view: View, world: SteppedWorld) -> Board:
     ]
     replicas = {node: sim_node.replica for node, sim_node in world.nodes.items()}
     drawn = board.draw(view, world.config.topology, replicas, waiting)
+    board.draw_choices(drawn.scene, world.checkers)
     drawn.scene["open"] = [drawn.scene.get("active", drawn.scene["clusters"][0]["id"])]
     for offers in drawn.offers:
         for request in view.messages:

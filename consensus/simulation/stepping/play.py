@@ -157,6 +157,7 @@ def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance])
         for copy in range(cluster.copies[sent.name])
     ]
     drawn = board.draw(view, cluster.topology, replicas, waiting, _first_slot(cluster))
+    board.draw_choices(drawn.scene, cluster.checkers)
     conflict = board.conflict_of(view, cluster.topology, replicas)
     if isinstance(cluster, TwoClusters):
         board.draw_money_in_two_clusters(drawn.scene, cluster, view.end == "broken")

@@ -49,6 +49,7 @@ class SearchChecker(Unchecked):
             self.record_state(node, replica)
 
     def synced(self, node: NodeId, records: list[Record]) -> None:
+        super().synced(node, records)
         self._new_votes += [
             Vote(node, record.slot, record.ballot, record.value)
             for record in records

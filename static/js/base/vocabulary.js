@@ -77,5 +77,5 @@ export const CAPTIONS = {
   "all_ready": "Every cluster is ready. The decision must survive a crash, so {proposes}.",
   "votes_yes": "Cluster {cluster} votes yes. From now on it must wait for the decision.",
   "asks_index": "n{node} only follows. It asks the leader which slot it must have applied.",
-  "asks_confirmation": "n{node} may have been deposed, so it first asks whether it still leads.",
+  "asks_confirmation": "n{node} cannot tell by itself whether it still leads, so it first asks the others.",
 };

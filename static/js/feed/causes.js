@@ -141,15 +141,19 @@ export function whySlot(state, cluster, slotNumber) {
   const links = [];
   const appliedBy = nodesThatHave("applied");
   if (appliedBy.length) links.push(sentenceLink(slot.ts, `${listNodes(appliedBy)} applied it, after all slots before it`));
-  const acceptedBy = nodesThatHave("accepted");
+  // Only acceptances of one ballot add up.
+  const inBallot = (b) => nodesThatHave("accepted").filter((node) => `${slot.at[node].b}` === `${b}`);
   const majority = Math.floor(members.length / 2) + 1;
+  const b = nodesThatHave("accepted").map((node) => slot.at[node].b).find((its) => inBallot(its).length >= majority) ?? slot.b;
+  const acceptedBy = inBallot(b);
   if (acceptedBy.length >= majority) {
-    links.push(sentenceLink(slot.ts, `Chosen in ballot ${ballot(slot.b)}: ${listNodes(acceptedBy)} accepted it, `
+    links.push(sentenceLink(slot.ts, `Chosen in ballot ${ballot(b)}: ${listNodes(acceptedBy)} accepted it, `
       + `${count(acceptedBy.length)} of ${count(members.length)} and so a majority`));
   } else if (nodesThatHave("chosen").length) {
     links.push(sentenceLink(slot.ts, `Chosen: ${listNodes(nodesThatHave("chosen"))} learned this from the leader`));
   } else {
-    links.push(sentenceLink(slot.ts, `Not chosen yet: ${acceptedBy.length ? listNodes(acceptedBy) : "nobody"} accepted it, ${count(majority)} are needed`));
+    links.push(sentenceLink(slot.ts, `Not known as chosen: ${acceptedBy.length ? listNodes(acceptedBy) : "nobody"} accepted it in ballot ${ballot(b)}, `
+      + `and ${count(majority)} are needed in one ballot`));
   }
   const reproposal = state.paxos[cluster].views.findLast((view) => view.again.includes(slotNumber));
   links.push(sentenceLink(slot.ts, reproposal

@@ -6,7 +6,6 @@
 
 import { attribute, find, findAll, text } from "../base/dom.js";
 import { jsonOf, parseJson } from "../base/json.js";
-import { mapBeats } from "../map/storymap.js";
 import { StoryStage } from "../panels/storystage.js";
 import { Recorded } from "../feed/recorded.js";
 import { stepsOf } from "../feed/recordedstory.js";
@@ -48,6 +47,12 @@ async function read(from, until) {
 /** Loaded for the first round that plays on the map. */
 let BankMap = null;
 
+/** The beats of a round that ends with a trade or a redistribution, or null. Other scenarios do without the map's scripts. */
+async function beatsOnMap(steps, ...rest) {
+  const { trade, action } = steps.at(-1);
+  return trade || action === "reshard" ? (await import("bank/map/storymap.js")).mapBeats(steps, ...rest) : null;
+}
+
 async function beatsOfRound(index, isFresh) {
   for (let reads = 1; ; reads += 1) {
     if (isFresh) await pause(REPORTS_MS);
@@ -55,7 +60,7 @@ async function beatsOfRound(index, isFresh) {
     const recorded = await read(plan.from, plan.to + AFTERMATH_US);
     const next = stepsOf(recorded.events.filter(({ k }) => k === "mark")).find(({ ts }) => ts >= plan.to);
     const trace = slice(recorded, 0, next?.ts ?? Infinity);
-    const onMap = await mapBeats(views().slice(0, index + 1).flatMap((view) => planOf(view).steps), trace, (time) => read(time, time));
+    const onMap = await beatsOnMap(views().slice(0, index + 1).flatMap((view) => planOf(view).steps), trace, (time) => read(time, time));
     if (onMap) ({ BankMap } = await import("bank/map/map.js"));
     // Behind the map, the stage has the nodes as they were.
     if (onMap) return onMap.map((beat) => ({ ...beat, scene: stillBeat({ state: trace.state, events: [] }, "").scene }));

@@ -5,7 +5,6 @@ import { jsonOf } from "../base/json.js";
 import { fetchJson } from "../base/rest.js";
 import { BankStage } from "../panels/bankstage.js";
 import { startStageViews } from "../panels/stageviews.js";
-import { Steps } from "../panels/steps.js";
 import { begin } from "../feed/reducer.js";
 import { beatsOf } from "../stage/beats.js";
 
@@ -15,13 +14,15 @@ const NOT_RECORDED =
   "Its steps were not recorded. That happens in a batch, above 50 single calls per second, or if no node could report them.";
 
 /** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls}} shell */
-export function start(shell) {
+export async function start(shell) {
   const root = find("[data-steps]");
   show(root, true);
   const stage = new BankStage(shell, { rests: false });
   startStageViews(stage);
   stage.player.say("Waiting for the nodes to report its steps…");
   const isPlaying = playClip(stage, find("#transaction").dataset.id);
+  // The stage plays first; the chart of the steps is below it.
+  const { Steps } = await import("bank/panels/steps.js");
   pollSteps(root, new Steps(root, shell), async (reply) => (await isPlaying) || play(shell.store, stage, reply));
 }
 

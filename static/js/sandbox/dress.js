@@ -36,6 +36,7 @@ export function dress(scene, rooms = []) {
     clusters: scene.clusters.map((cluster, index) => ({
       ...cluster,
       cardRoom: rooms[index],
+      showsBallots: styleOf(cluster, scene).showsBallots,
       nodes: cluster.nodes.map((node) => dressNode(node, cluster, styles.get(node.id))),
     })),
     messages: merged(scene.messages.filter((message) => !isIncidental(message))).map((message) =>
@@ -89,10 +90,10 @@ const deedWords = (deed) =>
   `${deed.leader ? `n${deed.leader}’s` : deed.tx} ${deedText(deed)}${deed.isVoid ? " without effect" : ""}`.trim();
 
 function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, showsBallots }) {
-  const isMinor = isEarlier || isHousekeeping(deeds[0].word);
+  const isMinor = isEarlier || (isHousekeeping(deeds[0].word) && deeds[0].word !== "no-op");
   return {
     ...cell,
-    note: showsBallots && !isMinor ? ballotText(ballot) : "",
+    ballotNote: showsBallots && !isMinor ? ballotText(ballot) : "",
     ...(isEarlier && deeds[0].word === "transfer" ? { label: "setup" } : lettering(deeds)),
     hue: isMinor ? undefined : hueOf(ballot),
     isMinor,
@@ -150,14 +151,16 @@ export function dressMessage(message, styles) {
 function cargoOf({ values = [], first, last }, hueOf) {
   if (first) return [{ text: first === last ? `slot ${first}` : `slots ${first}–${last}` }];
   const cargo = values
-    .filter(({ deeds }) => !isHousekeeping(deeds[0].word))
+    .filter(({ deeds: [{ word }] }) => word === "no-op" || !isHousekeeping(word))
     .map(({ slot, b, deeds: [deed] }) => ({
       text: `${deedText(deed)} in slot ${slot}${b ? ` ${ballotText(b)}` : ""}`,
       tx: deed.tx,
       hue: hueOf(b),
       isChosen: !b,
     }));
-  return cargo.length > CARGO_MAX ? [cargo[0], { text: `and ${cargo.length - 1} more` }] : cargo;
+  return cargo.length > CARGO_MAX
+    ? [cargo.find(({ isChosen }) => !isChosen) ?? cargo[0], { text: `and ${cargo.length - 1} more` }]
+    : cargo;
 }
 
 /** What a card of Learn has room for: the nodes, the messages and the locks. */

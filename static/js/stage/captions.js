@@ -4,33 +4,13 @@ import { VERBS } from "../base/declared.js";
 import { count } from "../base/format.js";
 import { CAPTIONS as SHARED, MOVE_STEPS } from "../base/vocabulary.js";
 import { inWords } from "../base/words.js";
-import { ballotText, filled, isBetweenClusters, writeValue } from "./notation.js";
+import { ballotText, filled, isBetweenClusters } from "./notation.js";
+import { clusterOf, list, membersOf, names, rangeText, sent, slotsText, they, valueWords } from "./phrases.js";
+import { promise, proposeView } from "./takeover.js";
 import { accountsText } from "./storycards.js";
 import { entryOf, messageLabel } from "./storyscene.js";
 
-const listFormat = new Intl.ListFormat("en-GB");
-const list = (items) => listFormat.format([...new Set(items)].map(String));
-const names = (events) =>
-  list(
-    events
-      .map(({ n }) => n)
-      .sort((a, b) => a - b)
-      .map((n) => `n${n}`),
-  );
-/** "n2 accepts" or "n2 and n3 accept". */
-const they = (heads, verb) => `${names(heads)} ${verb}${new Set(heads.map(({ n }) => n)).size > 1 ? "" : "s"}`;
-const rangeText = ({ first, last }) => (first === last ? `slot ${first}` : `slots ${first}–${last}`);
-function slotsText(numbers) {
-  const slots = [...new Set(numbers)].sort((a, b) => a - b);
-  return slots.length === 1 || slots.length > 3
-    ? rangeText({ first: slots[0], last: slots.at(-1) })
-    : `slots ${list(slots)}`;
-}
 const because = (why) => (why ? `: ${inWords(why)}` : "");
-export const clusterOf = ({ world }, id) => world.nodes[id].cluster;
-const membersOf = ({ world }, id) =>
-  Object.values(world.nodes).filter(({ cluster }) => cluster === world.nodes[id].cluster);
-const sent = ({ events }, type) => events.filter(({ k, m }) => k === "msg.send" && m === type);
 const others = (moment, sends) => `cluster ${list(sends.map(({ to }) => clusterOf(moment, to)))}`;
 
 const MOVE_NEWS = {
@@ -67,21 +47,6 @@ const isAborted = (moment) =>
       clusterOf(moment, event.n) === moment.story.clusters[0],
   );
 
-function proposeView(moment, again) {
-  const { head } = moment;
-  if (again.length === 0) {
-    const reason = holdsLock(moment, head.n)
-      ? "A's lock is chosen already, and no slot is open"
-      : "No promise reports an open slot";
-    return `${reason}. n${head.n} proposes its NEW-VIEW entry for slot ${head.s}.`;
-  }
-  const what =
-    again.length === 1 && head.value
-      ? `“${writeValue(head.value).label}” for slot ${head.s}`
-      : `the values of ${slotsText(again.map(({ s }) => s))}`;
-  return `n${head.n} proposes ${what} again, and then its NEW-VIEW entry.`;
-}
-
 function proposeLock(moment) {
   const { head, story } = moment;
   const asked = sent(moment, "tx.prepare");
@@ -105,14 +70,14 @@ function valueText({ head, story }, word) {
   if (entries > 0 && word !== head.value)
     return isOwn ? `A, one of ${count(entries)} entries,` : `${count(entries)} entries`;
   if (isOwn) return "A";
-  return head.value ? `“${writeValue(head.value).label}”` : "a value";
+  return valueWords(head.value);
 }
 
 function propose(moment) {
   const { head, events, story } = moment;
   const slots = events.filter(({ k, n }) => k === "paxos.accepted" && n === head.n);
-  const again = slots.filter(({ value }) => value !== "NEW-VIEW");
-  if (again.length < slots.length) return proposeView(moment, again);
+  const view = slots.findLastIndex(({ value }) => value === "NEW-VIEW");
+  if (view >= 0) return proposeView(moment, slots.slice(0, view), slots[view], holdsLock(moment, head.n));
   const word = story.subject.tx || story.batch ? wordAt(moment, head.n, head.s) : "";
   const step = moveStepAt(moment, head.n, head.s);
   if (step) return filled(step.proposal, { node: head.n, slot: head.s });
@@ -127,7 +92,7 @@ function chosen(moment) {
   const slot = story.slots[clusterOf(moment, head.n)].findLast((number) => number <= watermark);
   const votes = world.nodes[head.n].votes[slot]?.length ?? 0;
   const { length } = membersOf(moment, head.n);
-  if (2 * votes <= length) return `Slot ${slot} is chosen. Not all of its votes were recorded.`;
+  if (2 * votes <= length) return `n${head.n} learns that slot ${slot} is chosen. Not all of its votes were recorded.`;
   const before =
     [...story.shown].findLast(
       (event) => event.k === "paxos.chosen" && event.n === head.n && done.has(event) && !events.includes(event),
@@ -135,7 +100,9 @@ function chosen(moment) {
   const slots = story.slots[clusterOf(moment, head.n)].filter(
     (number) => number === slot || (number > before && number < slot && world.nodes[head.n].votes[number]),
   );
-  return `${votes} of ${length} ${votes > 1 ? "have" : "has"} accepted, a majority: ${slotsText(slots)} ${slots.length > 1 ? "are" : "is"} chosen and can never change.`;
+  const areChosen = `${slotsText(slots)} ${slots.length > 1 ? "are" : "is"} chosen`;
+  if (length === 1) return `n${head.n} alone is a majority: ${areChosen}.`;
+  return `n${head.n} has heard of ${votes} of ${length} acceptances, a majority. Now it knows that ${areChosen}.`;
 }
 
 function appliedBulk({ story }, cluster, lock, result) {
@@ -211,13 +178,19 @@ function fault(moment) {
   return `n${head.n} ${verb}. ${alive} of ${members.length} are still a majority, so the cluster carries on.`;
 }
 
-function promise(moment) {
-  const { head, heads } = moment;
-  const promises = sent(moment, "promise");
-  const reported = promises.flatMap(({ again }) => again ?? []);
-  if (reported.length === 0)
-    return `${they(heads, "promise")} to ignore lower ballots${promises.length > 0 ? ", with no open slot to report" : ""}.`;
-  return `${they(heads, "promise")}, reporting ${slotsText(reported)}: it may be chosen, so n${head.b[1]} must propose it again.`;
+/** Said in the beat whose answers show that a majority has accepted, if no node knows that yet. */
+function choiceText(moment) {
+  const { world } = moment;
+  const deciding = sent(moment, "accepted").filter(
+    (send) =>
+      world.acceptances.choiceOf(clusterOf(moment, send.n), send.s)?.event === send &&
+      membersOf(moment, send.n).every((node) => node.chosen < send.s),
+  );
+  if (deciding.length === 0) return "";
+  const [{ n, b }] = deciding;
+  const slots = deciding.filter((send) => clusterOf(moment, send.n) === clusterOf(moment, n)).map(({ s }) => s);
+  const where = clusterOf(moment, n) === moment.cluster ? "" : ` of cluster ${clusterOf(moment, n)}`;
+  return ` A majority has accepted: ${slotsText(slots)}${where} ${slots.length > 1 ? "are" : "is"} chosen, but n${b[1]} does not know it yet.`;
 }
 
 function resend(moment) {
@@ -323,7 +296,7 @@ const CAPTIONS = {
     if (willing.length === 0 && world.nodes[head.n].promises.length > 0)
       return `n${head.n} refuses: it has a ballot of its own.`;
     return willing.length > 0
-      ? `${they(willing, "agree")}: the leader is gone.`
+      ? `${they(willing, "hear")} from no leader either, and would vote for it.`
       : `${they(heads, "refuse")}: it is too early to give up on the leader.`;
   },
   stand: (moment) => {
@@ -337,7 +310,7 @@ const CAPTIONS = {
     return `${quorum ? `${quorum.length} of ${membersOf(moment, n).length} promised, a majority: ` : ""}n${n} leads with ballot ${ballotText(b)}.`;
   },
   newview: ({ head }) =>
-    `n${head.n} announces its NEW-VIEW${head.first <= head.last ? `: it will propose ${rangeText(head)} again` : ""}.`,
+    `n${head.n} announces its NEW-VIEW${head.first <= head.last ? `: it will settle ${rangeText(head)} first` : ""}.`,
   follow: ({ heads, head }) =>
     head.leader === 0 ? `n${head.n} no longer leads.` : `${they(heads, "follow")} n${head.leader ?? head.b[1]}.`,
   rejoin: ({ head }) =>
@@ -395,5 +368,5 @@ export function captionOf(moment) {
   const lost = moment.events.filter(
     ({ k, to }) => k === "msg.drop" && moment.world.nodes[to]?.up === "up" && moment.head.k !== k,
   );
-  return `${CAPTIONS[moment.kind](moment)}${lost.length > 0 ? ` The message to ${list(lost.map(({ to }) => `n${to}`))} is lost.` : ""}`;
+  return `${CAPTIONS[moment.kind](moment)}${choiceText(moment)}${lost.length > 0 ? ` The message to ${list(lost.map(({ to }) => `n${to}`))} is lost.` : ""}`;
 }

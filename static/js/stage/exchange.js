@@ -2,7 +2,7 @@
  * What a space-time diagram shows (draw/diagram.js), from beats or from the last recorded messages. Pure functions.
  *
  * @typedef {object} Exchange
- * @property {{label?: string, ms?: number, pauseMs?: number, clusters: object[], title?: string}[]} columns instants,
+ * @property {{label?: string, number?: number, ms?: number, pauseMs?: number, clusters: object[], title?: string}[]} columns instants,
  *   the present last, each with the clusters of a scene (stage.js). After a pause, `ms` counts from 0 again.
  * @property {object[]} arrows messages of a scene, each with the columns `start` and `end`; `isFlying` if it has not
  *   arrived yet
@@ -10,6 +10,8 @@
  * @property {object[]} clusters as they are now
  * @property {object[]} [requests] the cards of the transactions
  * @property {number[]} open the clusters that get lanes
+ * @property {number} [first] the first column to show, if that does not depend on the room
+ * @property {boolean} [isByHand] as in a scene, and so is `canAdd`
  */
 
 import { writeMessage } from "./notation.js";
@@ -28,11 +30,11 @@ export function exchangeOfBeats(beats, index) {
   for (const [column, { scene }] of past.entries()) {
     const flying = [...arrows.values()].filter(({ isFlying }) => isFlying);
     for (const arrow of flying) Object.assign(arrow, landingOf(arrow, scene));
-    for (const message of scene.messages ?? []) {
+    for (const message of (scene.messages ?? []).filter(({ isQuiet }) => !isQuiet)) {
       // A message that shared another's pill left with it.
       const start = (arrows.get(message.id) ?? flying.find((arrow) => message.isOld && isAlike(arrow, message)))?.start;
       // The cells on the lanes say which slot it is.
-      const label = message.type?.startsWith("accept") ? message.short : message.label;
+      const label = message.type?.startsWith("accept") ? message.label.replace(/ slots? \S+/, "") : labelOf(message);
       arrows.set(message.id, {
         ...message,
         label,
@@ -46,12 +48,32 @@ export function exchangeOfBeats(beats, index) {
   const columns = past.map(({ scene, phase, ms, caption }, column) => ({
     clusters: scene.clusters,
     label: phase === past[column - 1]?.phase ? "" : phase,
-    ms,
+    number: scene.isByHand ? column : undefined,
+    ms: scene.isByHand ? undefined : ms,
     title: caption,
   }));
   const open = new Set(beats.flatMap(({ scene }) => scene.open ?? scene.clusters.map(({ id }) => id)));
-  const { clusters, requests } = beats[index].scene;
-  return { columns, total: beats.length, arrows: [...arrows.values()], clusters, requests, open: [...open] };
+  const { clusters, requests, isByHand, canAdd } = beats[index].scene;
+  const total = beats.length;
+  return { columns, total, arrows: [...arrows.values()], clusters, requests, isByHand, canAdd, open: [...open] };
+}
+
+/** The columns of an exchange from `first` up to before `end`, as one line of a long diagram. */
+export function partOf(exchange, first, end) {
+  const columns = exchange.columns.slice(0, end);
+  const arrows = exchange.arrows
+    .filter(({ start }) => start < columns.length)
+    .map((arrow) =>
+      arrow.end > columns.length ? { ...arrow, end: columns.length, isFlying: true, lost: false } : arrow,
+    );
+  const requests = first === 0 ? exchange.requests : [];
+  return { ...exchange, columns, arrows, requests, first, clusters: columns.at(-1).clusters };
+}
+
+/** A Promise names the transactions that it reports. */
+function labelOf({ type, label, cargo = [] }) {
+  const reported = type === "promise" ? cargo.map(({ tx }) => tx).filter(Boolean) : [];
+  return reported.length > 0 ? `${label}: ${reported.join(", ")}` : label;
 }
 
 const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });

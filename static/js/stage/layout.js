@@ -25,6 +25,8 @@ const LANE = 46;
 export const QUEUE = 30;
 export const CARD = { width: 132, height: 62 };
 const REQUEST = { width: 226, least: 160, height: 56, gap: 10, adder: 56 };
+const TWO_LINES_ROW = 52;
+const BALLOT_WIDTH = 44;
 
 const clamp = (low, value, high) => Math.max(low, Math.min(high, value));
 
@@ -309,9 +311,11 @@ function ringOf(length, { x, y, width, height }) {
 }
 
 /** The columns end at `cluster.last`, unless `cluster.slot` would then be out of sight. */
-function logOf({ slots = [], last = slots.at(-1), slot }, { x, y, width }, row, font) {
+function logOf({ slots = [], last = slots.at(-1), slot, showsBallots }, { x, y, width }, row, font) {
   const names = font * 2.4;
-  const fitting = clamp(1, Math.floor((width - names) / (font * 7.6)), 6);
+  // A low cell has its ballot beside its label.
+  const least = font * 7.6 + (showsBallots && row <= TWO_LINES_ROW ? BALLOT_WIDTH : 0);
+  const fitting = clamp(width > 300 && showsBallots ? 2 : 1, Math.floor((width - names) / least), 6);
   const end = Math.max(fitting, slots.indexOf(last) + 1);
   const start = slots.includes(slot)
     ? clamp(slots.indexOf(slot) + 1 - fitting, end - fitting, slots.indexOf(slot))

@@ -73,3 +73,19 @@ export const badge = (key, place, tx, r) =>
     mark("circle", "disc", { r }),
     words("letter", 0, r * 0.44, tx, "centred", round(r * 1.25)),
   );
+
+const TICK = 7;
+
+/** Joins the acceptances of a majority, which end at `x`, at the heights `ys`. The `label` stands above it. */
+export function bracketOf(key, x, ys, label = "chosen") {
+  const [top, bottom] = [Math.min(...ys), Math.max(...ys)];
+  const ticks = ys.map((y) => `M${round(x)} ${round(y)}h${TICK}`).join("");
+  return mark(
+    "g",
+    key,
+    { class: "bracket" },
+    mark("path", "line", { d: `${ticks}M${round(x + TICK)} ${round(top)}V${round(bottom)}` }),
+    ys.map((y, index) => mark("circle", index, { cx: round(x), cy: round(y), r: 3.5 })),
+    words("label", x + TICK, top - 16, label, "centred strong halo", 14),
+  );
+}

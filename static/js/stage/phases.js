@@ -1,6 +1,7 @@
 /** The name of the step that a beat belongs to. It takes a moment of beats.js. */
 
-import { clusterOf, moveStepAt, wordAt } from "./captions.js";
+import { moveStepAt, wordAt } from "./captions.js";
+import { clusterOf } from "./phrases.js";
 
 const PHASES = {
   request: "Request",
@@ -22,7 +23,7 @@ const PHASES = {
   confirm: "Confirm",
 };
 const ELECTION = new Set(["silence", "timeout", "stand", "promise", "elected", "newview"]);
-const ROUND = { propose: "Accept", accept: "Accept", chosen: "Chosen", applied: "Apply" };
+const ROUND = { propose: "Accept", accept: "Accept", chosen: "Known", applied: "Apply" };
 
 /** "" if the beat continues the step before. */
 export function phaseOf(moment, previous) {

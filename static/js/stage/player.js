@@ -7,6 +7,8 @@ import { attribute, find, findAll, iconAddress, make, show, text } from "../base
 import { count } from "../base/format.js";
 
 /** A beat lasts as long as its sentence takes to read, within these bounds. */
+/** A caption with more letters than this is set smaller, so that the bar keeps its height. */
+const LONG_CAPTION = 150;
 const BEAT_MS = { least: 1_300, most: 3_600, perLetter: 27 };
 
 const millis = ({ ms }) => (ms < 100 ? ms.toFixed(1) : count(ms));
@@ -50,7 +52,9 @@ export class BeatPlayer extends EventTarget {
 
   /** Show a sentence that belongs to no beat. */
   say(caption, note = "") {
-    text(find("[data-caption]", this.root), caption);
+    const element = find("[data-caption]", this.root);
+    text(element, caption);
+    element.toggleAttribute("data-long", caption?.length > LONG_CAPTION);
     text(this.parts.note, note);
   }
 

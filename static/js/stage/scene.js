@@ -34,13 +34,12 @@ export function messagesOf(flying, { nodes }, describe = () => ({})) {
   }));
 }
 
-function cargoOf({ m, again = [], first, last, checkpoint, done, w, letterIn }, { log }) {
-  const cargo = (m === "promise" ? again : [])
-    .slice(0, CARGO_MAX)
-    .map((slot) => ({
-      text: `${writeValue(log[slot]?.value || "a value").label} in slot ${slot}`,
-      tx: letterIn?.(slot),
-    }));
+function cargoOf({ m, b, again = [], first, last, checkpoint, done, w, letterIn }, { reports }) {
+  const cargo = (m === "promise" ? again : []).slice(0, CARGO_MAX).map((slot) => {
+    const { value, b: accepted } = reports[b]?.[slot] ?? UNKNOWN;
+    const ballot = accepted[0] > 0 ? ` ${ballotText(accepted)}` : "";
+    return { text: `${writeValue(value || "a value").label} in slot ${slot}${ballot}`, tx: letterIn?.(slot) };
+  });
   if (cargo.length > 0 && again.length > CARGO_MAX)
     cargo[CARGO_MAX - 1] = { text: `and ${again.length - CARGO_MAX + 1} more` };
   const texts = [
@@ -74,7 +73,7 @@ function cellOf(node, slot, nodes) {
     value,
     ...writeValue(value),
     state: slot <= node.chosen ? "chosen" : "accepted",
-    isMinor: isHousekeeping(value),
+    isMinor: isHousekeeping(value) && value !== "no-op",
   };
   const isOutvoted = cell.state === "accepted" && nodes.some(({ log }) => log[slot]?.b[0] > held.b[0]);
   return !value && isOutvoted ? { ...cell, label: "old value" } : cell;
@@ -107,8 +106,22 @@ export function clustersOf(state, world, slotsOf) {
       last: wanted.at(-1),
       nodes: nodes.map((node) => nodeOf(node, slots, nodes)),
       accounts: [],
+      ...choicesOf(id, slots, nodes, world),
     };
   });
+}
+
+/** The slots that are `chosen`, and those of which the trace leaves it `unsure`. */
+function choicesOf(cluster, slots, nodes, { acceptances }) {
+  const [chosen, unsure] = [{}, []];
+  for (const slot of slots) {
+    const { ballot, by } = acceptances.choiceOf(cluster, slot) ?? {};
+    if (by) chosen[slot] = { ballot, by };
+    else if (nodes.some((node) => slot <= node.chosen)) chosen[slot] = { by: [] };
+    else if (acceptances.mayBeChosen(cluster, slot) || nodes.some(({ log }) => log[slot]?.b[0] === 0))
+      unsure.push(slot);
+  }
+  return { chosen, unsure };
 }
 
 /** The newest slots whose values are known, and the next free one. Under load, only a sample of slots is recorded. */

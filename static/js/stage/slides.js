@@ -1,11 +1,12 @@
 /** Beats for a lecture: as a PDF with a page for each, through the browser's print; one beat as SVG or PNG; or all as a web page. */
 
-import { attribute, find, findAll, make, svg } from "../base/dom.js";
+import { attribute, find, findAll, make, show, svg } from "../base/dom.js";
 import { toast } from "../shell/toasts.js";
 import { drawingOf } from "./drawing.js";
 import { downloadImage } from "./image.js";
 import { box, group, mark, widthOf, words } from "./marks.js";
 import { patch } from "./patch.js";
+import { wholeRunDrawing } from "./rundiagram.js";
 import { fileNameOf, save, titleOf } from "./save.js";
 
 const SLIDE = { width: 1280, height: 720, margin: 24, caption: 124, font: 28 };
@@ -34,7 +35,7 @@ function linesOf(text) {
 }
 
 /** The same picture as on the stage, above its sentence. */
-function slideOf({ scene, caption, note }, title) {
+function slideOf({ scene, caption, note }, title, drawing) {
   const { width, height, margin, font } = SLIDE;
   const top = height - SLIDE.caption;
   const lines = linesOf(caption);
@@ -48,7 +49,10 @@ function slideOf({ scene, caption, note }, title) {
         "picture",
         { x: margin, y: margin },
         {},
-        drawingOf({ ...scene, canAdd: false }, width - 2 * margin, top - 1.6 * margin),
+        drawing({ ...scene, canAdd: false }, width - 2 * margin, top - 1.6 * margin, {
+          opened: null,
+          picks: new Set(),
+        }),
       ),
       words("title", width - margin, margin + 24, title, "ended strong note", 20),
       mark(
@@ -77,36 +81,58 @@ function button(label, onClick, attributes = {}) {
   return element;
 }
 
-function itemOf(beat, index, title) {
-  const slide = slideOf(beat, title);
-  const name = `${fileNameOf(title)}-${index + 1}`;
-  const image = (format) =>
-    button(format.toUpperCase(), () => downloadImage(find("svg", slide), name, format), {
+function imageButtons(slide, file, name) {
+  return ["svg", "png"].map((format) =>
+    button(format.toUpperCase(), () => downloadImage(find("svg", slide), file, format), {
       class: "button button-s button-quiet",
-      "aria-label": `Beat ${index + 1} as ${format.toUpperCase()}`,
-    });
-  return make(
-    "li",
-    {},
-    make("label", {}, slide, make("input", { type: "checkbox", checked: "", "aria-label": `Beat ${index + 1}` })),
-    make("span", {}, index + 1),
-    image("svg"),
-    image("png"),
+      "aria-label": `${name} as ${format.toUpperCase()}`,
+    }),
   );
 }
 
-/** Offer the beats of a stage's `player`. Without a `given` title, they are named after what they follow. */
-export async function openSlides(root, { beats, index }, given = "") {
+function itemOf(slide, index, title, isTicked) {
+  const box = make("input", { type: "checkbox", "aria-label": `Beat ${index + 1}` });
+  box.checked = isTicked;
+  return make(
+    "li",
+    {},
+    make("label", {}, slide, box),
+    make("span", {}, index + 1),
+    ...imageButtons(slide, `${fileNameOf(title)}-${index + 1}`, `Beat ${index + 1}`),
+  );
+}
+
+/** The switch to one slide, on which the Messages view shows all `beats`, and the place where that slide appears. */
+function wholeRunOf(beats, title) {
+  const box = make("input", { type: "checkbox" });
+  const place = make("div", { class: "slides-whole", hidden: "" });
+  const slide = () => slideOf({ ...beats.at(-1), note: "" }, title, wholeRunDrawing(beats));
+  box.addEventListener("change", () => {
+    const shown = slide();
+    place.replaceChildren(shown, ...imageButtons(shown, fileNameOf(title), "The whole run"));
+    show(place, box.checked);
+  });
+  return { box, place, slide, label: make("label", {}, box, " Whole run on one slide") };
+}
+
+/**
+ * Offer the beats of a stage's `player`. Without a `given` title, they are named after what they follow.
+ * @param {Function} [options.drawing] draws a beat's scene, as `drawingOf` does. Only with that one is the whole run offered
+ * @param {string} [options.entry] the script of the web page, and `styles` its own style sheets; see save.js
+ * @param {number[]} [options.ticked] the beats that are ticked at first, if not all
+ */
+export async function openSlides(root, { beats, index }, given = "", options = {}) {
+  const { drawing = drawingOf, entry = "./standalone.js", styles = [], ticked = [...beats.keys()] } = options;
   await (styled ??= loadStyles());
   const title = given || titleOf(beats);
-  const list = make("ol", { class: "slides-list" }, ...beats.map((beat, place) => itemOf(beat, place, title)));
+  const items = beats.map((beat, place) => itemOf(slideOf(beat, title, drawing), place, title, ticked.includes(place)));
+  const list = make("ol", { class: "slides-list" }, ...items);
   const boxes = findAll("input", list);
   const chosen = () => beats.filter((_, place) => boxes[place].checked);
-  const savers = [
-    button("Web page", () => save(root, chosen(), "./standalone.js", [], title)),
-    button("PDF", () => print(), { class: "button button-main", autofocus: "" }),
-  ];
-  const all = make("input", { type: "checkbox", checked: "" });
+  const whole = wholeRunOf(beats, title);
+  const webPage = button("Web page", () => save(root, chosen(), entry, styles, title));
+  const pdf = button("PDF", () => print(), { class: "button button-main", autofocus: "" });
+  const all = make("input", { type: "checkbox" });
   const dialog = make(
     "dialog",
     { class: "slides", "aria-label": "Save as slides" },
@@ -114,19 +140,30 @@ export async function openSlides(root, { beats, index }, given = "") {
       "header",
       {},
       make("h2", {}, "Save as slides"),
+      ...(drawing === drawingOf ? [whole.label] : []),
       make("label", {}, all, " All"),
-      ...savers,
+      webPage,
+      pdf,
       button("Close", () => dialog.close()),
     ),
     list,
+    whole.place,
   );
+  const update = () => {
+    const isWhole = whole.box.checked;
+    Object.assign(all, { checked: chosen().length === beats.length, disabled: isWhole });
+    show(list, !isWhole);
+    webPage.disabled = isWhole || chosen().length === 0;
+    pdf.disabled = !isWhole && chosen().length === 0;
+  };
+  update();
   dialog.addEventListener("change", ({ target }) => {
     for (const other of target === all ? boxes : []) other.checked = all.checked;
-    all.checked = chosen().length === beats.length;
-    for (const saver of savers) saver.disabled = chosen().length === 0;
+    update();
   });
   const listening = new AbortController();
-  printWith(() => chosen().map((beat) => slideOf(beat, title)), title, listening.signal);
+  const slides = () => (whole.box.checked ? [whole.slide()] : chosen().map((beat) => slideOf(beat, title, drawing)));
+  printWith(slides, title, listening.signal);
   dialog.addEventListener("close", () => {
     listening.abort();
     dialog.remove();

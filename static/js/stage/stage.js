@@ -30,6 +30,8 @@
  * @property {number[]} slots the columns of the logs; those up to `last` are preferred. Without any, there are no logs
  * @property {number[]} [own] the slots that matter; the others recede
  * @property {number} [slot] the slot in hand, which is framed; in red and with these words if there is a `mark`
+ * @property {Record<number, {ballot?: number[], by: number[]}>} [chosen] the slots that a majority has accepted in one
+ *   ballot, whatever the nodes know. The others are open, unless they are among the `unsure` or the `gaps`
  * @property {Account[]} [accounts]
  * @property {number} [cardRoom] keeps room for so many accounts, so that the nodes stay put; `hasCardRow` for a row
  * @property {string} [note] below the name; red with `tone: "bad"`
@@ -37,9 +39,11 @@
  * @typedef {object} Node
  * @property {string} state "up" or a fault
  * @property {number | null} [timer] the share of the election timeout that is left, which is `timerMs`
- * @property {number[]} [votes] for the slot or ballot in hand; `counts` says what they have done, if the role does not
+ * @property {number[]} [votes] those that it has heard of, for the slot or ballot in hand; `counts` says what they have
+ *   done, if the role does not
  * @property {Record<number, {label: string, state: "accepted" | "chosen" | "conflict" | "unknown", txs?: string[],
- *   note?: string, more?: number, replaced?: {text: string, short: string}}>} [cells] `more` counts further entries
+ *   note?: string, ballotNote?: string, more?: number, replaced?: {text: string, short: string}}>} [cells] a cell is "chosen" if this node
+ *   knows that; `more` counts further entries
  *
  * @typedef {object} Account
  * @property {number} [balance] `text` replaces it, and `was` is the one before, or in the undo record

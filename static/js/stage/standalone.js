@@ -4,8 +4,10 @@ import { find, make, text } from "../base/dom.js";
 import { clockOf } from "./player.js";
 import { Stage } from "./stage.js";
 
-export function start(root, beats) {
+/** @param {Function} [drawing] draws the scenes, if not `drawingOf` */
+export function start(root, beats, drawing = undefined) {
   const stage = new Stage(root);
+  stage.picture.drawWith(drawing);
   const clock = make("span", { class: "stage-clock" });
   find(".stage-bar", root).append(clock);
   stage.player.addEventListener("beat", () => text(clock, clockOf(stage.player) ?? ""));

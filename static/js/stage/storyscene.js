@@ -98,14 +98,14 @@ function describeCluster(cluster, past, moment) {
   const isHere = ({ n }) => world.nodes[n]?.cluster === cluster.id;
   const isActive = cluster.id === moment.cluster;
   const showsBallot = hasElection(story, isHere);
+  cluster.showsBallots = showsBallot;
   const counted = chooseSlot(cluster, past.filter(isHere), moment);
   for (const node of cluster.nodes) {
     annotate(node, world, counted, showsBallot);
     for (const slot of Object.keys(node.cells))
       describeCell(node.cells[slot], Number(slot), world.nodes[node.id], story, showsBallot);
   }
-  if (isActive && kind === "chosen")
-    cluster.nodes.find(({ id }) => id === head.n).note = story.clusters.length > 1 ? "slot chosen" : "majority: chosen";
+  if (isActive && kind === "chosen") cluster.nodes.find(({ id }) => id === head.n).note = "knows: chosen";
   const vote = past.findLast((event) => event.k === "tx.vote" && isHere(event));
   cluster.note = vote ? `voted ${vote.yes ? "yes" : "no"}` : story.roles[cluster.id];
   cluster.accounts = accountsOf(cluster, past.filter(isHere), moment);
@@ -141,7 +141,8 @@ function describeCell(cell, slot, node, story, showsBallot) {
     return;
   }
   const { b } = log[slot] ?? UNKNOWN;
-  if (showsBallot && cell.state === "accepted" && b[0] > 0) Object.assign(cell, { ballot: b, note: ballotText(b) });
+  if (showsBallot && cell.state === "accepted" && b[0] > 0)
+    Object.assign(cell, { ballot: b, ballotNote: ballotText(b) });
   if (cell.state !== "unknown") describeValue(cell, slot, node, story);
 }
 
@@ -216,11 +217,11 @@ function markRecovery(cluster, { kind, head, events, story }) {
     events.find((event) => event.again?.length > 0)?.again[0] ??
     (kind === "newview" && head.first <= head.last && head.first);
   if (["promise", "elected", "newview"].includes(kind) && story.slots[cluster.id].includes(again))
-    Object.assign(cluster, { slot: again, mark: "may be chosen: it must survive" });
+    Object.assign(cluster, { slot: again, mark: cluster.chosen[again] ? "chosen: it must survive" : "may be chosen" });
   const isProposedAgain =
     kind === "propose" &&
     [...story.shown].some((event) => event.k === "paxos.leader" && event.n === head.n && event.again?.includes(head.s));
-  if (isProposedAgain) Object.assign(cluster, { slot: head.s, mark: "the same value, in the new ballot" });
+  if (isProposedAgain) Object.assign(cluster, { slot: head.s, mark: "the reported value, in the new ballot" });
 }
 
 /** Where two-phase commit stands. */

@@ -78,8 +78,9 @@ export function select(state, events, subject) {
   return Object.assign(story, rivalsOf(events, story));
 }
 
-function slotsOfNewView({ k, m, s, again = [], last, value }) {
-  if (k === "paxos.leader") return again;
+function slotsOfNewView({ k, m, s, w, again = [], last, value }) {
+  // The slots that no promise has reported, below one that was, get no-ops.
+  if (k === "paxos.leader") return Array.from({ length: (again.at(-1) ?? w) - w }, (_, index) => w + 1 + index);
   if (m === "newview") return [last + 1]; // the NEW-VIEW entry follows the slots that are proposed again
   return k === "paxos.accepted" && value === "NEW-VIEW" ? [s] : [];
 }

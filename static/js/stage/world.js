@@ -5,6 +5,7 @@
 
 import { FAULTS, RETURNS } from "../base/declared.js";
 import { compareBallots } from "../feed/fold/ballots.js";
+import { Acceptances } from "./acceptances.js";
 
 export { FAULTS, RETURNS };
 
@@ -30,10 +31,11 @@ export function worldOf(state) {
       batches: {},
       promises: [],
       votes: {},
+      reports: {},
       awaitsStatus: node.up === "down" || node.up === "unknown",
     },
   ]);
-  return { nodes: Object.fromEntries(nodes), cuts: { ...state.cuts } };
+  return { nodes: Object.fromEntries(nodes), cuts: { ...state.cuts }, acceptances: new Acceptances(state) };
 }
 
 function logOf(node, state) {
@@ -182,16 +184,21 @@ const HANDLERS = {
   },
   "paxos.leader"(node, event, world) {
     node.leader = event.leader;
-    if (event.leader === node.id)
-      Object.assign(node, { role: "leader", ballot: event.b, promises: event.quorum ?? [] });
-    else Object.assign(node, { role: node.role === "learner" ? "learner" : "follower", promises: [], votes: {} });
+    if (event.leader === node.id) {
+      Object.assign(node, { role: "leader", ballot: event.b, promises: event.quorum ?? [], again: event.again ?? [] });
+      noteReports(node, event.b, node.again);
+    } else Object.assign(node, { role: node.role === "learner" ? "learner" : "follower", promises: [], votes: {} });
     choose(node, event.w, world);
   },
-  "paxos.accepted"(node, event) {
+  "paxos.accepted"(node, event, world) {
+    world.acceptances.accept(node.id, event.s, event.b);
     node.log[event.s] = { value: event.value ?? "", b: event.b };
     if (event.b[1] === node.id) node.votes[event.s] = [node.id];
   },
-  "paxos.chosen": (node, event, world) => choose(node, event.s, world),
+  "paxos.chosen"(node, event, world) {
+    if (node.role === "leader") world.acceptances.confirmLeader(node, event.s);
+    choose(node, event.s, world);
+  },
   "paxos.applied"(node, event, world) {
     choose(node, event.s, world);
     node.log[event.s] = { b: node.log[event.s]?.b ?? node.ballot, value: event.value ?? event.has?.[0] ?? "" };
@@ -203,6 +210,7 @@ const HANDLERS = {
       node.confirms = { round: event.round, by: [node.id] };
     if (event.checkpoint) node.truncated = event.checkpoint;
     noteReported(node, event, world);
+    noteWritten(node, event, world);
     // A node asks for the slots that follow its watermark.
     if (event.m === "catchup" && "first" in event && !("w" in event) && event.first <= node.chosen)
       recover(node, { watermark: event.first - 1 }, world);
@@ -233,6 +241,20 @@ function noteReported(node, event, world) {
       event.m === "accepted" && other.cluster === node.cluster && isSame(other.log[slot]?.b ?? [0, 0], event.b);
     node.log[slot] = Object.values(world.nodes).find(isAlike)?.log[slot] ?? { ...UNKNOWN };
   }
+}
+
+/** What a node holds in these slots as it promises `ballot`. A new leader's own log counts as a report. */
+function noteReports(node, ballot, slots) {
+  const held = slots.filter((slot) => slot in node.log).map((slot) => [slot, node.log[slot]]);
+  node.reports[ballot] = Object.fromEntries(held);
+}
+
+/** Accepted and Promise leave only once what they report is on disk. */
+function noteWritten(node, event, { acceptances }) {
+  if (event.m === "accepted") acceptances.confirm(node.id, event.s, event.b, event);
+  if (event.m !== "promise") return;
+  for (const slot of event.again ?? []) acceptances.confirm(node.id, slot, node.log[slot]?.b);
+  noteReports(node, event.b, event.again ?? []);
 }
 
 function noteFetched(node, { first, last }) {

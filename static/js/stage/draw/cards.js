@@ -176,7 +176,7 @@ export function requestOf({ tx, text, state, outcome, tone }, place) {
   );
 }
 
-function adderOf(place, pick) {
+export function adderOf(place, pick) {
   const { width, height } = place;
   const isFirst = width > 2 * height;
   return group(

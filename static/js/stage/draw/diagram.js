@@ -2,9 +2,24 @@
 
 import { count } from "../../base/format.js";
 import { overlap } from "../layout.js";
-import { box, classes, flag, group, hueOf, mark, nameOf, round, tintOf, widthOf, words } from "../marks.js";
+import {
+  badge,
+  box,
+  bracketOf,
+  classes,
+  flag,
+  group,
+  hueOf,
+  mark,
+  nameOf,
+  round,
+  tintOf,
+  widthOf,
+  words,
+} from "../marks.js";
 import { pointOn } from "../ways.js";
-import { requestOf } from "./cards.js";
+import { adderOf, requestOf } from "./cards.js";
+import { laneOf } from "./lane.js";
 import { pillOf, trailOf } from "./messages.js";
 import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 
@@ -27,6 +42,7 @@ const RIM = 17;
 /** A pill stands back this far from its arrow's head. */
 const HEAD_ROOM = 13;
 const CELL_HEIGHT = 22;
+const CELL_BADGE = 17;
 /** How far from its receiver's lane a bent arrow runs. */
 const BEND = 34;
 const SHARES = Array.from({ length: 41 }, (_, index) => index / 40);
@@ -34,29 +50,53 @@ const CARD = { width: 230, height: 54 };
 /** Above the diagram, a replay's buttons take this much. */
 const BUTTONS_WIDTH = 400;
 
-export const cardsOf = ({ requests = [] }, width) =>
-  requests
-    .slice(0, Math.max(1, (width - BUTTONS_WIDTH) / (CARD.width + GAP)))
-    .map((request, index) => requestOf(request, { ...CARD, x: index * (CARD.width + GAP), y: 1 }));
+/** The least room between two lanes, for a pill. */
+const PITCH_MIN = 46;
+const LEFT = 150;
+const RIGHT = 14;
 
-/** @param {{top: number, width: number, height: number, hasClient: boolean, opens: boolean}} room */
+/** The last requests that fit, and after them the card that adds one. */
+export function cardsOf({ requests = [], canAdd }, width, pick = undefined) {
+  const room = width < 700 && canAdd ? width : width - BUTTONS_WIDTH;
+  const shown = requests.slice(-Math.max(1, Math.floor((room - (canAdd ? CARD.height : 0)) / (CARD.width + GAP))));
+  const placeOf = (index) => ({ ...CARD, x: index * (CARD.width + GAP), y: 1 });
+  const adder = { ...placeOf(shown.length), width: shown.length > 0 ? CARD.height : CARD.width };
+  return [
+    ...shown.map((request, index) => requestOf(request, placeOf(index))),
+    ...(canAdd ? [adderOf(adder, pick)] : []),
+  ];
+}
+
+/** The room that an exchange needs from its column `first` on, below the cards. */
+export function sizeOf(exchange, { hasClient }) {
+  const offsets = offsetsOf(exchange, STEP.arrow);
+  const clusters = exchange.clusters.filter(({ id }) => exchange.open.includes(id));
+  const lanes = clusters.reduce((sum, { nodes }) => sum + 18 + GAP + nodes.length * PITCH_MIN, 0);
+  return {
+    width: LEFT + offsets.at(-1) - offsets[exchange.first] + RIGHT + 1,
+    height: HEAD + (hasClient ? CLIENT + GAP : 0) + lanes,
+  };
+}
+
+/** @param {{top: number, width: number, height: number, hasClient: boolean, opens: boolean, isWhole?: boolean}} room */
 export function diagramOf(exchange, room, pick) {
   const { columns, arrows } = exchange;
-  const left = room.width < 700 ? 84 : 150;
+  const left = room.width < 700 ? 84 : LEFT;
   const { bands, lanes } = layOutLanes(exchange, room);
-  const right = room.width - 14;
+  const right = room.width - RIGHT;
   const isSqueezed = room.opens && room.width < 700;
   const arrowStep = isSqueezed ? squeezedStep(columns, right - left) : room.opens ? RECORDED_STEP : STEP.arrow;
   const { first, x } = layOutColumns(exchange, left, right, arrowStep);
-  const grid = { lanes, first, left, right, x, columns };
+  const grid = { lanes, first, left, right, x, columns, isByHand: exchange.isByHand };
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .sort((a, b) => a.start - b.start || a.end - b.end)
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
   const { trails, pills } = arrowsOf(shown, grid, pick);
+  const axis = columns[0].number === undefined ? "not to scale" : "beat";
   return [
-    ...cardsOf(exchange, room.width),
-    ...(room.opens || room.width < 700 ? [] : [words("scale", 0, room.top + 34, "not to scale", "note", 13)]),
+    ...cardsOf(exchange, room.width, pick),
+    ...(room.opens || room.width < 700 ? [] : [words("scale", 0, room.top + 34, axis, "note", 13)]),
     ...bands.map((band) => bandOf(band, room, pick)),
     mark(
       "g",
@@ -64,14 +104,22 @@ export function diagramOf(exchange, room, pick) {
       {},
       columns
         .slice(first)
-        .map((column, index) => instantOf(column, first + index, grid, { ...room, pick, now: columns.length - 1 })),
+        .map((column, index) =>
+          instantOf(column, first + index, grid, { ...room, pick, now: room.isWhole ? -1 : columns.length - 1 }),
+        ),
     ),
     mark("g", "trails", {}, trails),
     mark(
       "g",
       "lanes",
       {},
-      [...lanes.values()].map((lane) => laneOf(lane, columns, grid)),
+      [...lanes.values()].map((lane) => historyOf(lane, grid, pick)),
+    ),
+    mark(
+      "g",
+      "choices",
+      {},
+      columns.flatMap((_, column) => (column >= Math.max(1, first) ? choicesOf(column, grid) : [])),
     ),
     mark(
       "g",
@@ -94,19 +142,26 @@ function squeezedStep(columns, width) {
   return Math.max(SQUEEZED_STEP, Math.min(STEP.arrow, Math.floor((width - STEP.plain) / steps)));
 }
 
-/** As many of the last columns as fit, and room for the messages that are on their way. */
-function layOutColumns({ columns, arrows, total }, left, right, arrowStep) {
+/** The distance of each column from the first, and last the room for the messages that are on their way. */
+function offsetsOf({ columns, arrows }, arrowStep) {
   const stepAfter = ({ label }, column) => {
     if (arrows.some(({ start }) => start === column)) return arrowStep;
     return label || columns[column + 1]?.label || columns[column + 1]?.pauseMs ? STEP.label : STEP.plain;
   };
   const offsets = [0];
   for (const step of columns.map(stepAfter)) offsets.push(offsets.at(-1) + step);
+  return offsets;
+}
+
+/** As many of the last columns as fit. */
+function layOutColumns(exchange, left, right, arrowStep) {
+  const { columns, total } = exchange;
+  const offsets = offsetsOf(exchange, arrowStep);
   const fitting = offsets.findIndex((offset) => offsets.at(-1) - offset <= right - left);
   // Rather than in the middle of a round, begin after a pause.
   const afterPause = fitting > 0 ? columns.findIndex(({ pauseMs }, column) => column >= fitting && pauseMs > 0) : -1;
-  const first = Math.max(fitting, afterPause);
-  const length = afterPause < 0 ? total * STEP.arrow : offsets.at(-1) - offsets[first];
+  const first = exchange.first ?? Math.max(fitting, afterPause);
+  const length = afterPause < 0 && exchange.first === undefined ? total * STEP.arrow : offsets.at(-1) - offsets[first];
   const stretch = Math.max(1, Math.min(STRETCH_MAX, (right - left) / length));
   return { first, x: (column) => left + (offsets[column] - offsets[first]) * stretch };
 }
@@ -161,7 +216,7 @@ const pauseOf = (ms, column, { x }, { top, height }) =>
     words("length", 0, 15, `${(ms / 1_000).toFixed(1)} s later`, "centred strong", 16),
   );
 
-function instantOf({ label, ms, title, pauseMs }, column, { x, first, columns }, { top, height, now, pick }) {
+function instantOf({ label, number, ms, title, pauseMs }, column, { x, first, columns }, { top, height, now, pick }) {
   const isNewTime =
     ms !== undefined && (column === first || pauseMs > 0 || msText(ms) !== msText(columns[column - 1].ms ?? -1));
   return group(
@@ -171,14 +226,14 @@ function instantOf({ label, ms, title, pauseMs }, column, { x, first, columns },
     box("hit", -STEP.plain / 2, 0, STEP.plain, height - top, 8, "hit"),
     mark("path", "line", { d: `M0 ${HEAD - 4}V${round(height - top)}` }),
     words("phase", 0, 15, label, "centred strong", 16),
+    number > 0 && words("number", 0, 34, number, "centred note", 13),
     isNewTime && words("ms", 0, 34, msText(ms), "centred note", 13),
   );
 }
 
 const nodeAt = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
 
-function laneOf({ id, node, hue, y, pitch }, columns, grid) {
-  const { first, left, right, x } = grid;
+function historyOf({ id, node, hue, y, pitch }, { columns, first, left, right, x, isByHand }, pick) {
   if (!node)
     return mark(
       "g",
@@ -187,74 +242,87 @@ function laneOf({ id, node, hue, y, pitch }, columns, grid) {
       words("name", left - 26, y + 5, "client", "ended strong", 16),
       mark("path", "line", { d: `M${left - 16} ${y}H${right}` }),
     );
-  const r = Math.min(21, pitch / 2 - 2);
-  const stretches = columns.slice(first).map((column, index, all) => {
-    const { state, role } = nodeAt(column, id);
-    const [from, to] = [
-      index === 0 ? left - 30 : x(first + index),
-      index === all.length - 1 ? right : x(first + index + 1),
-    ];
-    return mark("path", first + index, {
-      d: `M${round(from)} ${round(y)}H${round(to)}`,
-      "data-state": state,
-      "data-role": role,
-    });
-  });
-  return mark(
-    "g",
-    id,
-    { class: "lane", "data-hue": hue },
-    mark("g", "line", {}, stretches),
-    group(
-      "node",
-      { x: left - 52, y },
-      {
-        class: "node",
-        "data-state": node.state === "unknown" ? "up" : node.state,
-        "data-role": node.role,
-        "data-lead": flag(node.role === "leader" && node.state === "up"),
-      },
-      mark("circle", "body", { class: "body", r: round(r) }),
-      words("name", 0, 5, nameOf(node), "node-name centred", 14),
-    ),
-    mark(
-      "g",
-      "changes",
-      {},
-      columns.map((_, column) => column >= Math.max(1, first) && changeOf(id, columns, column, { x: x(column), y })),
-    ),
+  const stretches = columns
+    .slice(first)
+    .map((column, index, all) => ({
+      key: first + index,
+      from: index === 0 ? left - 30 : x(first + index),
+      to: index === all.length - 1 ? right : x(first + index + 1),
+      state: nodeAt(column, id).state,
+      role: nodeAt(column, id).role,
+    }));
+  const picks = isByHand ? { "data-node": id, ...pick("node", id, `${nameOf(node)}, ${node.note || node.role}`) } : {};
+  const changes = columns.map(
+    (_, column) => column >= Math.max(1, first) && changeOf(id, columns, column, { x: x(column), y }),
   );
+  return laneOf(
+    { id, y, hue, r: Math.min(21, pitch / 2 - 2), nodeX: left - 52, node, stretches, picks },
+    mark("g", "changes", {}, changes),
+  );
+}
+
+/** The slots that matter: those of what is followed, or else all but housekeeping. */
+const slotsOf = ({ own, slots = [], nodes }) =>
+  own ?? slots.filter((slot) => nodes.some(({ cells }) => cells?.[slot] && !cells[slot].isMinor));
+
+/** The cells of a node that are new in a column, as one: their last, and the text and width of its box. */
+function newCellOf(id, columns, column) {
+  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
+  const cluster = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
+  const isNew = (now, was) =>
+    now &&
+    now.state !== "unknown" &&
+    (now.state !== was?.state || (now.state === "accepted" && now.ballotNote !== was.ballotNote && was.ballotNote));
+  const slots = slotsOf(cluster).filter((slot) => isNew(node.cells?.[slot], before.cells?.[slot]));
+  // A node that is down shows its disk, which is no news.
+  if (slots.length === 0 || node.state === "down" || before.state === "down") return null;
+  const cell = node.cells[slots.at(-1)];
+  const alike = slots.filter((slot) => node.cells[slot].state === cell.state);
+  const text = alike.length > 1 ? `${alike[0]}–${alike.at(-1)}` : String(alike[0]);
+  const tx = alike.flatMap((slot) => node.cells[slot].txs ?? [])[0];
+  return { ...cell, text, tx, width: widthOf(text, 13) + 14 + (tx ? CELL_BADGE : 0), cluster, node };
 }
 
 /** What became of a node in a column: a fault, or a cell of one of the slots that matter. */
 function changeOf(id, columns, column, place) {
-  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
-  const { own = [], nodes } = columns[column].clusters.find((cluster) => cluster.nodes.includes(node));
-  const slot = own.findLast(
-    (number) => node.cells?.[number] && node.cells[number].state !== before.cells?.[number]?.state,
-  );
-  if (node.state !== before.state && node.state !== "up")
-    return group(column, place, {}, words("fault", 0, -9, node.state, "centred halo is-bad", 15));
-  if (!slot || node.cells[slot].state === "unknown") return null;
-  const { state, label } = node.cells[slot];
-  const width = widthOf(String(slot), 13) + 14;
+  const [before, { state: now }] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
+  if (now !== before.state && now !== "up")
+    return group(column, place, {}, words("fault", 0, -9, now, "centred halo is-bad", 15));
+  const cell = newCellOf(id, columns, column);
+  if (!cell) return null;
+  const { state, label, text, tx, width, hue, cluster, node } = cell;
   // The room between two lanes belongs to the messages.
-  const outside = node === nodes[0] ? -16 : node === nodes.at(-1) && 24;
+  const outside = node === cluster.nodes[0] ? -16 : node === cluster.nodes.at(-1) && 24;
+  const what = state === "chosen" ? "known to be chosen" : state;
   return group(
     column,
     place,
-    { class: "cell", "data-cell": state, title: `n${id}, slot ${slot} ${state}: ${label}` },
+    { class: "cell", "data-cell": state, "data-hue": hue, title: `n${id}, slot ${text} ${what}: ${label}` },
     box("box", -width / 2, -CELL_HEIGHT / 2, width, CELL_HEIGHT, 5),
-    words("slot", 0, 4.6, slot, "centred", 13),
+    tx && badge("tx", { x: 11 - width / 2, y: 0 }, tx, 8.5),
+    words("slot", tx ? CELL_BADGE / 2 : 0, 4.6, text, "centred", 13),
     node.role === "leader" &&
       outside &&
       mark(
         "g",
         "word",
         {},
-        words("word", 4, outside, state === "chosen" ? state : `slot ${slot}`, "strong halo", FONT),
+        words("word", 4, outside, state === "chosen" ? "knows" : `slot ${text}`, "strong halo", FONT),
       ),
   );
+}
+
+/** In each cluster, a bracket joins the lanes of the majority that has made a slot chosen in this column. */
+function choicesOf(column, { columns, lanes, x }) {
+  return columns[column].clusters.map((cluster, index) => {
+    const before = columns[column - 1].clusters[index];
+    const slot = slotsOf(cluster).findLast((number) => cluster.chosen?.[number] && !before.chosen?.[number]);
+    const by = cluster.chosen?.[slot]?.by.filter((id) => lanes.has(id)) ?? [];
+    if (by.length < 2) return null;
+    const widths = by.map((id) => newCellOf(id, columns, column)?.width ?? 0);
+    const heights = by.map((id) => lanes.get(id).y);
+    return bracketOf(`${cluster.id} ${column}`, x(column) + Math.max(...widths) / 2 + 1, heights);
+  });
 }
 
 /** An arrow that left before the first column begins where its sender's lane does. */
@@ -284,27 +352,29 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
 }
 
-function arrowsOf(arrows, { lanes, left, right }, pick) {
+function arrowsOf(arrows, { lanes, left, right, isByHand }, pick) {
   const taken = [];
   const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
-    const { id, from, to, tx, look, lost, isFlying, label, remark, meaning } = arrow;
+    const { id, from, to, tx, look, lost, isFlying, label, remark, meaning, hue, cargo = [] } = arrow;
     const attributes = {
-      "data-hue": lanes.get(from).hue ?? lanes.get(to).hue,
+      "data-hue": hue ?? lanes.get(from).hue ?? lanes.get(to).hue,
       "data-tint": tintOf(tx),
       "data-look": look,
       "data-lost": flag(lost),
       "data-flying": flag(isFlying && !lost),
     };
     const name = (node) => (lanes.get(node).node ? nameOf(lanes.get(node).node) : node);
-    const title = [`${label}, ${name(from)} to ${name(to)}`, remark ?? meaning].filter(Boolean).join(": ");
+    const carried = cargo.map((value) => `, with ${[value.tx, value.text].filter(Boolean).join(" ")}`).join("");
+    const kind = isByHand && isFlying && look !== "client" ? "message" : "arrow";
+    const title = [`${label}, ${name(from)} to ${name(to)}${carried}`, remark ?? meaning].filter(Boolean).join(": ");
     const pill = {
       ...arrow,
       cargo: [],
       font: FONT,
       ...restOf({ ...arrow, tx: hasBadges && tx }, taken, { lanes, left, right }),
     };
-    return [trailOf(`trail ${id}`, arrow, attributes), pillOf(pill, attributes, () => pick("arrow", id, title))];
+    return [trailOf(`trail ${id}`, arrow, attributes), pillOf(pill, attributes, () => pick(kind, id, title))];
   });
   return { trails: marks.map(([trail]) => trail), pills: marks.map(([, pill]) => pill) };
 }

@@ -1,10 +1,29 @@
 /** The logs of a cluster: a row for each node, and a column for each slot. */
 
 import { count } from "../../base/format.js";
-import { badge, box, classes, group, mark, nameOf, round, shortened, sizeFor, widthOf, words } from "../marks.js";
-import { CELL_MEANINGS } from "../notation.js";
+import {
+  badge,
+  box,
+  bracketOf,
+  classes,
+  group,
+  mark,
+  nameOf,
+  round,
+  shortened,
+  sizeFor,
+  widthOf,
+  words,
+} from "../marks.js";
+import { CELL_MEANINGS, ballotText } from "../notation.js";
 
 const BADGES_MAX = 2;
+/** A column with a bracket gives it this much of its cells' width. */
+const BRACKET_WIDTH = 8;
+/** A cell that is taller has two lines. */
+const ONE_LINE_MAX = 44;
+const LABEL_MIN = 30;
+const STATES = { chosen: "known to be chosen" };
 
 export function logOf(cluster, log, pick) {
   const { x, y, row, column, font, slots, isAtFoot } = log;
@@ -35,36 +54,73 @@ export function logOf(cluster, log, pick) {
 /** A column may stand for a run of slots, which ends with `slot`. */
 const firstSlotOf = ({ firstOf }, slot) => firstOf?.[slot] ?? slot;
 
-/** The current slot also says how far it has come. */
-function headingOf(cluster, first, slot, fits) {
-  if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
-  const has = (state) => slot === cluster.slot && cluster.nodes.some(({ cells }) => cells?.[slot]?.state === state);
-  const progress = has("chosen") ? ": chosen" : has("accepted") && !has("conflict") ? ": open" : "";
-  return [`slot ${slot}${progress}`, `${slot}${progress}`].find(fits) ?? slot;
+const hasCell = ({ nodes }, slot, state) => nodes.some(({ cells }) => cells?.[slot]?.state === state);
+
+/** "chosen", "gap" or "open"; "" if the scene cannot tell. A node that has broken a rule can be wrong about it. */
+function progressOf(cluster, slot) {
+  if (hasCell(cluster, slot, "conflict") || cluster.unsure?.includes(slot)) return "";
+  if (cluster.chosen ? cluster.chosen[slot] : hasCell(cluster, slot, "chosen")) return "chosen";
+  if (hasCell(cluster, slot, "chosen")) return "";
+  if (cluster.gaps?.includes(slot)) return "gap";
+  return hasCell(cluster, slot, "accepted") ? "open" : "";
 }
+
+/** The rows of those who have made a slot chosen, as long as the cells of some do not show it. */
+function unawareMajorityOf({ chosen, nodes, own }, slot) {
+  const rows = nodes.flatMap(({ id }, row) => (chosen?.[slot]?.by.includes(id) ? [row] : []));
+  const isUnaware = ({ cells }) => cells?.[slot]?.state !== "chosen" && !cells?.[slot]?.isMinor;
+  return own?.includes(slot) !== false && rows.some((row) => isUnaware(nodes[row])) ? rows : [];
+}
+
+function headingOf(first, slot, progress, fits) {
+  if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
+  const tail = progress && `: ${progress}`;
+  return [`slot ${slot}${tail}`, `${slot}${tail}`].find(fits) ?? slot;
+}
+
+function slotTitleOf(cluster, slot, progress, holdings) {
+  const { ballot, by } = cluster.chosen?.[slot] ?? {};
+  const how =
+    ballot && by.length > 0
+      ? `chosen in ballot ${ballotText(ballot)} by ${by.map((id) => `n${id}`).join(", ")}`
+      : progress;
+  const what = progress === "gap" ? "a gap: a later slot is chosen, and must wait for this one" : how;
+  return `Slot ${slot}: ${[what, holdings].filter(Boolean).join("; ")}`;
+}
+
+const frameOf = ({ slot: current, mark: remark }, slot) =>
+  classes("slot-frame", { "is-marked": slot === current && remark, "is-current": slot === current && !remark });
 
 function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
   const slot = slots[index];
   const first = firstSlotOf(cluster, slot);
   const gap = row > 40 ? 8 : 4;
-  const title = holdingsOf(cluster, slot);
+  const [holdings, progress] = [holdingsOf(cluster, slot), progressOf(cluster, slot)];
   const isCurrent = slot === cluster.slot;
-  const isOther = cluster.own?.includes(slot) === false && title !== "";
-  const picks = title && pick("slot", `${cluster.id} ${slot}`, `Slot ${slot}: ${title}`);
-  const frame = classes("slot-frame", {
-    "is-marked": isCurrent && cluster.mark,
-    "is-current": isCurrent && !cluster.mark,
-  });
-  const heading = headingOf(cluster, first, slot, (text) => widthOf(text, font) < column);
-  const size = { width: column - gap, height: row - gap, font };
+  const isOther = cluster.own?.includes(slot) === false && holdings !== "";
+  const picks = holdings && pick("slot", `${cluster.id} ${slot}`, slotTitleOf(cluster, slot, progress, holdings));
+  const majority = unawareMajorityOf(cluster, slot);
+  const isTold = isCurrent || majority.length > 0 || progress === "gap";
+  const heading = headingOf(first, slot, isTold ? progress : "", (text) => widthOf(text, font) < column);
+  const size = { width: column - gap - (majority.length > 0 ? BRACKET_WIDTH : 0), height: row - gap, font };
+  const heights = majority.map((line) => (line + 0.5) * row);
   return group(
     slot,
     { x: x + index * column, y },
-    { class: classes("slot", { "is-other": isOther }), "data-slot": slot, ...picks },
-    box("frame", -1, -font - 12, column + 2, cluster.nodes.length * row + font + 13 + gap / 2, 8, frame),
-    words("number", column / 2, -7, heading, `centred ${isCurrent ? "strong" : "note"}`, font),
+    { class: classes("slot", { "is-other": isOther }), "data-slot": slot, "data-progress": progress || null, ...picks },
+    box(
+      "frame",
+      -1,
+      -font - 12,
+      column + 2,
+      cluster.nodes.length * row + font + 13 + gap / 2,
+      8,
+      frameOf(cluster, slot),
+    ),
+    words("number", column / 2, -7, heading, `centred ${isTold ? "strong progress" : "note"}`, font),
     first > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
     cluster.nodes.map((node, line) => cellOf(node, node.cells?.[slot], { x: gap / 2, y: line * row + gap / 2 }, size)),
+    heights.length > 0 && bracketOf("bracket", gap / 2 + size.width - 1, heights, ""),
   );
 }
 
@@ -97,47 +153,60 @@ function cellOf(node, cell, place, size) {
   );
 }
 
-function titleOf({ state, label, title, txs = [], more, replaced, isUnwritten }) {
+function titleOf({ state, label, title, txs = [], ballotNote, more, replaced, isUnwritten }) {
   const what = title ?? ([...txs, label].join(" ") || "its value was not recorded");
   const meaning = !title && CELL_MEANINGS[label] ? ` (${CELL_MEANINGS[label]})` : "";
   const remarks = [
+    ballotNote && `ballot ${ballotNote}`,
     more > 0 && !title && `and ${count(more)} more`,
     isUnwritten && "not on disk",
     replaced && `in place of ${replaced.text}`,
   ];
-  return [`${state}: ${what}${meaning}`, ...remarks].filter(Boolean).join(", ");
+  return [`${STATES[state] ?? state}: ${what}${meaning}`, ...remarks].filter(Boolean).join(", ");
 }
 
 const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/, …$/, "") : label) || "…";
 
 /** The second line of a tall cell: its ballot, and for a followed transaction its state. */
-function secondLineOf({ state, txs, note, more, isUnwritten }, width) {
+function secondLineOf({ state, txs, ballotNote, note = ballotNote, more, isUnwritten }, width) {
   if (isUnwritten) return "not on disk";
   if (more > 0 && !note) return `and ${count(more)} more`;
-  const both = note ? `${state} ${note}` : state;
+  const word = state === "chosen" ? "known" : state;
+  const both = note ? `${word} ${note}` : word;
   return txs?.length > 0 && widthOf(both, 13) < width ? both : note;
 }
 
-/** The letters of its transactions, then what it does. What it has overwritten is below that, or else behind it. */
+/** The letters of its transactions, then what it does. Its ballot, or what it has overwritten, is below that or behind it. */
 function contentOf(cell, { width, height, font }) {
   const { txs = [], replaced } = cell;
-  const isTall = height > 44;
+  const isTall = height > ONE_LINE_MAX;
   const r = Math.min(font * 0.66, height / 2 - 1.5);
   const letters = txs.slice(0, BADGES_MAX);
   const left = letters.length > 0 ? 4 + letters.length * (2 * r + 2) : 0;
   const second = isTall && (replaced || secondLineOf(cell, width));
   const middle = height / 2 - (second ? 9 : 0);
-  const right = width - (replaced && !isTall ? replacedWidth(replaced.short) + 2 : 0);
-  const size = sizeFor(labelOf(cell, isTall), right - left - 3, font);
-  const text = fitted(labelOf(cell, isTall), right - left - 2, size);
+  const { ballot, ballotX, right } = isTall ? { right: width } : tailOf(cell, left, width);
+  const label = labelOf(cell, isTall);
+  const size = sizeFor(label, right - left - 3, font);
+  // Where there is room for only one, a transaction's letter says enough, and the ballot stays.
+  const text = right - left > LABEL_MIN || !ballot ? fitted(label, right - left - 2, size) : "";
   const below = { x: width / 2, y: height / 2 + 13 };
+  const behind = { x: width - replacedWidth(replaced?.short ?? "") / 2 - 2, y: middle };
   return [
     ...letters.map((tx, index) => badge(`tx ${index}`, { x: 4 + r + index * (2 * r + 2), y: middle }, tx, round(r))),
     words("label", (left + right) / 2, middle + size * 0.36, text, "centred", size),
+    words("ballot", ballotX, middle + 4.7, ballot, "ended second", 13),
     replaced
-      ? replacedOf(...(isTall ? [replaced.text, below] : [replaced.short, { x: (right + width) / 2 - 1, y: middle }]))
+      ? replacedOf(...(isTall ? [replaced.text, below] : [replaced.short, behind]))
       : words("note", below.x, below.y + 5, second && shortened(second, width, 13), "centred second", 13),
   ];
+}
+
+/** What follows the label in a cell of one line: its `ballot`, which ends at `ballotX`. The label ends at `right`. */
+function tailOf({ ballotNote, replaced }, left, width) {
+  const end = width - (replaced ? replacedWidth(replaced.short) + 2 : 0);
+  const right = end - 7 - widthOf(ballotNote ?? "", 13);
+  return ballotNote && right >= (left || LABEL_MIN) ? { ballot: ballotNote, ballotX: end - 6, right } : { right: end };
 }
 
 const briefly = (label) =>

@@ -7,10 +7,12 @@ import { ballotText } from "../notation.js";
 const ROOMY = 33;
 const TIMER_RUNS = 0.75;
 
-/** What the ring around a node measures, as a figure and a word; empty if that is of no interest. */
-function gaugeOf({ votes, counts, role, timer, timerMs }, size) {
-  if (votes && size > 1)
-    return [`${votes.length} of ${size}`, counts ?? (role === "candidate" ? "promised" : "accepted")];
+/**
+ * What the ring around a node measures, as a figure and a word; empty if that is of no interest. It counts what the node
+ * has heard, and more nodes may have promised or accepted than that.
+ */
+function gaugeOf({ votes, counts, timer, timerMs }, size) {
+  if (votes && size > 1) return [`${votes.length} of ${size}`, counts === "confirm" ? counts : "heard"];
   if (timerMs === undefined || timer >= TIMER_RUNS) return [];
   return timerMs > 0 ? [`${timerMs} ms`, "left"] : ["election", "timeout"];
 }
@@ -22,7 +24,12 @@ function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
   const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
   // A small node's colour says that it leads or stands, so its note can say what it counts.
   const [, word] = votes && r < ROOMY ? gaugeOf(node, cluster.nodes.length) : [];
-  return word ? text.replace(/^(timed out, |forced, )?(leader|candidate)/, `${votes.length} ${word}`) : text;
+  return word
+    ? text.replace(
+        /^(timed out, |forced, )?(leader|candidate)/,
+        word === "heard" ? `heard ${votes.length}` : `${votes.length} ${word}`,
+      )
+    : text;
 }
 
 /** The words beside a node, and the box that they take; null if there are none. */
@@ -51,12 +58,14 @@ export function noteOf(node, layout) {
 export const nodesOf = (cluster, panel, context) =>
   cluster.nodes.map((node) => nodeOf(node, cluster.nodes.length, panel, context));
 
+const countsOf = ({ counts, role }) => counts ?? (role === "candidate" ? "promised" : "accepted");
+
 function titleOf(node, gauge) {
   const hasBallot = node.ballot?.[0] > 0 && !node.note?.includes("(");
   const facts = [
     nameOf(node),
     node.note || node.role,
-    gauge.join(" "),
+    gauge[1] === "heard" ? `has heard that ${gauge[0]} have ${countsOf(node)}` : gauge.join(" "),
     hasBallot && `ballot ${ballotText(node.ballot)}`,
   ];
   const ring = typeof node.timer === "number" ? ". The ring is its election timer, which each heartbeat winds up." : "";
@@ -83,7 +92,7 @@ function nodeOf(node, size, { isOpen }, { layout, pick }) {
     { x, y },
     { ...attributes, ...pick("node", node.id, titleOf(node, gauge)) },
     mark("circle", "halo", { class: "focus", r: round(r * 1.2 + 6) }),
-    hasVotes ? votesOf(node.votes.length, size, r, gauge[1]) : isOpen && timerOf(node.timer, r),
+    hasVotes ? votesOf(node.votes.length, size, r, countsOf(node)) : isOpen && timerOf(node.timer, r),
     mark("circle", "body", { class: "body", r: round(r) }),
     r >= ROOMY && gauge.length > 0
       ? threeLinesOf(nameOf(node), gauge, r)

@@ -18,6 +18,20 @@ const STACK_MAX = 4;
 const LEAD = 40;
 /** The area of other things that a pill may cover. */
 const COVERED_MAX = 90;
+const SHARES = [0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8];
+/** If every place on its way is taken, a pill stands beside it, by one of these steps across and down. */
+const SIDESTEPS = [1, 2, 3, 4, 6, 8].flatMap((far) =>
+  [
+    [0, -1],
+    [0, 1],
+    [-1.5, 0],
+    [1.5, 0],
+    [-1.5, -1],
+    [1.5, -1],
+    [-1.5, 1],
+    [1.5, 1],
+  ].map(([x, y]) => ({ x: 16 * far * x, y: 16 * far * y })),
+);
 
 const linkOf = ({ from, to, tx, look }) => [...[from, to].sort(), look === "client" ? tx : ""].join();
 const heightOf = ({ cargo }) => PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5);
@@ -45,7 +59,7 @@ export function restingMessages(scene, layout) {
     for (const surplus of stack.splice(0, stack.length - STACK_MAX)) surplus.isDot = true;
     placeStack(stack, { taken, written, layout, isByHand: scene.isByHand });
   }
-  for (const message of messages.filter(({ isDot }) => isDot)) placeDot(message, taken);
+  for (const message of messages.filter(({ isDot }) => isDot)) placeDot(message, { taken, layout });
   return messages;
 }
 
@@ -122,14 +136,28 @@ function shareInLane(way, { lane, panels }) {
   );
 }
 
-/** The place on a way, near `wanted`, at which a box of this size covers the least of what is `taken`, and how much. */
-function freeShare(way, wanted, size, taken) {
-  const places = [wanted, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8].map((share) => ({
-    share,
-    covered: overlap({ ...pointOn(way, share), ...size }, taken),
-  }));
-  const cost = ({ share, covered }) => covered + 300 * Math.abs(share - wanted);
-  return places.reduce((best, place) => (cost(place) < cost(best) ? place : best));
+/**
+ * The place near the share `wanted` of a way at which a box of this size covers no pill, and the least of what else is
+ * `taken`. Returns its `share`, `x` and `y`, how much it has `covered`, and whether it `isBeside` the way.
+ */
+function freePlace(way, wanted, size, { taken, layout }) {
+  const pills = taken.filter(({ isPill }) => isPill);
+  const placesBy = (step) =>
+    [wanted, ...SHARES].map((share) => {
+      const { x, y } = pointOn(way, share);
+      const inside = (value, length, room) => Math.max(length / 2, Math.min(room - length / 2, value));
+      const area = {
+        x: inside(x + step.x, size.width, layout.width),
+        y: inside(y + step.y, size.height, layout.height),
+        ...size,
+      };
+      const covered = overlap(area, taken);
+      const cost = covered + 300 * Math.abs(share - wanted) + 20 * Math.hypot(step.x, step.y);
+      return { ...area, share, covered, cost, isFree: overlap(area, pills) === 0, isBeside: Boolean(step.x || step.y) };
+    });
+  const best = (places) => places.reduce((a, b) => ((b.isFree - a.isFree || a.cost - b.cost) > 0 ? b : a));
+  const onWay = best(placesBy({ x: 0, y: 0 }));
+  return onWay.isFree && onWay.covered <= COVERED_MAX ? onWay : best([onWay, ...SIDESTEPS.flatMap(placesBy)]);
 }
 
 /** Whether a message can do without its words, since a copy of it, or its request's card, says the same. */
@@ -138,6 +166,8 @@ function isSpare({ look, isCrowded }, isCopy, isInTheWay, { isPhone }) {
   return isCopy && (look === "twopc" || (isCrowded && isInTheWay));
 }
 
+const hasLeftEarlier = (stack, isByHand) => !isByHand && stack.every(({ isOld, isLocal }) => isOld && isLocal);
+
 function placeStack(stack, { taken, written, layout, isByHand }) {
   const [first] = stack;
   const widths = stack.flatMap(({ width, cargo, font }) => [width, ...cargo.map((value) => cargoWidth(value, font))]);
@@ -145,32 +175,31 @@ function placeStack(stack, { taken, written, layout, isByHand }) {
   // What hangs on a single pill is above the link, and so is a stack on an arc.
   const rise = stack.length === 1 || first.heading ? (size.height - PILL_HEIGHT - 3) / 2 : 0;
   const raised = first.way.map(({ x, y }) => ({ x, y: y - rise }));
-  const { share, covered } = freeShare(raised, first.isLocal ? 0.5 : shareInLane(first.way, layout), size, taken);
+  const wanted = first.isLocal ? 0.5 : shareInLane(first.way, layout);
+  const { x, y: middle, share, covered, isBeside, isFree } = freePlace(raised, wanted, size, { taken, layout });
   const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
     JSON.stringify([home.cluster.id, label, cargo, tx, isLocal && lost]);
   const isCopy = stack.every((message) => written.has(wordsOf(message)) && !message.isHeld);
-  const isInTheWay = covered > COVERED_MAX;
-  const hasLeftEarlier = !isByHand && stack.every(({ isOld, isLocal }) => isOld && isLocal);
-  if (isSpare(first, isCopy, isInTheWay, layout) || (hasLeftEarlier && isInTheWay)) {
+  const isInTheWay = covered > COVERED_MAX || isBeside;
+  if (!isFree || isSpare(first, isCopy, isInTheWay, layout) || (isInTheWay && hasLeftEarlier(stack, isByHand))) {
     for (const message of stack) message.isDot = true;
     return;
   }
-  const middle = pointOn(raised, share);
-  const x = Math.max(size.width / 2, Math.min(layout.width - size.width / 2, middle.x));
   for (const [index, message] of stack.entries()) {
     message.share = message.from === first.from ? share : 1 - share;
     // Between clusters, one that has left earlier is ahead.
     const lead = stack.length > 1 && message.isOld ? message.heading * LEAD : 0;
-    const y = middle.y - size.height / 2 + total(stack.slice(0, index + 1)) - (PILL_HEIGHT + 3) / 2;
+    const y = middle - size.height / 2 + total(stack.slice(0, index + 1)) - (PILL_HEIGHT + 3) / 2;
     message.place = { x: x + lead, y };
     written.add(wordsOf(message));
   }
-  taken.push({ x, y: middle.y, ...size });
+  taken.push({ x, y: middle, ...size, isPill: true });
 }
 
-function placeDot(message, taken) {
+function placeDot(message, { taken, layout }) {
   const width = message.isQuiet ? QUIET_DOT : DOT;
-  const { share } = freeShare(message.way, message.isOld ? 0.7 : 0.5, { width: width + 4, height: width + 4 }, taken);
-  Object.assign(message, { share, place: pointOn(message.way, share), cargo: [], width });
-  taken.push({ ...message.place, width, height: width });
+  const size = { width: width + 4, height: width + 4 };
+  const { share, x, y } = freePlace(message.way, message.isOld ? 0.7 : 0.5, size, { taken, layout });
+  Object.assign(message, { share, place: { x, y }, cargo: [], width });
+  taken.push({ x, y, width, height: width, isPill: true });
 }

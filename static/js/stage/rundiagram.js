@@ -1,0 +1,45 @@
+/** Beats as a space-time diagram: up to the one that is shown, or all of them in one picture. Both are drawings (drawing.js). */
+
+import { diagramOf, sizeOf } from "./draw/diagram.js";
+import { pickerOf } from "./drawing.js";
+import { exchangeOfBeats, partOf } from "./exchange.js";
+import { group } from "./marks.js";
+
+/** The room above the lanes, for the cards of the requests. */
+const BAND = 66;
+const LINES_MAX = 4;
+const LINE_GAP = 10;
+
+const hasClient = (beats) => beats.some(({ scene }) => scene.requests?.length > 0);
+
+export const playerDrawing =
+  (player) =>
+  (scene, width, height, { picks }) => {
+    if (!player.isOpen) return [];
+    // The scene may be marked, to point at a move.
+    const beats = player.beats.with(player.index, { ...player.beats[player.index], scene });
+    const room = { width, height, top: BAND, hasClient: hasClient(beats), opens: false };
+    return diagramOf(exchangeOfBeats(beats, player.index), room, pickerOf(picks));
+  };
+
+/** A long run goes on over several lines, as many as leave its letters largest. */
+export const wholeRunDrawing = (beats) => (_, width, height) => {
+  const exchange = { ...exchangeOfBeats(beats, beats.length - 1), isByHand: false, canAdd: false };
+  const room = { hasClient: hasClient(beats), opens: false, isWhole: true };
+  const layouts = Array.from({ length: LINES_MAX }, (__, index) => {
+    const perLine = Math.ceil(beats.length / (index + 1));
+    const lines = Array.from({ length: Math.ceil(beats.length / perLine) }, (___, line) =>
+      partOf(exchange, line * perLine, (line + 1) * perLine),
+    );
+    const sizes = lines.map((line) => sizeOf(line, room));
+    const needed = BAND + lines.length * (sizes[0].height + LINE_GAP) - LINE_GAP;
+    return { lines, scale: Math.min(1, height / needed, ...sizes.map((size) => width / size.width)) };
+  });
+  const { lines, scale } = layouts.reduce((best, other) => (other.scale > best.scale ? other : best));
+  const pitch = (height / scale - BAND + LINE_GAP) / lines.length;
+  return lines.map((line, index) => {
+    const top = BAND + index * pitch;
+    const own = { ...room, top, width: width / scale, height: top + pitch - LINE_GAP };
+    return group(index, { x: 0, y: 0, scale }, {}, diagramOf(line, own, pickerOf(new Set())));
+  });
+};
