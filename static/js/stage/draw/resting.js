@@ -19,19 +19,11 @@ const LEAD = 40;
 /** The area of other things that a pill may cover. */
 const COVERED_MAX = 90;
 const SHARES = [0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8];
-/** If every place on its way is taken, a pill stands beside it, by one of these steps across and down. */
-const SIDESTEPS = [1, 2, 3, 4, 6, 8].flatMap((far) =>
-  [
-    [0, -1],
-    [0, 1],
-    [-1.5, 0],
-    [1.5, 0],
-    [-1.5, -1],
-    [1.5, -1],
-    [-1.5, 1],
-    [1.5, 1],
-  ].map(([x, y]) => ({ x: 16 * far * x, y: 16 * far * y })),
-);
+/** If every place on its way is taken, a pill stands beside it: this far away, in one of eight directions. */
+const SIDESTEPS = [16, 32, 48, 72, 96, 128];
+/** A step of one unit is as bad as covering this area. */
+const SIDESTEP_COST = 24;
+const DIRECTIONS = Array.from({ length: 8 }, (_, index) => (index * Math.PI) / 4);
 
 const linkOf = ({ from, to, tx, look }) => [...[from, to].sort(), look === "client" ? tx : ""].join();
 const heightOf = ({ cargo }) => PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5);
@@ -142,22 +134,28 @@ function shareInLane(way, { lane, panels }) {
  */
 function freePlace(way, wanted, size, { taken, layout }) {
   const pills = taken.filter(({ isPill }) => isPill);
-  const placesBy = (step) =>
-    [wanted, ...SHARES].map((share) => {
-      const { x, y } = pointOn(way, share);
-      const inside = (value, length, room) => Math.max(length / 2, Math.min(room - length / 2, value));
+  const inside = (value, length, room) => Math.max(length / 2, Math.min(room - length / 2, value));
+  const points = [wanted, ...SHARES].map((share) => ({ share, ...pointOn(way, share) }));
+  const placesAt = (distance, angle) =>
+    points.map(({ share, x, y }) => {
       const area = {
-        x: inside(x + step.x, size.width, layout.width),
-        y: inside(y + step.y, size.height, layout.height),
-        ...size,
+        x: inside(x + distance * Math.cos(angle), size.width, layout.width),
+        y: inside(y + distance * Math.sin(angle), size.height, layout.height),
+        width: size.width,
+        height: size.height,
       };
-      const covered = overlap(area, taken);
-      const cost = covered + 300 * Math.abs(share - wanted) + 20 * Math.hypot(step.x, step.y);
-      return { ...area, share, covered, cost, isFree: overlap(area, pills) === 0, isBeside: Boolean(step.x || step.y) };
+      const isFree = overlap(area, pills) === 0;
+      const covered = isFree ? overlap(area, taken) : Infinity;
+      const cost = covered + 300 * Math.abs(share - wanted) + SIDESTEP_COST * distance;
+      return { x: area.x, y: area.y, share, covered, cost, isFree, isBeside: distance > 0 };
     });
-  const best = (places) => places.reduce((a, b) => ((b.isFree - a.isFree || a.cost - b.cost) > 0 ? b : a));
-  const onWay = best(placesBy({ x: 0, y: 0 }));
-  return onWay.isFree && onWay.covered <= COVERED_MAX ? onWay : best([onWay, ...SIDESTEPS.flatMap(placesBy)]);
+  const cheaper = (a, b) => (b.cost < a.cost ? b : a);
+  let best = placesAt(0, 0).reduce(cheaper);
+  for (const distance of SIDESTEPS) {
+    if (best.cost <= SIDESTEP_COST * distance) break;
+    best = DIRECTIONS.flatMap((angle) => placesAt(distance, angle)).reduce(cheaper, best);
+  }
+  return best;
 }
 
 /** Whether a message can do without its words, since a copy of it, or its request's card, says the same. */
