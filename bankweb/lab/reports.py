@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple
 from django.conf import settings
 
 from bankweb.benchmarks.plan import Share, shares_of
+from bankweb.file_ages import newest_first
 from bankweb.lab import case_lines
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
@@ -92,8 +93,7 @@ async def store_upload(data: bytes, name: str) -> dict[str, Any]:
 def _write_and_delete_oldest(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
-    newest_first = sorted(path.parent.iterdir(), key=lambda file: file.stat().st_mtime, reverse=True)
-    for old_file in newest_first[FILES_KEPT:]:
+    for old_file in newest_first(path.parent.iterdir())[FILES_KEPT:]:
         old_file.unlink(missing_ok=True)
 
 

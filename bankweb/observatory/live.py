@@ -82,6 +82,10 @@ BUSY_HZ: Final = 2.0
 """The report rate that is requested from each node while this process is overloaded."""
 RECORD_AGAIN_S: Final = 10.0
 """If a full disk has stopped the recording, the site tries to restart it at this interval."""
+AHEAD_MAX_US: Final = 10_000_000
+"""No event is dated further ahead of the site's clock, since a recording's time never goes back."""
+_TIME_KEYS: Final = ("ts", "series", "links", "heat")
+"""The parts of the displayed state that are ordered or aged by time."""
 _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 """The parts of the displayed state that come from the site and not from the nodes."""
 
@@ -149,6 +153,12 @@ class LiveFeed(Listener):
         if not disks.troubles():
             self._begin_run(self.state)
 
+    def _follow_clock_set_back(self) -> None:
+        """Begin a new run, because the present one could not find new events by their time."""
+        if self.state["ts"] > now_us() + AHEAD_MAX_US:
+            fresh_state = fold.begin(_new_run()[1])
+            self._begin_run(self.state | {name: fresh_state[name] for name in _TIME_KEYS})
+
     async def _check_history(self) -> None:
         """Begin a new run if the bank was rolled back, as by restoring a backup. A reset needs no new run."""
         change_text = await bank_identity.describe_change(bank_identity.past_of(self.state))
@@ -171,6 +181,7 @@ class LiveFeed(Listener):
     def on_report(
         self, node: NodeId, status: dict[str, Any], reported: list[dict[str, Any]], dropped: int
     ) -> None:
+        self._follow_clock_set_back()
         self._dropped_count += dropped
         for event in reported:
             if event.get("k") == "agg" and (clock_reading := clocks().reading(node)) is not None:
@@ -216,6 +227,10 @@ class LiveFeed(Listener):
         """Number, fold and record the pending events. Returns their count and their JSON lines."""
         batch, self._pending_events = self._pending_events, []
         batch += self._status_events()
+        present_us = now_us()
+        for event in batch:
+            if type(event.get("ts")) is int and event["ts"] > present_us + AHEAD_MAX_US:
+                event["ts"] = present_us
         numbered_events = [self._numbering.number(event) for event in batch]
         for event in numbered_events:
             self._cause_linker.link(event)

@@ -27,6 +27,7 @@ from typing import IO, Any, Final
 import msgspec
 from django.conf import settings
 
+from bankweb.file_ages import newest_first
 from bankweb.observatory import labels
 from consensus.trace import blocks, checking, index_file, transactions
 from consensus.trace import fold as folding
@@ -72,8 +73,7 @@ def folder() -> Path:
 
 def trim_runs() -> None:
     run_folders = [path for path in folder().glob("live-*") if path.is_dir()]
-    excess = max(0, len(run_folders) - RUNS_MAX)
-    for path in sorted(run_folders, key=_last_write_time)[:excess]:
+    for path in newest_first(run_folders, _last_write_time)[RUNS_MAX:]:
         shutil.rmtree(path)
 
 
@@ -96,7 +96,7 @@ def paths() -> list[Path]:
     if not root.is_dir():
         return []
     candidates = [path for path in root.iterdir() if path.is_dir() or path.name.endswith(SEGMENT_SUFFIX)]
-    return sorted(candidates, key=_last_write_time, reverse=True)
+    return newest_first(candidates, _last_write_time)
 
 
 def _last_write_time(path: Path) -> float:
@@ -339,8 +339,7 @@ def trim_saved(prefix: str, keep: int) -> None:
     Including the new one, there will be at most ``keep``.
     """
     saved_files = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
-    excess = max(0, len(saved_files) + 1 - keep)
-    for path in sorted(saved_files, key=lambda path: path.stat().st_mtime)[:excess]:
+    for path in newest_first(saved_files)[keep - 1 :]:
         _delete_files(path)
 
 

@@ -10,14 +10,16 @@ import datetime
 from typing import Any, Final
 
 import msgspec
+from django.db.models import Q, QuerySet
 from django.urls import reverse
 
 from bankweb import store
 from bankweb.identity.models import Action
+from bankweb.ledger.gateway import incarnation
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
-from bankweb.redistribution.traffic import gatherer, loads
+from bankweb.redistribution.traffic import NEVER, gatherer, loads
 from consensus.protocol.types import AccountId
 
 PLANS_MAX: Final = 50
@@ -45,7 +47,7 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     * ``text``: the reason for the move.
     * ``url``: the page with the full explanation.
     """
-    queryset = Redistribution.objects.filter(started__gt=loads().reset_at).order_by("-id")
+    queryset = _started_since_reset()
     redistributions = await store.read(
         lambda: list(queryset.defer("events", "series", "picture")[:PLANS_MAX])
     )
@@ -61,15 +63,19 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
 
 async def recently_moved_accounts(limit: int = 5) -> list[tuple[AccountId, str]]:
     """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
-    queryset = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=loads().reset_at).order_by(
-        "-id"
-    )
+    queryset = _started_since_reset().filter(moved__gt=0, undoes="")
     redistribution = await store.read(lambda: queryset.defer(*records.LARGE_FIELDS).first())
     if redistribution is None:
         return []
     batches = await records.parts_of(redistribution)
     moved_accounts = [account for batch in batches for account in batch.moved]
     return [(account, _explanation_url(redistribution, account)) for account in moved_accounts[:limit]]
+
+
+def _started_since_reset() -> QuerySet[Redistribution]:
+    """Newest first. Only a row that lacks its incarnation is judged by the clock."""
+    is_since = Q(incarnation__gte=incarnation()) | Q(incarnation=None, started__gt=loads().reset_at)
+    return Redistribution.objects.filter(is_since, started__isnull=False).order_by("-id")
 
 
 def _explanation_url(redistribution: Redistribution, account: AccountId) -> str:
@@ -169,7 +175,7 @@ def _savings_text(initial_count: int, current_count: int) -> str:
 
 async def reset_in_words() -> str:
     """A sentence that describes the last reset; "" if none is recorded."""
-    if not loads().reset_ms:
+    if loads().reset_at == NEVER:
         return ""
     last_reset_action = await store.read(Action.objects.filter(command="reset").first)
     scenario = last_reset_action.arguments.get("scenario") if last_reset_action is not None else None

@@ -38,9 +38,9 @@ OUTLIVED: Final = "the bank was reset or restored after this redistribution bega
 
 
 def is_outlived(row: Redistribution) -> bool:
-    """Whether the bank was reset or restored after ``row`` started."""
-    if row.incarnation is None:  # a row of release 0.2
-        return row.started is not None and row.started < loads().reset_at
+    """Whether the bank was reset or restored after ``row`` was planned or started."""
+    if row.incarnation is None:  # a row of release 0.2, or a plan of a release up to 0.4
+        return (row.started or row.created) < loads().reset_at
     return is_past(row.incarnation)
 
 
@@ -142,6 +142,8 @@ class Execution:
         if not row.series:
             await traffic.gather(fresh_s=0.0)
             row.series = recent_measurements()
+        ago_s = (records.now() - (row.started or row.created)).total_seconds()
+        started_ms = now_ms() - 1_000 * max(ago_s, 0.0, *(earlier[0] for earlier in row.series))
         while True:
             if is_outlived(row):  # a paused mover would not notice
                 raise BankResetError
@@ -151,7 +153,7 @@ class Execution:
                 self.start_load()
             await traffic.gather()
             cross_shard_pct, _count = traffic.cross_shard_share(span_s=2.0)
-            elapsed_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
+            elapsed_s = round((now_ms() - started_ms) / 1_000, 1)
             moved = len(self.mover.moved)
             measurement = [elapsed_s, cross_shard_pct, moved, watch().tps(), watch().p99_ms()]
             series = [*row.series[-SERIES_MAX:], measurement]

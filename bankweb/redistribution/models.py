@@ -30,7 +30,7 @@ class Redistribution(models.Model):
     started = models.DateTimeField(null=True)
     ended = models.DateTimeField(null=True)
     incarnation = models.BigIntegerField(null=True)
-    """The incarnation of the bank in which it started; null if that is not known."""
+    """The incarnation of the bank in which it was planned, and so started; null if that is not known."""
     options = models.JSONField(default=dict)
     before = models.JSONField(null=True)
     predicted = models.JSONField(null=True)

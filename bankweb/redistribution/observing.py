@@ -117,12 +117,18 @@ class Observing:
         """
         now = asyncio.get_running_loop().time
         deadline, reachable_ms = now() + self._wait_s, 0.0
+        window_size, grown_ms = 0, 0.0
         while True:
             self.outlook, sample = await outlook_unless_load_starting(self._seed)
+            if self.outlook.transactions > window_size:
+                grown_ms = now_ms()
+            window_size = self.outlook.transactions
             if self._own_load is not None and outage():
                 return sample
             # The own load may get nowhere, as on cut links. Its rate must tell, but not that of one moment.
             is_own = self._bring_own_traffic()
+            if is_own and now_ms() - max(loads().flowing_ms, grown_ms) >= 1_000 * PATIENCE_S:
+                return sample  # whatever its rate promises, the window learns nothing from it
             has_own_load = is_own and now_ms() - max(loads().flowing_ms, reachable_ms) < 1_000 * PATIENCE_S
             eta_s = self.outlook.eta_s
             is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()

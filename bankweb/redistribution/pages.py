@@ -81,7 +81,7 @@ def _buttons(row: Redistribution | None) -> list[Button]:
     else:
         shown = ("rollback",) if row.moved else ("redistribute",)
     if row is not None and is_outlived(row):
-        del labels["rollback"]
+        del labels["rollback"], labels["apply"]
     return [
         Button(
             name,

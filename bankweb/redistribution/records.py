@@ -117,7 +117,8 @@ async def unfinished() -> list[Redistribution]:
 
 async def recently_moved(since: datetime.datetime) -> set[int]:
     """The accounts that were moved by batches that began at or after ``since``."""
-    parts = Part.objects.filter(began_s__gte=since.timestamp(), phase="flipped")  # "flipped" means moved
+    period = (since.timestamp(), now().timestamp())  # later ones are from before the clock was set back
+    parts = Part.objects.filter(began_s__range=period, phase="flipped")  # "flipped" means moved
     accounts_per_batch = await store.read(lambda: list(parts.values_list("taken", flat=True)))
     return {account for accounts in accounts_per_batch for account in accounts}
 

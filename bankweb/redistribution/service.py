@@ -16,6 +16,7 @@ from typing import Any, Final
 from bankweb.decisions import carry_out_decision, write_until_stored
 from bankweb.identity import action_log
 from bankweb.ledger.gateway import incarnation
+from bankweb.ledger.undone import hear_of
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.hosts import topology_conflict
@@ -166,7 +167,12 @@ class Redistributions:
             raise Problem(
                 "conflict", f"this redistribution is {row.status}; only a planned one can be applied"
             )
+        await hear_of(row.incarnation)
         await gatherer().refresh_placement()
+        if is_outlived(row):
+            raise Problem(
+                "conflict", "the bank was reset or restored after this plan was made; make a new one"
+            )
         moves = records.unpacked(row.plan)["moves"]
         if not _starts_from_here(moves):
             raise Problem("conflict", "accounts have moved since this plan was made; make a new one")
@@ -357,7 +363,13 @@ class Redistributions:
 def _new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
     key = secrets.token_hex(16)
     return Redistribution(
-        key=key, status=PLANNING, origin=origin, actor=actor, created=records.now(), options=options
+        key=key,
+        status=PLANNING,
+        origin=origin,
+        actor=actor,
+        created=records.now(),
+        options=options,
+        incarnation=incarnation() or None,
     )
 
 

@@ -19,6 +19,7 @@ from bankweb.orchestration.nodes import best_node
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Reset
 from bankweb.rest.problems import Problem
+from consensus.node.clock import read_us
 from consensus.protocol.types import NodeId
 from consensus.redistribution import plans
 from consensus.redistribution.plans import Placement
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.request import Coverage
     from consensus.redistribution.partitioner.traffic import Ints, Sample
 
+NEVER: Final = datetime.datetime.fromtimestamp(0, datetime.UTC)
 HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
 """A window uses the first half-life that yields enough transactions, so light traffic gets a longer one.
 
@@ -51,6 +53,8 @@ FEW_MAX: Final = plans.INTERPRETED_TRANSACTIONS_MAX
 """So many transfers are few: a plan can bring exactly their accounts together."""
 PARTNERS_SPAN_S: Final = 600.0
 """The period over which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
+_CLOCK_OFFSET_MS: Final = time.time() * 1_000 - read_us() / 1_000
+"""Keeps :func:`now_ms` far from 0, which stands for never."""
 
 
 class Gatherer:
@@ -86,7 +90,7 @@ class Gatherer:
             if time.monotonic() - self._gathered_at < fresh_s:
                 return
             nodes = list(connections().nodes)
-            answers = await asyncio.gather(*(plans.gather(self.traffic, node, ask) for node in nodes))
+            answers = await asyncio.gather(*(plans.gather(self.traffic, node, ask, now_ms) for node in nodes))
             self.silent = [node for node, answered in zip(nodes, answers, strict=True) if not answered]
             if any(answers):
                 self.answered_ms = now_ms()
@@ -284,7 +288,12 @@ class Loads(Listener):
     def __init__(self) -> None:
         self.began_ms = 0.0
         self.reset_ms = 0.0
-        """When a node first reported the present incarnation; 0 if no reset is recorded."""
+        """When a node first reported the present incarnation; 0 if that was before the site started.
+
+        A reset makes the nodes forget their traffic, so a site that starts later gets none of it.
+        """
+        self.reset_at = NEVER
+        """The same on the wall clock, and also from before the site started."""
         self.flowing_ms = 0.0
         """When a load last started to send. The own load may stop and go on with the same window."""
         self.ended_ms = 0.0
@@ -292,10 +301,6 @@ class Loads(Listener):
         """Whether the newest load is that of a redistribution."""
         self._script_ended_ms = 0.0
         self._incarnation = 0
-
-    @property
-    def reset_at(self) -> datetime.datetime:
-        return datetime.datetime.fromtimestamp(self.reset_ms / 1_000, datetime.UTC)
 
     def begin_own(self) -> None:
         self.flowing_ms = now_ms()
@@ -327,9 +332,8 @@ class Loads(Listener):
         incarnation = int(status.get("incarnation") or 0)
         if incarnation > self._incarnation:
             if self._incarnation:  # the first report after the site has started is not a reset
-                reset_at = records.now()
-                self.reset_ms, self.is_own = reset_at.timestamp() * 1_000, False
-                records.save_reset(Reset(incarnation=incarnation, at=reset_at))
+                self.reset_at, self.reset_ms, self.is_own = records.now(), now_ms(), False
+                records.save_reset(Reset(incarnation=incarnation, at=self.reset_at))
             self._incarnation = incarnation
 
     async def load_last_reset(self) -> None:
@@ -337,7 +341,7 @@ class Loads(Listener):
         stored_reset = await records.last_reset()
         if stored_reset is not None and stored_reset.incarnation >= self._incarnation:
             self._incarnation = stored_reset.incarnation
-            self.reset_ms = stored_reset.at.timestamp() * 1_000
+            self.reset_at = stored_reset.at
 
 
 @cache
@@ -373,7 +377,8 @@ async def ask(node: NodeId, name: str, **arguments: Any) -> Any:
 
 
 def now_ms() -> float:
-    return time.time() * 1_000
+    """The clock for traffic and loads. Nobody can set it, and it goes on while the machine is suspended."""
+    return _CLOCK_OFFSET_MS + read_us() / 1_000
 
 
 @cache

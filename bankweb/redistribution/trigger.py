@@ -64,7 +64,7 @@ class AutomaticTrigger:
             return
         last_automatic = await records.newest_automatic()
         if last_automatic is not None and last_automatic.started is not None:
-            age_s = (records.now() - last_automatic.created).total_seconds()
+            age_s = max(0.0, (records.now() - last_automatic.created).total_seconds())
             self._cooldown_ends_at = time.monotonic() + settings.cooldown_s - age_s
         self.start()
 

@@ -174,7 +174,10 @@ class Records(Generic[Row]):
         await store.writer().write(self._fail_unfinished, None)
 
     def _fail_unfinished(self, calls: list[None]) -> list[None]:
-        unfinished = self._manager.exclude(status__in=FINAL_STATUSES).filter(created__lt=PROCESS_STARTED)
+        # A run from the future was made before the clock was set back.
+        unfinished = self._manager.exclude(status__in=FINAL_STATUSES).exclude(
+            created__range=(PROCESS_STARTED, now() + datetime.timedelta(minutes=1))
+        )
         unfinished.filter(status=QUEUED).update(status=FAILED, error=NEVER_STARTED, ended=now())
         unfinished.update(status=FAILED, error=INTERRUPTED, ended=now())
         return [None] * len(calls)

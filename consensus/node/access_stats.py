@@ -23,6 +23,7 @@ from itertools import compress, islice
 from operator import le
 from typing import Any, Final
 
+from consensus.node.clock import read_us
 from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.messages.client import ReadItem, Refused, Replies, Status
 from consensus.protocol.messages.entries import Item
@@ -120,7 +121,7 @@ class AccessRecords:
         self._sets: deque[tuple[int, ...]] = deque(maxlen=SET_CAPACITY)
         self._sets_position = 0
         self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS_MAX)
-        """Each mark is a time followed by the positions of pairs, sets and reads."""
+        """Each mark is a time on the steady clock, followed by the positions of pairs, sets and reads."""
         self._next_mark_us = 0
         self._unanswered: dict[int, dict[SessionId, dict[int, Item | Bulk]]] = {}
         """By connection, session and number."""
@@ -194,8 +195,7 @@ class AccessRecords:
 
     def _add_mark(self, now_us: int) -> None:
         self._next_mark_us = now_us + MARK_INTERVAL_US
-        now_ms = time.time_ns() // 1_000_000
-        self._marks.append((now_ms, self._pairs.position, self._sets_position, self._reads.position))
+        self._marks.append((read_us(), self._pairs.position, self._sets_position, self._reads.position))
 
     @property
     def position(self) -> Position:
@@ -227,7 +227,8 @@ class AccessRecords:
         * ``sets.rows``: the accounts of each set;
         * ``reads.data``: accounts as 32-bit integers.
 
-        Each row of ``marks`` holds a time, followed by the write positions of the buffers at that time.
+        Each row of ``marks`` holds a time, followed by the write positions of the buffers at that time. Its
+        distance from ``now_ms`` is its true age, even if the wall clock was changed in between.
         """
         first_pair, pair_data = self._pairs.since(pairs, limit)
         first_read, read_data = self._reads.since(reads, limit)
@@ -235,9 +236,10 @@ class AccessRecords:
         first_set = max(sets, oldest_set_position)
         skipped_sets = first_set - oldest_set_position
         set_rows = [list(row) for row in list(self._sets)[skipped_sets : skipped_sets + limit]]
+        wall_us = time.time_ns() // 1_000
         return {
             "started_ms": self.started_ms,
-            "now_ms": time.time_ns() // 1_000_000,
+            "now_ms": wall_us // 1_000,
             "pairs": {
                 "first": first_pair,
                 "next": first_pair + len(pair_data) // 8,  # 8 bytes per pair
@@ -256,15 +258,15 @@ class AccessRecords:
                 "total": self._reads.position,
                 "data": read_data,
             },
-            "marks": self._marks_from((first_pair, first_set, first_read)),
+            "marks": self._marks_from((first_pair, first_set, first_read), wall_us - read_us()),
         }
 
-    def _marks_from(self, first: Position) -> list[list[int]]:
+    def _marks_from(self, first: Position, wall_offset_us: int) -> list[list[int]]:
         """The marks that date the entries from ``first`` on: the last one before them, and all later ones."""
         marks = []
-        for mark in reversed(self._marks):
-            marks.append(list(mark))
-            if all(map(le, mark[1:], first)):
+        for steady_us, *positions in reversed(self._marks):
+            marks.append([(steady_us + wall_offset_us) // 1_000, *positions])
+            if all(map(le, positions, first)):
                 break
         return marks[::-1]
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -54,16 +55,23 @@ class PlanError(Exception):
     """No plan could be made; the text says why."""
 
 
-async def gather(traffic: Traffic, node: NodeId, ask: Ask) -> bool:
+def _wall_ms() -> float:
+    return time.time() * 1_000
+
+
+async def gather(traffic: Traffic, node: NodeId, ask: Ask, now_ms: Callable[[], float] = _wall_ms) -> bool:
     """Read the transactions that ``node`` has recorded since the last call, and add them to ``traffic``.
 
-    Returns False if the node did not answer.
+    They are dated by the caller's clock ``now_ms``, whatever the node's shows. Returns False if the node did
+    not answer.
     """
     for _ in range(ROUNDS_MAX):
         answer = await ask(node, "access", **traffic.cursors(node))
         if answer is None:
             return False
-        has_more = traffic.add(node, answer)
+        ahead_ms = answer["now_ms"] - now_ms()
+        marks = [[at_ms - ahead_ms, *positions] for at_ms, *positions in answer["marks"]]
+        has_more = traffic.add(node, answer | {"marks": marks, "now_ms": answer["now_ms"] - ahead_ms})
         if not has_more:
             break
     return True

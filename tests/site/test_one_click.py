@@ -447,3 +447,31 @@ async def test_uploaded_partition_meets_the_drift_that_its_export_lacks(site: Si
 async def test_bad_partition_names_its_line(site: Site, nodes: Nodes, data: bytes, line: int | None) -> None:
     answer = await site.post(f"{URL}partition/", data, headers=TEXT)
     assert (answer.status, answer.json["field"], answer.json.get("line")) == (400, "file", line)
+
+
+async def test_click_ends_if_its_transfers_flow_but_teach_nothing(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.redistribution.traffic import loads
+
+    monkeypatch.setattr(loads(), "reset_ms", float("inf"))  # it hides all traffic from the window
+    monkeypatch.setattr("bankweb.redistribution.observing.RATE_SPAN_S", 3.0)
+    monkeypatch.setattr("bankweb.redistribution.observing.PATIENCE_S", 0.2)
+    ended = await settled(site, (await site.post(URL, CLICK | {"traffic": "own"})).json["id"])
+    assert (ended["cause"], nodes.loads_running) == ("too_little", 0)
+
+
+async def test_plan_from_before_a_reset_or_restore_is_not_applied(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in ("redistribution.service", "ledger.undone"):
+        monkeypatch.setattr(f"bankweb.{module}.incarnation", lambda: present)
+    present = 1
+    nodes.record([[1, 31], [2, 32]])
+    plan = (await site.post(URL, {"traffic": "few", "dry_run": True})).json
+    page_url, apply_url = f"/redistributions/{plan['id']}/", f"/redistributions/{plan['id']}/apply/"
+    assert plan["status"] == "planned" and apply_url in (await site.get(page_url)).text
+    present = 2
+    refusal = await site.post(f"/api{apply_url}")
+    assert refusal.status == 409 and "reset or restored" in refusal.json["detail"]
+    assert apply_url not in (await site.get(page_url)).text and not nodes.requests

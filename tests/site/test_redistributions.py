@@ -590,11 +590,11 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
     )
     await action_log.record("local", "reset", {"incarnation": 2, "scenario": "Learn and move"}, "ok")
     assert "UTC by the scenario “Learn and move”: every account" in await describe_placement(1)
-    reset_ms = loads().reset_ms
+    reset_at = loads().reset_at
     await store.writer().write(lambda rows: [None] * len(rows), "written after the reset")
     loads.cache_clear()
     await loads().load_last_reset()
-    assert loads().reset_ms == reset_ms, "the time of the reset survives a restart of the site"
+    assert loads().reset_at == reset_at, "the time of the reset survives a restart of the site"
     loads.cache_clear()
 
 

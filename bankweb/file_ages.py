@@ -1,0 +1,29 @@
+"""Orders files by age, also after the wall clock was set back."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+SKEW_S: Final = 60.0
+"""A file server's clock may be so far ahead."""
+
+
+def _modified_at(path: Path) -> float:
+    return path.stat().st_mtime
+
+
+def newest_first(paths: Iterable[Path], written_at: Callable[[Path], float] = _modified_at) -> list[Path]:
+    """A file from the future was written before the clock was set back, so it is older than the others.
+
+    Files that are deleted meanwhile are left out.
+    """
+    times: dict[Path, float] = {}
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError):
+            times[path] = written_at(path)
+    present_s = time.time() + SKEW_S
+    return sorted(times, key=lambda path: (times[path] <= present_s, times[path]), reverse=True)
