@@ -158,6 +158,39 @@ def test_installed_partitioners_take_part_and_others_say_how_to_install(bench, t
         assert bench("--dry-run", "--placement", partitioner)["summary"]["cross_shard_pct"] < 20
 
 
+OLD_PYMETIS = """
+import os
+Options = dict
+def part_graph(count, *, xadj, adjncy, vweights, eweights, recursive, options):
+    os.write(1, b"a warning of the C library\\n")
+    return 0, [vertex % count for vertex in range(len(xadj) - 1)]
+"""
+
+
+@pytest.mark.parametrize(
+    ("source", "works"),
+    [
+        (OLD_PYMETIS, True),
+        (OLD_PYMETIS.replace("% count", "+ count"), False),
+        ("import os; os.kill(os.getpid(), 9)", False),
+        ("import a_library_that_is_missing", False),
+    ],
+    ids=["old and talkative", "wrong", "crashes", "broken"],
+)
+def test_installed_metis_does_not_break_other_runs(trace, tmp_path, monkeypatch, capfd, source, works):
+    (tmp_path / "pymetis.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    arguments = ("--replay", trace, "--epochs", 2, "--dry-run", "--json", "--placement")
+    assert bench_command.main(options_of(*arguments, "hash")) == 0
+    result = json.loads(capfd.readouterr().out)
+    assert any("METIS" in baseline["name"] for baseline in result["baselines"]) == works
+    assert any("METIS" in note for note in result["notes"]) != works
+    if not works:
+        assert bench_command.main(options_of(*arguments, "metis")) != 0
+        assert "metis" in capfd.readouterr().err.lower()
+
+
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

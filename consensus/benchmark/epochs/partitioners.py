@@ -14,8 +14,10 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+import msgspec
 import numpy as np
 
+from consensus.benchmark.epochs import call_pymetis
 from consensus.benchmark.epochs.options import COMMAND, PYTHON
 from consensus.benchmark.generator import LoadError
 from consensus.redistribution.next_epoch.search import renumbered
@@ -127,27 +129,33 @@ def _metis(traffic: Traffic) -> Sequence[int]:
     )
     starts = np.searchsorted(graph.tails, np.arange(size + 1)).tolist()
     slack_thousandths = max(1, round(1_000 * traffic.slack))
-    if importlib.util.find_spec("pymetis"):
-        import pymetis
-
-        _cut, part = pymetis.part_graph(
-            traffic.clusters,
-            pymetis.CSRAdjacency(starts, graph.heads.tolist()),
-            vweights=traffic.loads,
-            eweights=graph.weights.tolist(),
-            recursive=False,
-            options=pymetis.Options(seed=traffic.seed, ufactor=slack_thousandths),
-        )
-        return list(part)
-    edges = [f"{head + 1} {weight}" for head, weight in zip(graph.heads, graph.weights, strict=True)]
-    lines = (f"{load} {' '.join(edges[starts[v] : starts[v + 1]])}" for v, load in enumerate(traffic.loads))
     with tempfile.TemporaryDirectory(prefix="paxos-bank-placement-") as folder:
-        path = Path(folder, "traffic.graph")
-        _write_lines(path, [f"{size} {len(traffic.nets)} 011", *lines])
-        _output_of(
-            ["gpmetis", f"-seed={traffic.seed}", f"-ufactor={slack_thousandths}", path, traffic.clusters]
-        )
-        return [int(word) for word in Path(f"{path}.part.{traffic.clusters}").read_text().split()]
+        path, answer = Path(folder, "traffic.graph"), Path(folder, f"traffic.graph.part.{traffic.clusters}")
+        if importlib.util.find_spec("pymetis"):
+            request = {
+                "starts": starts,
+                "heads": graph.heads.tolist(),
+                "weights": graph.weights.tolist(),
+                "loads": traffic.loads,
+                "clusters": traffic.clusters,
+                "seed": traffic.seed,
+                "ufactor": slack_thousandths,
+            }
+            path.write_bytes(msgspec.json.encode(request))
+            _output_of([sys.executable, "-P", call_pymetis.__file__, path, answer], "pymetis")
+        else:
+            edges = [f"{head + 1} {weight}" for head, weight in zip(graph.heads, graph.weights, strict=True)]
+            lines = (
+                f"{load} {' '.join(edges[starts[v] : starts[v + 1]])}" for v, load in enumerate(traffic.loads)
+            )
+            _write_lines(path, [f"{size} {len(traffic.nets)} 011", *lines])
+            _output_of(
+                ["gpmetis", f"-seed={traffic.seed}", f"-ufactor={slack_thousandths}", path, traffic.clusters]
+            )
+        part = answer.read_bytes().split() if answer.exists() else []
+    if len(part) != size or not all(word.isdigit() and int(word) < traffic.clusters for word in part):
+        raise LoadError(f"placement: METIS did not give one of the clusters to each of {size:,} accounts")
+    return list(map(int, part))
 
 
 def _mtkahypar(traffic: Traffic) -> Sequence[int]:
@@ -167,7 +175,8 @@ def _write_lines(path: Path, lines: Iterable[object]) -> None:
     path.write_text("".join(f"{line}\n" for line in lines), encoding="ascii")
 
 
-def _output_of(command: Sequence[object]) -> str:
+def _output_of(command: Sequence[object], name: str = "") -> str:
+    name = name or str(command[0])
     try:
         done = subprocess.run(
             list(map(str, command)),
@@ -180,10 +189,10 @@ def _output_of(command: Sequence[object]) -> str:
             check=False,
         )
     except OSError as error:
-        raise LoadError(f"placement: {command[0]} cannot be started: {error.strerror}") from error
+        raise LoadError(f"placement: {name} cannot be started: {error.strerror}") from error
     except subprocess.TimeoutExpired as error:
-        raise LoadError(f"placement: {command[0]} gave no answer within {TIMEOUT_S:,} s") from error
+        raise LoadError(f"placement: {name} gave no answer within {TIMEOUT_S:,} s") from error
     if done.returncode:
         reason = (done.stderr or done.stdout).strip()[-STDERR_CHARS_MAX:]
-        raise LoadError(f"placement: {command[0]} ended with status {done.returncode}: {reason}")
+        raise LoadError(f"placement: {name} ended with status {done.returncode}: {reason}")
     return done.stdout

@@ -18,6 +18,7 @@ from consensus.benchmark.epochs.options import EpochOptions, missing_partitioner
 from consensus.benchmark.epochs.record import Record
 from consensus.benchmark.epochs.rows import Rows
 from consensus.benchmark.epochs.sorting import Sorting
+from consensus.benchmark.generator import LoadError
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.replay.name_book import NameBook, incarnation_of
@@ -113,10 +114,8 @@ async def _run(
     owners = await bank.owners()
     sorting = Sorting(rows, options, [len(accounts) for accounts in bank.spare()], owners)
     epochs: list[dict[str, Any]] = []
-    figures = {
-        "epochs": epochs,
-        "baselines": await asyncio.to_thread(_baselines, rows, options, len(bank.clusters)),
-    }
+    baselines, notes = await asyncio.to_thread(_baselines, rows, options, len(bank.clusters))
+    figures = {"epochs": epochs, "baselines": baselines}
     cluster_ids = np.array([*bank.clusters, 0], dtype=np.int16)  # the last is for UNPLACED
     history = np.zeros((options.epochs, len(rows.names)), dtype=np.int16)
     before = {"moves": 0, "move_s": 0.0, "plan_s": 0.0}
@@ -140,7 +139,6 @@ async def _run(
         for epoch in epochs:
             epoch["move_s"] = None
     crossed = sum(epoch["cross_shard_pct"] * epoch["transfers"] for epoch in epochs)
-    notes = []
     if sorting.overloads:
         notes.append(
             f"{sorting.overloads} of {options.epochs - 1} plans broke the limit of {options.load_slack:g} % "
@@ -169,20 +167,25 @@ async def _redistribute(sorting: Sorting, bank: OnBank | _NoBank) -> dict[str, A
     }
 
 
-def _baselines(rows: Rows, options: EpochOptions, clusters: int) -> list[dict[str, Any]]:
-    """The share across in each epoch under other placements. It is counted, not run."""
-    baselines = []
+def _baselines(rows: Rows, options: EpochOptions, clusters: int) -> tuple[list[dict[str, Any]], list[str]]:
+    """The share across in each epoch under other placements, which are not run; and notes on failures."""
+    baselines, notes = [], []
     for name, placement, newcomers in BASELINES:
         if placement == "metis" and (missing_partitioner(placement) or len(rows.pairs) > METIS_ROWS_MAX):
             continue
         other = replace(options, placement=placement, newcomers=newcomers)
         sorting, shares = Sorting(rows, other, [len(rows.names)] * clusters), []
-        for number in range(options.epochs):
-            if number:
-                sorting.owners = sorting.plan(predicts=False)
-            shares.append(sorting.open()["cross_shard_pct"])
-        baselines.append({"name": name, "cross_shard_pct": shares})
-    return baselines
+        try:
+            for number in range(options.epochs):
+                if number:
+                    sorting.owners = sorting.plan(predicts=False)
+                shares.append(sorting.open()["cross_shard_pct"])
+        except LoadError as error:  # of another program, which this run did not ask for
+            cause = str(error).removeprefix("placement: ").splitlines()[-1].rstrip(": ")
+            notes.append(f'The baseline "{name}" is left out, because it failed ({cause}).')
+        else:
+            baselines.append({"name": name, "cross_shard_pct": shares})
+    return baselines, notes
 
 
 def _summary(epochs: Sequence[dict[str, Any]]) -> dict[str, Any]:
