@@ -7,6 +7,7 @@ start processes.
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Final
 
@@ -40,3 +41,8 @@ def command(words: str = "") -> str:
     """
     program = "python manage.py" if _IS_CHECKOUT else "paxos-bank"
     return f"{program} {words}".rstrip()
+
+
+def shell_path(path: str | Path) -> str:
+    """A path for a printed command. A shell takes it as one word, and a program never as an option."""
+    return shlex.quote(f"./{path}" if str(path).startswith("-") else str(path))

@@ -18,6 +18,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from bankweb.light_command import load_site_without_data
+from consensus.project import shell_path
 from consensus.simulation.sandbox.play import play_json
 from playground import pages, runtime
 from playground.record import RECORDING
@@ -137,7 +138,7 @@ def main() -> int:
     except (BuildError, OSError) as error:
         print(f"playground: {error}", file=sys.stderr)
         return 1
-    print(f"The playground is in {out}. To try it: python3 -m http.server --directory {out}")
+    print(f"The playground is in {out}. To try it: python3 -m http.server --directory {shell_path(out)}")
     return 0
 
 

@@ -22,7 +22,7 @@ from bankweb.benchmarks.models import Benchmark
 from bankweb.rest.problems import Problem, invalid
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.length import format_duration, speed_suggestion
-from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP
+from consensus.spreadsheets import START_BYTES, is_archive
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -79,9 +79,10 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
 
 
 def _from_base64(text: str) -> bytes | None:
-    """The workbook or the compressed file that ``text`` holds in base64, if any."""
+    """The workbook or the archive that ``text`` holds in base64, if any."""
     with contextlib.suppress(ValueError):  # it is not base64, so it is a table
-        if base64.b64decode(text[:8], validate=True).startswith((ZIP, *COMPRESSED_MAGICS)):
+        start = "".join(text[: 2 * START_BYTES].splitlines())
+        if is_archive(base64.b64decode(start[: len(start) // 4 * 4], validate=True)):
             return base64.b64decode("".join(text.split()), validate=True)
     return None
 

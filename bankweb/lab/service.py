@@ -255,7 +255,7 @@ def is_step_by_step(row: Verdict) -> bool:
 def _scenario_argument(row: Verdict) -> str:
     """The argument of the command: a scenario's name, or the path of a lesson (an uploaded scenario)."""
     name = str(row.parameters["scenario"])
-    return name if name in scenarios() else str(lessons.path_of(name))
+    return name if name in scenarios() else project.shell_path(lessons.path_of(name))
 
 
 def runs_on_live_bank(row: Verdict) -> bool:

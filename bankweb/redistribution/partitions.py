@@ -97,7 +97,8 @@ def shell_line(row: Partition) -> str:
     parameters = row.parameters
     epsilon = parameters["imbalance_pct"] / 100
     options = f"--k {parameters['parts']} --epsilon {epsilon:g} --seed {parameters['seed']}"
-    return f"{project.command('partition')} {row.name} {options} --output {parts_name(row)}"
+    graph, output = map(project.shell_path, (row.name, parts_name(row)))
+    return f"{project.command('partition')} {graph} {options} --output {output}"
 
 
 def parts_name(row: Partition) -> str:

@@ -50,7 +50,7 @@ async def _save(options: dict[str, Any]) -> int:
     size_bytes = options["file"].stat().st_size
     sys.stdout.write(
         f"{options['file']}: {summary.total:,} in {summary.accounts:,} accounts, {size_bytes / 1e6:.1f} MB\n"
-        f"To go back to this state: {project.command('restore')} {options['file']}\n"
+        f"To go back to this state: {project.command('restore')} {project.shell_path(options['file'])}\n"
     )
     return 0
 

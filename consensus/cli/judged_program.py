@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from consensus import project
 from consensus.cli.command import UsageError
 from consensus.course.judge.isolation import SandboxError
 from consensus.supervisor.capacity import this_machine
@@ -34,8 +35,9 @@ def resolve_command(text: str) -> list[str]:
         raise UsageError(f"{text}: {error}") from error
     program = Path(arguments[0])
     if program.is_file() and not os.access(program, os.X_OK):
+        with_interpreter = shlex.quote(f"python3 {project.shell_path(program)}")
         raise UsageError(
-            f"{program} is not executable; run chmod +x, or name its interpreter: 'python3 {program}'"
+            f"{program} is not executable; run chmod +x, or name its interpreter: {with_interpreter}"
         )
     executable = os.path.abspath(program) if program.is_file() else shutil.which(arguments[0])
     if executable is None:

@@ -41,9 +41,7 @@ def next_steps(path: Path, topology: Topology, later_steps: Iterable[str]) -> st
     """Numbered instructions for the user: how to copy the edited file to the hosts, then ``later_steps``."""
     copy_steps = [f"Copy {path.name} to all hosts, and the secret to new ones."]
     if topology.tls:
-        copy_steps = [
-            f"Write the hosts' folders again: {project.command('certificates')} --topology {path}",
-            "Copy each folder to its host.",
-        ]
+        command = f"{project.command('certificates')} --topology {project.shell_path(path)}"
+        copy_steps = [f"Write the hosts' folders again: {command}", "Copy each folder to its host."]
     steps = (*copy_steps, *later_steps)
     return "".join(f"{number}. {step}\n" for number, step in enumerate(steps, 1))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import sys
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,10 @@ from typing import Any
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
+from bankweb.benchmarks import replays
+from bankweb.rest.problems import Problem
 from consensus.benchmark.replay.trace import prepare
+from tests.benchmark.test_foreign_files import tar
 from tests.site.fakes import Site, until
 
 TRACE = "step,who,whom,much\n1,C1,C2,12.5\n700,C2,M1,3.25\n"
@@ -131,3 +135,9 @@ def test_form_accepts_a_file_in_windows_1252() -> None:
     (body,) = form.bodies()
     assert (body["columns"], body["speed"]) == (COLUMN_MAPPING, 50.0)
     assert "Jürgen" in body["replay"]
+
+
+def test_an_archive_in_base64_is_called_an_archive(settings, tmp_path):
+    settings.BANK_DATA = tmp_path
+    with pytest.raises(Problem, match="tar archive"):
+        replays.store_and_parse(base64.encodebytes(tar()).decode())

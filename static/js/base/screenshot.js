@@ -31,10 +31,9 @@ const COPIED_PROPERTIES = [
 ];
 
 const ENTITIES = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
-// Remove characters that XML forbids, and escape markup.
-const escapeXml = (text) => text
-  .replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "")
-  .replace(/[&<>"]/g, (character) => ENTITIES[character]);
+/** Removes the characters that XML forbids even as entities: most control characters, and lone surrogates. */
+export const xmlText = (text) => text.replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "");
+const escapeXml = (text) => xmlText(text).replace(/[&<>"]/g, (character) => ENTITIES[character]);
 
 /**
  * An element as self-contained XML. It is built as text because the page's Content Security Policy (CSP) forbids

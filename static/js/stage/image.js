@@ -1,7 +1,7 @@
 /** Downloads an SVG of the page as a file that stands alone, with its styles written out, or as a PNG of that. */
 
 import { findAll, make, svg } from "../base/dom.js";
-import { inlineFonts } from "../base/screenshot.js";
+import { inlineFonts, xmlText } from "../base/screenshot.js";
 import { download } from "./save.js";
 
 const PAINTS = ["fill", "stroke"];
@@ -41,7 +41,7 @@ function standalone(element, context) {
   copy.append(
     ...(element.childElementCount > 0
       ? findAll(":scope > :not(title)", element).map((child) => standalone(child, context))
-      : [element.textContent]),
+      : [xmlText(element.textContent)]),
   );
   return copy;
 }
