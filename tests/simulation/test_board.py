@@ -161,6 +161,20 @@ def test_any_transfer_of_a_simulated_client_can_be_described(legs, text):
     assert words.describe_value(encode(batch)) == text
 
 
+def test_a_slot_is_marked_chosen_before_any_node_knows_it():
+    assert 2 not in play([], "").board.scene["clusters"][0]["chosen"]
+    view = play(["deliver 1-2 Accept"], "")
+    assert view.board.scene["clusters"][0]["chosen"][2]["by"] == [1, 2]
+    states = [node["cells"].get(2, {}).get("state") for node in nodes_of(view).values()]
+    assert states == ["accepted", "accepted", None]
+    assert "slot 2 is chosen" in view.board.caption
+    assert "is chosen" not in play(["deliver 1-2 Accept", "deliver 1-3 Accept"], "").board.caption
+
+
+def test_an_acceptance_that_is_lost_before_the_disk_write_chooses_nothing():
+    assert 2 not in play(["deliver 1-2 Accept crash"], "").board.scene["clusters"][0]["chosen"]
+
+
 def test_board_of_a_simulated_run_shows_its_nodes_and_drops_and_doubles_its_messages():
     run = FailedRun(seed=1, steps=500, event=300, invariant="agreement", schedule=[])
     view = play_run(run, list)

@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { diagramOf } from "../../static/js/stage/draw/diagram.js";
 import { exchangeOfBeats, exchangeOfState } from "../../static/js/stage/exchange.js";
+import { wholeRunDrawing } from "../../static/js/stage/rundiagram.js";
 import { pointOn } from "../../static/js/stage/ways.js";
 
 const clustersWith = (states) => [{ id: 1, nodes: states.map((state, index) => ({ id: index + 1, state })) }];
@@ -68,4 +69,30 @@ test("on a phone, the transfer keeps its card, and an arrow from before the firs
     heightIn(childrenOf("trails")[0].children[0].attributes.d),
     heightIn(childrenOf("lanes")[2].children[1].attributes.place),
   );
+});
+
+const all = (marks) => marks.flatMap((mark) => (typeof mark === "string" ? [] : [mark, ...all(mark.children)]));
+const withClass = (marks, name) => all(marks).filter(({ attributes }) => attributes.class?.split(" ")[0] === name);
+
+test("a bracket stands in the column in which a majority has accepted, before any cell is solid", () => {
+  const sceneOf = (states, chosen) => {
+    const nodes = states.map((state, index) => ({ id: index + 1, state: "up", cells: state ? { 2: { state } } : {} }));
+    return { scene: { clusters: [{ id: 1, slots: [2], nodes, chosen }] } };
+  };
+  const chosen = { 2: { by: [1, 3] } };
+  const beats = [
+    sceneOf(["", "", ""], {}), sceneOf(["accepted", "", ""], {}),
+    sceneOf(["accepted", "", "accepted"], chosen), sceneOf(["chosen", "", "accepted"], chosen),
+  ];
+  const drawn = beats.map((_, index) => diagramOf(exchangeOfBeats(beats, index), { top: 0, width: 1200, height: 500 }, () => ({})));
+  assert.deepEqual(drawn.map((marks) => withClass(marks, "bracket").length), [0, 0, 1, 1]);
+  assert.deepEqual(withClass(drawn[2], "cell").map(({ attributes }) => attributes["data-cell"]), ["accepted", "accepted"]);
+});
+
+test("a whole run keeps every beat and every message on its slide, on several lines if it is long", () => {
+  for (const [length, lines] of [[6, 1], [40, 3]]) {
+    const beats = Array.from({ length }, (_, index) => beat([{ id: `m${index}`, from: 1, to: 2, label: "Accept" }]));
+    const marks = wholeRunDrawing(beats)(null, 1232, 558);
+    assert.deepEqual([marks.length, withClass(marks, "instant").length, withClass(marks, "pill").length], [lines, length, length]);
+  }
 });

@@ -187,9 +187,11 @@ class Glance(NamedTuple):
     leads: bool
     accepted: dict[Slot, tuple[Ballot, bytes]]
     chosen: set[Slot]
+    truly_chosen: frozenset[Slot] = frozenset()
+    """Whatever the node knows."""
 
 
-def glance(replica: Replica, first_slot: Slot) -> Glance:
+def glance(replica: Replica, first_slot: Slot, checker: Checker | None = None) -> Glance:
     log = replica.acceptor.log
     held = {slot: entry for slot in range(first_slot, log.last + 1) if (entry := log.get(slot))}
     return Glance(
@@ -197,6 +199,7 @@ def glance(replica: Replica, first_slot: Slot) -> Glance:
         replica.leader is not None,
         {slot: (entry.ballot, entry.value) for slot, entry in held.items()},
         {slot for slot, entry in held.items() if entry.chosen},
+        frozenset(slot for slot in range(first_slot, log.last + 1) if checker and checker.choice_in(slot)),
     )
 
 
@@ -222,6 +225,17 @@ def caption_of_turn(
     if not deeds:
         return f"{opening}." if verb == "announce" else f"{opening}. Its log stays as it is."
     return f"{opening}. It {', '.join(deeds[:-1])}{' and ' if deeds[:-1] else ''}{deeds[-1]}."
+
+
+def caption_of_choice(before: Mapping[NodeId, Glance], after: Mapping[NodeId, Glance], node: NodeId) -> str:
+    """Empty unless the move of ``node`` has made slots chosen that no node knows as such."""
+    earlier = set[Slot]().union(*(each.truly_chosen for each in before.values()))
+    known = set[Slot]().union(*(each.chosen for each in after.values()))
+    slots = sorted(after[node].truly_chosen - earlier - known)
+    if not slots:
+        return ""
+    are_chosen = f"{_slots(slots)} {'are' if len(slots) > 1 else 'is'} chosen"
+    return f" A majority has accepted: {are_chosen}, although no node knows it yet."
 
 
 def _deeds(sent: list[Message], before: Glance, after: Glance) -> list[str]:

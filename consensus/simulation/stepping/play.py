@@ -59,9 +59,7 @@ def play(
         reason = ""
         before: dict[int, board.Glance] = {}
         for move in moves[:MOVES_MAX]:
-            before = {
-                node: board.glance(cluster.replica(node), _first_slot(cluster)) for node in cluster.nodes
-            }
+            before = _glances(cluster)
             cluster.effects = []
             sent_count_before = len(cluster.sent)
             if cluster.film is not None:
@@ -148,6 +146,13 @@ def _first_slot(cluster: SteppedCluster) -> int:
     return 2 if type(cluster) is SteppedCluster else 1
 
 
+def _glances(cluster: SteppedCluster) -> dict[int, board.Glance]:
+    return {
+        node: board.glance(cluster.replica(node), _first_slot(cluster), cluster.nodes[node].checker)
+        for node in cluster.nodes
+    }
+
+
 def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance]) -> Board:
     """``before`` describes the nodes before the last move."""
     replicas = {node: cluster.replica(node) for node in cluster.nodes}
@@ -178,8 +183,9 @@ def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance])
         name = turn.move.partition(" ")[2].removesuffix(" crash")
         message = cluster.named(name).message if name in cluster.copies else None
         sent_messages = [cluster.named(sent_name).message for sent_name in turn.sent]
-        after = board.glance(replicas[node], _first_slot(cluster))
-        drawn.caption = board.caption_of_turn(turn, message, sent_messages, before[node], after)
+        after = _glances(cluster)
+        drawn.caption = board.caption_of_turn(turn, message, sent_messages, before[node], after[node])
+        drawn.caption += board.caption_of_choice(before, after, node)
     return drawn
 
 

@@ -93,6 +93,7 @@ function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, sho
   const isMinor = isEarlier || (isHousekeeping(deeds[0].word) && deeds[0].word !== "no-op");
   return {
     ...cell,
+    ballot,
     ballotNote: showsBallots && !isMinor ? ballotText(ballot) : "",
     ...(isEarlier && deeds[0].word === "transfer" ? { label: "setup" } : lettering(deeds)),
     hue: isMinor ? undefined : hueOf(ballot),

@@ -42,6 +42,8 @@ export function exchangeOfBeats(beats, index) {
         start: start ?? column,
         end: column + 1,
         isFlying: true,
+        // In the sandbox a request takes no time: it has arrived in the beat that shows it.
+        ...(scene.isByHand && message.from === "client" && { start: column - 1, end: column, isFlying: false }),
       });
     }
   }

@@ -149,7 +149,7 @@ function placeRequests(layout, { requests = [], canAdd }) {
   layout.adder = canAdd && place(kept.length, kept.length > 0 ? REQUEST.adder : REQUEST.width);
 }
 
-/** The boxes, each around its middle, that pills and arcs keep clear of: nodes, cards and the names of clusters. */
+/** The boxes, each around its middle, that pills and arcs keep clear of: nodes, cards, logs and the names of clusters. */
 function obstaclesOf({ nodes, panels, requests, adder, isMiniature }) {
   const open = [...panels.values()].filter(({ isOpen }) => isOpen && !isMiniature);
   const around = ({ x, y, width, height }) => ({ x: x + width / 2, y: y + height / 2, width, height });
@@ -160,6 +160,16 @@ function obstaclesOf({ nodes, panels, requests, adder, isMiniature }) {
       .flatMap(({ cards }) => cards)
       .map(({ x, y, scale = 1 }) =>
         around({ x: x - 2, y: y - 8, width: CARD.width * scale + 12, height: CARD.height * scale + 16 }),
+      ),
+    ...open
+      .filter(({ log }) => log.slots.length > 0)
+      .map(({ log: { x, y, row, font, column, slots }, places }) =>
+        around({
+          x: x - 2.4 * font,
+          y: y - font - 12,
+          width: 2.4 * font + slots.length * column,
+          height: font + 12 + places.length * row,
+        }),
       ),
     ...[...requests.values(), adder].filter(Boolean).map(around),
   ];
@@ -229,7 +239,7 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
   );
   const hasCornerCard = cardCount > 0 && !hasCardRow;
   const cards = hasCardRow
-    ? rowOfCards(cardCount, { ...ring, y: ring.y + ring.height - 4 }, 1)
+    ? rowOfCards(cardCount, { ...ring, y: ring.y + ring.height + (length > 3 ? 3 : -4) }, 1)
     : cornerCards(box, isLeft, length, cardCount);
   const rMax = hasCornerCard && box.width < 420 ? 29 : Infinity;
   const slack = Math.max(0, ring.height - 1.2 * ring.width);
@@ -285,7 +295,7 @@ function rowOfCards(wanted, { x, y, width }, largest) {
 function ringOf(length, { x, y, width, height }) {
   const isCrowded = length > 3;
   const r = isCrowded
-    ? clamp(15, Math.min(height / 9.5, width / 13, 260 / length), 42)
+    ? clamp(15, Math.min(height / 9.5, width / 13, 260 / length), 35)
     : clamp(19, Math.min(height / 7.6, width / 9.5), 54);
   if (length === 1) return [{ x: x + width / 2, y: y + height * 0.68, r: Math.max(r, 28), isTop: false }];
   const margin = r * 1.3 + 21;

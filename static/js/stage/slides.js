@@ -111,6 +111,7 @@ function wholeRunOf(beats, title) {
     const shown = slide();
     place.replaceChildren(shown, ...imageButtons(shown, fileNameOf(title), "The whole run"));
     show(place, box.checked);
+    place.parentElement.scrollTop = 0;
   });
   return { box, place, slide, label: make("label", {}, box, " Whole run on one slide") };
 }

@@ -42,6 +42,7 @@ const RIM = 17;
 /** A pill stands back this far from its arrow's head. */
 const HEAD_ROOM = 13;
 const CELL_HEIGHT = 22;
+const CELLS_MAX = 3;
 const CELL_BADGE = 17;
 /** How far from its receiver's lane a bent arrow runs. */
 const BEND = 34;
@@ -90,7 +91,7 @@ export function diagramOf(exchange, room, pick) {
   const grid = { lanes, first, left, right, x, columns, isByHand: exchange.isByHand };
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
-    .sort((a, b) => a.start - b.start || a.end - b.end)
+    .sort((a, b) => a.start - b.start || Boolean(a.lost) - Boolean(b.lost) || a.end - b.end)
     .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
   const { trails, pills } = arrowsOf(shown, grid, pick);
   const axis = columns[0].number === undefined ? "not to scale" : "beat";
@@ -265,50 +266,62 @@ function historyOf({ id, node, hue, y, pitch }, { columns, first, left, right, x
 const slotsOf = ({ own, slots = [], nodes }) =>
   own ?? slots.filter((slot) => nodes.some(({ cells }) => cells?.[slot] && !cells[slot].isMinor));
 
-/** The cells of a node that are new in a column, as one: their last, and the text and width of its box. */
-function newCellOf(id, columns, column) {
-  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
-  const cluster = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
-  const isNew = (now, was) =>
-    now &&
-    now.state !== "unknown" &&
-    (now.state !== was?.state || (now.state === "accepted" && now.ballotNote !== was.ballotNote && was.ballotNote));
-  const slots = slotsOf(cluster).filter((slot) => isNew(node.cells?.[slot], before.cells?.[slot]));
-  // A node that is down shows its disk, which is no news.
-  if (slots.length === 0 || node.state === "down" || before.state === "down") return null;
-  const cell = node.cells[slots.at(-1)];
-  const alike = slots.filter((slot) => node.cells[slot].state === cell.state);
-  const text = alike.length > 1 ? `${alike[0]}–${alike.at(-1)}` : String(alike[0]);
-  const tx = alike.flatMap((slot) => node.cells[slot].txs ?? [])[0];
-  return { ...cell, text, tx, width: widthOf(text, 13) + 14 + (tx ? CELL_BADGE : 0), cluster, node };
+/** Whether a cell is new, has become known, or has been accepted again in another ballot. */
+function isNews(now, was) {
+  if (!now || now.state === "unknown") return false;
+  return now.state !== was?.state || (now.state === "accepted" && `${now.ballot}` !== `${was.ballot}`);
 }
 
-/** What became of a node in a column: a fault, or a cell of one of the slots that matter. */
+/** The cells of a node that are new in a column, side by side. Neighbouring slots that look alike share a box. */
+function newCellsOf(id, columns, column) {
+  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
+  // A node that is down shows its disk, which is no news.
+  if (node.state === "down" || before.state === "down") return [];
+  const cluster = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
+  const runs = [];
+  for (const slot of slotsOf(cluster).filter((number) => isNews(node.cells?.[number], before.cells?.[number]))) {
+    const { state, label, hue, txs: [tx] = [] } = node.cells[slot];
+    const run = runs.at(-1);
+    if (run?.last === slot - 1 && run.state === state && run.tx === tx) Object.assign(run, { last: slot, label: "" });
+    else runs.push({ first: slot, last: slot, state, label, hue, tx });
+  }
+  return runs.slice(-CELLS_MAX).map((run) => {
+    const text = run.first < run.last ? `${run.first}–${run.last}` : String(run.first);
+    return { ...run, text, width: widthOf(text, 13) + 12 + (run.tx ? CELL_BADGE : 0) };
+  });
+}
+
+const widthOfAll = (cells) => cells.reduce((sum, { width }) => sum + width + 2, 0);
+
+function cellOf({ state, label, text, tx, width, hue }, id, x) {
+  const title = [`n${id}, slot ${text} ${state === "chosen" ? "known to be chosen" : state}`, label];
+  return group(
+    text,
+    { x, y: 0 },
+    { class: "cell", "data-cell": state, "data-hue": hue, title: title.filter(Boolean).join(": ") },
+    box("box", 0, -CELL_HEIGHT / 2, width, CELL_HEIGHT, 5),
+    tx && badge("tx", { x: 11, y: 0 }, tx, 8.5),
+    words("slot", (width + (tx ? CELL_BADGE : 0)) / 2, 4.6, text, "centred", 13),
+  );
+}
+
+/** What became of a node in a column: a fault, or cells of the slots that matter. */
 function changeOf(id, columns, column, place) {
-  const [before, { state: now }] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
-  if (now !== before.state && now !== "up")
-    return group(column, place, {}, words("fault", 0, -9, now, "centred halo is-bad", 15));
-  const cell = newCellOf(id, columns, column);
-  if (!cell) return null;
-  const { state, label, text, tx, width, hue, cluster, node } = cell;
+  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
+  if (node.state !== before.state && node.state !== "up")
+    return group(column, place, {}, words("fault", 0, -9, node.state, "centred halo is-bad", 15));
+  const cells = newCellsOf(id, columns, column);
+  if (cells.length === 0) return null;
+  const { nodes } = columns[column].clusters.find((cluster) => cluster.nodes.includes(node));
   // The room between two lanes belongs to the messages.
-  const outside = node === cluster.nodes[0] ? -16 : node === cluster.nodes.at(-1) && 24;
-  const what = state === "chosen" ? "known to be chosen" : state;
+  const outside = node === nodes[0] ? -16 : node === nodes.at(-1) && 24;
+  const word = cells[0].state === "chosen" ? "knows" : `slot ${cells[0].text}`;
   return group(
     column,
     place,
-    { class: "cell", "data-cell": state, "data-hue": hue, title: `n${id}, slot ${text} ${what}: ${label}` },
-    box("box", -width / 2, -CELL_HEIGHT / 2, width, CELL_HEIGHT, 5),
-    tx && badge("tx", { x: 11 - width / 2, y: 0 }, tx, 8.5),
-    words("slot", tx ? CELL_BADGE / 2 : 0, 4.6, text, "centred", 13),
-    node.role === "leader" &&
-      outside &&
-      mark(
-        "g",
-        "word",
-        {},
-        words("word", 4, outside, state === "chosen" ? "knows" : `slot ${text}`, "strong halo", FONT),
-      ),
+    {},
+    cells.map((cell, index) => cellOf(cell, id, widthOfAll(cells.slice(0, index)) - widthOfAll(cells) / 2 + 1)),
+    node.role === "leader" && outside && words("word", 4, outside, word, "strong halo", FONT),
   );
 }
 
@@ -319,7 +332,7 @@ function choicesOf(column, { columns, lanes, x }) {
     const slot = slotsOf(cluster).findLast((number) => cluster.chosen?.[number] && !before.chosen?.[number]);
     const by = cluster.chosen?.[slot]?.by.filter((id) => lanes.has(id)) ?? [];
     if (by.length < 2) return null;
-    const widths = by.map((id) => newCellOf(id, columns, column)?.width ?? 0);
+    const widths = by.map((id) => widthOfAll(newCellsOf(id, columns, column)));
     const heights = by.map((id) => lanes.get(id).y);
     return bracketOf(`${cluster.id} ${column}`, x(column) + Math.max(...widths) / 2 + 1, heights);
   });
@@ -398,14 +411,23 @@ function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left,
     .map(({ share }) => share);
   // Between clusters, the lower one's name is at the left.
   const edge = left + (look === "twopc" ? 8 : -28);
-  const areaAt = (share) => {
+  const areaAt = (share, side) => {
     const { x, y } = pointOn(way, share);
-    return { x: Math.max(edge + width / 2, Math.min(right - width / 2, x - HEAD_ROOM)), y, width, height: PILL_HEIGHT };
+    return {
+      x: Math.max(edge + width / 2, Math.min(right - width / 2, x + (side * (width - 8) || -HEAD_ROOM))),
+      y,
+      width,
+      height: PILL_HEIGHT,
+    };
   };
   const isCopy = taken.some(
     (other) => other.label === label && other.start === start && (other.from === from || other.to === to),
   );
-  const area = !isCopy && [...shares, 0.3, 0.15, 0.7].map(areaAt).find((one) => overlap(one, taken) === 0);
+  // Before it leaves the room between two lanes, a pill tries to touch its arrow with one end.
+  const places = [0, 0.5, -0.5].flatMap((side) => shares.map((share) => areaAt(share, side)));
+  const area =
+    !isCopy &&
+    [...places, ...[0.3, 0.15, 0.7].map((share) => areaAt(share, 0))].find((one) => overlap(one, taken) === 0);
   if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: pointOn(way, 0.78) };
   taken.push({ ...area, label, start, from, to });
   return { width, hasBadge: Boolean(tx), place: area };

@@ -1,0 +1,68 @@
+"""The sandbox's picture of five nodes, its Messages view, and a whole run as one slide."""
+
+from __future__ import annotations
+
+from itertools import combinations
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.browser.stage import choose
+from tests.browser.test_sandbox import Visit, assert_is_accessible, opened
+
+TWO_REPORTS = (
+    "#bank=1x5&moves=stand+2,5,isolate+2,pay+2+1-2+5,stand+1,2,restart+2,isolate+1,restart+1,"
+    "connect+1,connect+2,stand+3&at=18"
+)
+ACCEPTED_BY_ALL = "#bank=1x3&moves=pay+1+1-2+5&at=2"
+
+
+def overlapping_pills(page: Page) -> list[tuple[str, str]]:
+    boxes = page.locator(".pill > rect, .cargo > rect").evaluate_all(
+        "all => all.map((each) => [each.parentElement.textContent, each.getBoundingClientRect().toJSON()])"
+    )
+    assert len(boxes) > 4
+    return [
+        (one, other)
+        for (one, a), (other, b) in combinations(boxes, 2)
+        if min(a["right"], b["right"]) > max(a["left"], b["left"])
+        and min(a["bottom"], b["bottom"]) > max(a["top"], b["top"])
+    ]
+
+
+@pytest.mark.parametrize(("width", "height"), [(1280, 720), (560, 315), (390, 844)])
+def test_five_nodes_keep_their_pills_apart_and_their_ballots(visit: Visit, width: int, height: int) -> None:
+    page = opened(visit, TWO_REPORTS, viewport={"width": width, "height": height}, reduced_motion="reduce")
+    assert overlapping_pills(page) == []
+    texts = page.locator("[data-cell=accepted]:not(.is-minor) > text.second").all_text_contents()
+    assert len(texts) == page.locator("[data-cell=accepted]:not(.is-minor)").count()
+    assert len(set(texts)) > 1, "the rival values show their different ballots"
+
+
+def test_the_messages_view_marks_a_choice_takes_moves_and_becomes_one_slide(visit: Visit, axe: str) -> None:
+    page = opened(visit, ACCEPTED_BY_ALL)
+    expect(page.locator("[data-slot='2'][data-progress=chosen] .bracket")).to_be_visible()
+    page.get_by_role("button", name="Messages").click()
+    expect(page.locator(".lane [data-cell=accepted]")).to_have_count(3)
+    expect(page.locator(".lane [data-cell=chosen]")).to_have_count(0)
+    expect(page.locator(".bracket")).to_have_text("chosen")
+    choose(page, "[data-node='1']", "Kill")
+    expect(page.locator(".lane [data-node='1']")).to_have_attribute("data-state", "down")
+    page.reload()
+    expect(page.locator(".lane [data-node='1']")).to_have_attribute("data-state", "down")
+    page.locator(".instant[data-id='1']").press("Enter")
+    expect(page.locator(".lane [data-cell=accepted]")).to_have_count(1)
+
+    page.get_by_role("button", name="Save as slides").click()
+    beats = page.locator(".slides-list li").count()
+    page.get_by_label("Whole run on one slide").check()
+    expect(page.locator(".slides-whole .instant")).to_have_count(beats)
+    for kind in ("SVG", "PNG"):
+        with page.expect_download() as download:
+            page.get_by_role("button", name=f"The whole run as {kind}").click()
+        assert download.value.suggested_filename.endswith(kind.lower())
+    assert page.pdf(prefer_css_page_size=True).count(b"/Type /Page\n") == 1
+    page.get_by_role("button", name="Close").click()
+    assert_is_accessible(page, axe)
+    page.get_by_role("button", name="Messages").click()
+    expect(page.locator(".lane")).to_have_count(0)
