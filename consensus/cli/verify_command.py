@@ -99,6 +99,7 @@ async def _main(options: dict[str, Any]) -> int:
         outcome.after_restores,
     )
     document["leaders_hit"] = sum(fault.leader for fault in outcome.faults)  # faults aimed at a leader
+    document["faults_at_once"] = outcome.faults_at_once
     document["commits"], document["commits_until_s"] = outcome.commits_over_time()
     if options["json"]:
         print_json(document)
@@ -178,6 +179,7 @@ def _print_summary(document: dict[str, Any]) -> None:
         console.print(f"without a final answer: {text}")
     faults = ", ".join(f"{count} {kind}" for kind, count in document["faults_injected"].items())
     console.print(f"faults: {faults}; {document['leaders_hit']} of them hit a leader")
+    console.print(f"{document['faults_at_once']} followed another without waiting for a commit")
     unavailable_times = ", ".join(f"{kind} {ms:,.0f} ms" for kind, ms in document["unavailable_ms"].items())
     console.print(f"longest silence with a healthy majority, by fault: {unavailable_times}")
     if not document["available"]:

@@ -80,6 +80,8 @@ class Period(msgspec.Struct, frozen=True):
     leader: bool
     begin_s: float
     end_s: float
+    undone_s: float = 0.0
+    """When a fault of a node or of the network was lifted, and recovery could begin."""
 
 
 class Outage(msgspec.Struct, frozen=True):
@@ -124,6 +126,8 @@ class Outcome(msgspec.Struct):
     after_restores: list[Anomaly] = []
     """What the fault ``restore`` has found. It is not part of the history."""
     started_s: float = 0.0
+    faults_at_once: int = 0
+    """How many faults did not wait for a commit after the one before."""
 
     @property
     def injected(self) -> dict[str, int]:
@@ -143,7 +147,8 @@ class Outcome(msgspec.Struct):
         """For each kind of fault, the longest gap between commits that overlapped such a fault.
 
         Gaps that overlap no fault are reported under ``none``. The part of a gap that falls into an
-        :class:`Outage` does not count, since no cluster can commit without a majority.
+        :class:`Outage` does not count, since no cluster can commit without a majority. If further faults
+        prolong a gap, its length is measured anew from the end of each.
         """
         longest_ms_by_kind: dict[str, float] = {}
         for cluster, gaps in self.gaps.items():
@@ -153,8 +158,12 @@ class Outcome(msgspec.Struct):
                 if fault.cluster == cluster or (fault.kind == NETWORK and fault.cluster == EVERYWHERE)
             ]
             outages = [outage for outage in self.outages if cluster in outage.clusters]
-            gaps_outside_outages = (part for gap in gaps for part in _subtract_outages(gap, outages))
-            for gap in gaps_outside_outages:
+            counted_parts = (
+                part
+                for gap in gaps
+                for part in _subtract(gap, [*outages, *_further_faults(gap, cluster_faults)])
+            )
+            for gap in counted_parts:
                 overlapping_kinds = {
                     fault.kind
                     for fault in cluster_faults
@@ -165,10 +174,16 @@ class Outcome(msgspec.Struct):
         return dict(sorted(longest_ms_by_kind.items()))
 
 
-def _subtract_outages(gap: Gap, outages: list[Outage]) -> list[Gap]:
-    """The parts of ``gap`` that lie outside all ``outages``. The outages must be sorted by time."""
+def _further_faults(gap: Gap, faults: list[Period]) -> list[Gap]:
+    """The durations of the faults in ``gap``, except the first: a majority must overcome that one in time."""
+    durations = sorted(Gap(fault.begin_s, fault.undone_s) for fault in faults)
+    return [one for one in durations if one.begin_s < gap.end_s and one.end_s > gap.begin_s][1:]
+
+
+def _subtract(gap: Gap, outages: list[Outage | Gap]) -> list[Gap]:
+    """The parts of ``gap`` that lie outside all ``outages``."""
     parts, remainder_begin_s = [], gap.begin_s
-    for outage in outages:
+    for outage in sorted(outages, key=lambda outage: outage.begin_s):
         if outage.begin_s < gap.end_s and outage.end_s > remainder_begin_s:
             if outage.begin_s > remainder_begin_s:
                 parts.append(Gap(remainder_begin_s, outage.begin_s))

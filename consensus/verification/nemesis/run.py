@@ -209,6 +209,7 @@ class _Run:
             rest_counters,
             after_restores,
             self._started_s,
+            schedule.faults_at_once,
         )
 
     def _shared_accounts(self) -> list[AccountId]:

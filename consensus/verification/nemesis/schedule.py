@@ -3,8 +3,8 @@
 Each cluster has its own sequence of faults, and so do the site and the network.
 
 A node fault hits one node of a cluster, and the cluster's next fault begins only after that node has
-rejoined and the cluster has committed again. So every cluster keeps a healthy majority, and the bank must
-stay available.
+rejoined. So every cluster keeps a healthy majority, and the bank must stay available. Most faults also wait
+for a commit and a pause; the others hit a cluster that is still recovering.
 
 The exception is a network cut, which may leave a cluster without a majority. The cluster gets no other fault
 during the cut.
@@ -44,6 +44,8 @@ NODE_PAUSE_RANGE_S: Final = (0.2, 0.8)
 """The shortest and longest pause after a node has rejoined, before the next fault in its cluster."""
 LEADER_SHARE: Final = 0.4
 """Probability that a node's fault is aimed at the leader."""
+AT_ONCE_SHARE: Final = 1 / 3
+"""Probability that a node's fault follows the one before it without waiting for a commit or a pause."""
 SITE_FAULT_RANGE_S: Final = (0.5, 4.0)
 SITE_PAUSE_RANGE_S: Final = (1.0, 6.0)
 """The shortest and longest pause between two faults of the site. Clients need that time to use the site."""
@@ -93,6 +95,7 @@ class Schedule:
     ) -> None:
         self.faults: list[Period] = []
         self.outages: list[Outage] = []
+        self.faults_at_once = 0
         self._topology = bank.topology
         self._bank = bank
         self._site = site
@@ -135,8 +138,10 @@ class Schedule:
     # --- nodes -------------------------------------------------------------------------
 
     async def _break_nodes_repeatedly(self, cluster: Cluster) -> None:
+        is_at_once = False
         while not self._stop.is_set():
-            await self._sleep_unless_stopped(self._random.uniform(*NODE_PAUSE_RANGE_S))
+            if not is_at_once:
+                await self._sleep_unless_stopped(self._random.uniform(*NODE_PAUSE_RANGE_S))
             async with self._fault_locks[cluster.id]:
                 if self._stop.is_set():
                     return
@@ -147,9 +152,13 @@ class Schedule:
                 followers = [member for member in cluster.members if member != leader]
                 targets_leader = leader != _NO_NODE and self._random.random() < LEADER_SHARE
                 node = leader if targets_leader else self._random.choice(followers)
-                await self._break_one_node(cluster, node, targets_leader)
+                self.faults_at_once += is_at_once
+                is_at_once = self._random.random() < AT_ONCE_SHARE
+                await self._break_one_node(cluster, node, targets_leader, waits_for_commit=not is_at_once)
 
-    async def _break_one_node(self, cluster: Cluster, node: NodeId, is_leader: bool) -> None:
+    async def _break_one_node(
+        self, cluster: Cluster, node: NodeId, is_leader: bool, *, waits_for_commit: bool
+    ) -> None:
         kind, span_s = self._node_kinds.next(), self._random.uniform(*NODE_FAULT_RANGE_S)
         begin_s = time.monotonic()
         try:
@@ -163,13 +172,18 @@ class Schedule:
         await injected.undo()
         undone_s = time.monotonic()
         await self._injector.wait_until_rejoined(node)
-        await self._wait_for_commits([cluster.id], undone_s)  # or two faults would make one silence
-        self._record_end(injected, cluster.id, is_leader, begin_s)
+        if waits_for_commit:
+            await self._wait_for_commits([cluster.id], undone_s)
+        self._record_end(injected, cluster.id, is_leader, begin_s, undone_s)
 
-    def _record_end(self, injected: Injected, cluster_id: int, is_leader: bool, begin_s: float) -> None:
+    def _record_end(
+        self, injected: Injected, cluster_id: int, is_leader: bool, begin_s: float, undone_s: float = 0.0
+    ) -> None:
         kind, description, node = injected.kind, injected.what, injected.node
         self._on_fault(kind, description, node, "end")
-        self.faults.append(Period(kind, description, cluster_id, node, is_leader, begin_s, time.monotonic()))
+        self.faults.append(
+            Period(kind, description, cluster_id, node, is_leader, begin_s, time.monotonic(), undone_s)
+        )
 
     # --- the site ----------------------------------------------------------------------
 
@@ -239,7 +253,7 @@ class Schedule:
             for member in cluster.members:
                 await self._injector.wait_until_rejoined(member)
         injected = Injected(NETWORK, description, node, undo=_undo_nothing)
-        self._record_end(injected, cluster_id, is_leader=False, begin_s=begin_s)
+        self._record_end(injected, cluster_id, is_leader=False, begin_s=begin_s, undone_s=end_s)
 
     async def _wait_for_commits(self, clusters: list[int], since_s: float) -> None:
         """Wait until each cluster has a commit after ``since_s``, for at most ``REJOIN_TIMEOUT_S``.
