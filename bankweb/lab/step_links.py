@@ -12,6 +12,7 @@ import msgspec
 from django.conf import settings
 from django.urls import reverse
 
+from bankweb.file_ages import newest_first
 from consensus.simulation.stepping.failed_run import FailedRun
 
 
@@ -39,8 +40,7 @@ def store_run(run: FailedRun) -> str:
     folder = _folder()
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{name}.json").write_bytes(data)
-    oldest_first = sorted(folder.glob("*.json"), key=lambda path: path.stat().st_mtime)
-    for path in oldest_first[:-KEPT_MAX]:
+    for path in newest_first(folder.glob("*.json"))[KEPT_MAX:]:
         path.unlink(missing_ok=True)
     return f"{reverse('step')}?run={name}"
 

@@ -54,6 +54,11 @@ KINDS: Final[dict[str, Kind]] = {
 }
 
 
+def encodable(text: str) -> str:
+    """Escape the bytes of a path that is not UTF-8, which no page or JSON document could hold."""
+    return text.encode(errors="backslashreplace").decode()
+
+
 class Problem(Exception):
     """An error for the client. Any code that a REST view calls may raise it.
 
@@ -75,7 +80,7 @@ class Problem(Exception):
     ) -> None:
         super().__init__(detail)
         self.code = code
-        self.detail = detail
+        self.detail = encodable(detail)
         self.field = field
         self.headers = headers or {}
         self.extra = extra or {}

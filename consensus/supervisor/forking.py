@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import json
 import os
 import socket
 import subprocess
@@ -18,8 +19,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from struct import Struct as Packing
 from typing import BinaryIO, Final
-
-import msgspec
 
 from consensus.supervisor.process import Child, Process, StartupProgress, start_program
 from consensus.supervisor.process_lifetime import adopting
@@ -98,7 +97,7 @@ class ForkServer:
                     _receive_response(server_socket)  # the server's READY message
                     self._is_server_ready = True
                 with adopting():  # the server orphans the node, and this process becomes its parent
-                    socket.send_fds(server_socket, [msgspec.json.encode(child.command)], [log.fileno()])
+                    socket.send_fds(server_socket, [json.dumps(child.command).encode()], [log.fileno()])
                     pid_or_error = _receive_response(server_socket)
             except OSError as error:
                 raise self._stop_unresponsive(error) from error

@@ -16,12 +16,12 @@ it is the supervisor that receives the node's exit status.
 from __future__ import annotations
 
 import gc
+import json
 import os
 import socket
 import sys
 from typing import Final
 
-import msgspec
 import setproctitle
 import uvloop  # noqa: F401  (imported in advance for the nodes)
 
@@ -49,7 +49,7 @@ def main() -> int:
     command = _serve(supervisor_socket, supervisor_pid)
     if command is None:
         return 0
-    setproctitle.setproctitle(" ".join(command))
+    setproctitle.setproctitle(" ".join(command).encode(errors="backslashreplace").decode())
     node_arguments = command[1 + len(MODULE) :]
     return node_program.main(node_arguments)
 
@@ -78,7 +78,7 @@ def _serve(supervisor_socket: socket.socket, supervisor_pid: int) -> list[str] |
                 os.read(read_end, 1)  # only the node gets here; it waits for EOF
                 os.close(read_end)
                 _set_up_node_process(supervisor_socket, supervisor_pid, log_fd=descriptors[0])
-                command: list[str] = msgspec.json.decode(request, type=list[str])
+                command: list[str] = json.loads(request)  # unlike msgspec, it keeps a path that is not UTF-8
                 return command
             os.waitpid(intermediate_pid, 0)
         for descriptor in (read_end, write_end, *descriptors):

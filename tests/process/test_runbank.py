@@ -17,6 +17,7 @@ import pytest
 
 from consensus.supervisor import control_socket, ports
 from consensus.supervisor.folder import DataFolder
+from tests.process.served import runbank, until
 from tests.supervisor.conftest import ROOT
 
 WAIT_S = 60.0
@@ -74,3 +75,10 @@ def test_runbank_works_with_closed_stdout_and_a_custom_host_name(tmp_path: Path)
     finally:
         process.terminate()
         assert process.wait(WAIT_S) == 0
+
+
+def test_bank_runs_in_a_folder_whose_name_is_not_utf8(tmp_path: Path) -> None:
+    with runbank(tmp_path / os.fsdecode(b"\xdcbung"), "--clusters", "1", "--nodes", "1") as bank:
+        transfer = {"sender": 1, "receiver": 2, "amount": 1}
+        until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "the bank is ready")
+        assert bank.rest("POST", "transactions/", transfer)[1]["outcome"] == "committed"

@@ -155,12 +155,19 @@ async def test_users_see_and_revoke_only_their_own_tokens(site: Site) -> None:
     assert (await site.get("/api/nodes/", token=token)).status == 200
 
 
+@pytest.mark.parametrize("name", ["the bank's folder", "\udcdcbung 100%"], ids=["UTF-8", "Latin-1"])
 @pytest.mark.parametrize(("variable", "token"), [("", "from the file"), ("given", "given")])
 async def test_the_line_on_the_page_reads_the_banks_token(
-    site: Site, settings: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str, token: str
+    site: Site,
+    settings: Any,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    variable: str,
+    token: str,
+    name: str,
 ) -> None:
     await site.sign_in()
-    settings.BANK_DATA = folder = tmp_path / "the bank's folder"
+    settings.BANK_DATA = folder = tmp_path / name
     folder.mkdir()
     (folder / "token").write_text("from the file\n")
     monkeypatch.setenv("PAXOS_BANK_TOKEN", variable)
