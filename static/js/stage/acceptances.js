@@ -46,11 +46,10 @@ export class Acceptances {
   }
 
   /** A leader has learned that the slots up to `watermark` are chosen, from these `votes` by slot. It counts its own last. */
-  confirmLeader({ id, cluster, ballot, votes }, watermark) {
-    for (const [slot, voters] of Object.entries(votes)) {
-      const isOwnNeeded = !this.#isMajority(cluster, new Set(voters.filter((voter) => voter !== id)));
-      if (slot <= watermark && isOwnNeeded && this.#isMajority(cluster, new Set(voters)))
-        this.confirm(id, slot, ballot);
+  confirmLeader({ id, cluster, ballot, votes, chosen }, watermark) {
+    for (let slot = watermark; slot > chosen && votes[slot]; slot -= 1) {
+      const [all, others] = [new Set(votes[slot]), new Set(votes[slot].filter((voter) => voter !== id))];
+      if (this.#isMajority(cluster, all) && !this.#isMajority(cluster, others)) this.confirm(id, slot, ballot);
     }
   }
 

@@ -114,7 +114,7 @@ const headingOf = (look, way, { isPhone }) => (look === "twopc" && !isPhone ? Ma
 
 function isDot({ isQuiet, isOld, isHeld, isCrowded, home, to }, { isByHand }, layout) {
   if (isQuiet || isHeld) return !isHeld;
-  if (isOld) return isCrowded || (home.panel.width < 440 && !isByHand);
+  if (isOld) return isByHand ? isCrowded && home.panel.width < 700 : isCrowded || home.panel.width < 440;
   return isCrowded && layout.nodes.get(to).cluster.nodes.some(({ id, state }) => id === to && state === "down");
 }
 
