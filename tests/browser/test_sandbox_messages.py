@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from itertools import combinations
 
 import pytest
@@ -45,7 +46,7 @@ def test_the_messages_view_marks_a_choice_takes_moves_and_becomes_one_slide(visi
     page.get_by_role("button", name="Messages").click()
     expect(page.locator(".lane [data-cell=accepted]")).to_have_count(3)
     expect(page.locator(".lane [data-cell=chosen]")).to_have_count(0)
-    expect(page.locator(".bracket")).to_have_text("chosen")
+    expect(page.locator(".choice")).to_have_text("chosen")
     choose(page, "[data-node='1']", "Kill")
     expect(page.locator(".lane [data-node='1']")).to_have_attribute("data-state", "down")
     page.reload()
@@ -61,7 +62,7 @@ def test_the_messages_view_marks_a_choice_takes_moves_and_becomes_one_slide(visi
         with page.expect_download() as download:
             page.get_by_role("button", name=f"The whole run as {kind}").click()
         assert download.value.suggested_filename.endswith(kind.lower())
-    assert page.pdf(prefer_css_page_size=True).count(b"/Type /Page\n") == 1
+    assert len(re.findall(rb"/Type /Page\b", page.pdf(prefer_css_page_size=True))) == 1
     page.get_by_role("button", name="Close").click()
     assert_is_accessible(page, axe)
     page.get_by_role("button", name="Messages").click()

@@ -146,12 +146,13 @@ test("a slot is chosen once a majority has it on disk, before any node knows", (
   const { scene, caption } = beats[2];
   assert.deepEqual(scene.clusters[0].chosen[1], { ballot: b, by: [2, 3] });
   assert.deepEqual(scene.clusters[0].nodes.map(({ cells }) => cells[1].state), ["accepted", "accepted", "accepted"]);
-  assert.match(caption, /slot 1 is chosen, but n1 does not know it yet/);
+  assert.match(caption, /slot 1 is chosen, but n1 does not know yet/);
   assert.match(beats[3].caption, /knows that slot 1 is chosen/);
 });
 
 test("a majority that needs the leader's own disk is called neither open nor chosen until the leader knows", () => {
   assert.deepEqual(play(ROUND).map(progressOf), [null, "open", null, "chosen", "chosen", "chosen"]);
+  assert.match(play(ROUND)[2].caption, /Once n1 has it on disk too, slot 1 is chosen/);
 });
 
 /** n5 is elected by n3 and n4, after these acceptances, and proposes `values` from slot 1 on. */

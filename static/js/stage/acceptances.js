@@ -59,6 +59,12 @@ export class Acceptances {
     return round && { ballot: round.b, by: [...round.written].sort((a, b) => a - b), event: round.event };
   }
 
+  /** Whether the slot is chosen in ballot `b` as soon as its leader's own acceptance is on disk. */
+  awaitsLeader(cluster, slot, b) {
+    const round = this.#rounds.get(`${cluster} ${slot}`)?.get(`${b}`);
+    return Boolean(round?.accepted.has(b[1])) && this.#isMajority(cluster, new Set([...round.written, b[1]]));
+  }
+
   /** Whether a majority has accepted in one ballot, on disk or not. */
   mayBeChosen(cluster, slot) {
     return this.#roundsOf(cluster, slot).some(({ accepted }) => this.#isMajority(cluster, accepted));

@@ -178,19 +178,22 @@ function fault(moment) {
   return `n${head.n} ${verb}. ${alive} of ${members.length} are still a majority, so the cluster carries on.`;
 }
 
-/** Said in the beat whose answers show that a majority has accepted, if no node knows that yet. */
+/** Said in the beat whose answers make a majority, or do with the leader's own disk, if no node knows that yet. */
 function choiceText(moment) {
-  const { world } = moment;
-  const deciding = sent(moment, "accepted").filter(
-    (send) =>
-      world.acceptances.choiceOf(clusterOf(moment, send.n), send.s)?.event === send &&
-      membersOf(moment, send.n).every((node) => node.chosen < send.s),
+  const { acceptances, nodes } = moment.world;
+  const { cluster } = moment;
+  const answers = sent(moment, "accepted").filter(
+    ({ n, s }) => clusterOf(moment, n) === cluster && membersOf(moment, n).every((node) => node.chosen < s),
   );
-  if (deciding.length === 0) return "";
-  const [{ n, b }] = deciding;
-  const slots = deciding.filter((send) => clusterOf(moment, send.n) === clusterOf(moment, n)).map(({ s }) => s);
-  const where = clusterOf(moment, n) === moment.cluster ? "" : ` of cluster ${clusterOf(moment, n)}`;
-  return ` A majority has accepted: ${slotsText(slots)}${where} ${slots.length > 1 ? "are" : "is"} chosen, but n${b[1]} does not know it yet.`;
+  const areChosen = (sends) =>
+    `${slotsText(sends.map(({ s }) => s))} ${new Set(sends.map(({ s }) => s)).size > 1 ? "are" : "is"} chosen`;
+  const deciding = answers.filter((send) => acceptances.choiceOf(cluster, send.s)?.event === send);
+  if (deciding.length > 0) return ` A majority: ${areChosen(deciding)}, but n${deciding[0].b[1]} does not know yet.`;
+  const near = answers.filter(
+    ({ s, b }) =>
+      nodes[b[1]].up === "up" && !acceptances.choiceOf(cluster, s) && acceptances.awaitsLeader(cluster, s, b),
+  );
+  return near.length > 0 ? ` Once n${near[0].b[1]} has it on disk too, ${areChosen(near)}.` : "";
 }
 
 function resend(moment) {
@@ -275,7 +278,9 @@ const CAPTIONS = {
   propose,
   accept: (moment) =>
     `${they(moment.heads, "write")} ${slotsText(moment.events.filter(({ k }) => k === "paxos.accepted").map(({ s }) => s))} to disk${
-      sent(moment, "accepted").length > 0 ? ", and Accepted goes back to the leader" : ""
+      sent(moment, "accepted").length > 0
+        ? ` and answer${new Set(moment.heads.map(({ n }) => n)).size > 1 ? "" : "s"} Accepted`
+        : ""
     }.`,
   chosen,
   applied,

@@ -334,7 +334,17 @@ function choicesOf(column, { columns, lanes, x }) {
     if (by.length < 2) return null;
     const widths = by.map((id) => widthOfAll(newCellsOf(id, columns, column)));
     const heights = by.map((id) => lanes.get(id).y);
-    return bracketOf(`${cluster.id} ${column}`, x(column) + Math.max(...widths) / 2 + 1, heights);
+    const left = x(column) + Math.max(...widths) / 2 + 1;
+    // The answers leave towards the leader, so the word stands at the other end.
+    const leader = cluster.chosen[slot].ballot?.[1];
+    const y = lanes.get(leader)?.y > (heights[0] + heights.at(-1)) / 2 ? heights[0] - 7 : heights.at(-1) + 15;
+    return mark(
+      "g",
+      `${cluster.id} ${column}`,
+      { class: "choice", "data-hue": lanes.get(by[0]).hue },
+      bracketOf("bracket", left, heights, ""),
+      words("word", left + 12, y, "chosen", "strong halo is-good", FONT),
+    );
   });
 }
 
