@@ -1,12 +1,14 @@
 /** The script of a map that stage/save.js has made a file of. The first beat carries the tale. */
 
+import { shortcutOf } from "../base/keys.js";
 import { BankMap } from "./map.js";
 import { beatsOf } from "./story.js";
 
 export function start(root, [{ tale }]) {
   const map = new BankMap(root);
-  addEventListener("keydown", ({ key }) => {
-    if (key.toLowerCase() === "p" || key === "Escape") document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
+  addEventListener("keydown", (event) => {
+    const key = shortcutOf(event);
+    if (key === "p" || key === "Escape") document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
   });
   const state = beatsOf(tale)[0].kind;
   map.open(tale, { state });

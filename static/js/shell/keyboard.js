@@ -1,6 +1,7 @@
 /** Keyboard shortcuts, listed in templates/partials/key_rows.html. */
 
 import { find } from "../base/dom.js";
+import { shortcutOf } from "../base/keys.js";
 
 /** Pressing `g` and then a letter goes to a page. The letter must follow within this time. */
 const SECOND_KEY_MS = 1_500;
@@ -19,11 +20,12 @@ export function startKeyboard(actions) {
   let numberDeadline = 0;
 
   document.addEventListener("keydown", (event) => {
+    const key = shortcutOf(event);
     if (event.key === "Escape") actions.close();
-    if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event.target)) return;
-    if (/^\d$/.test(event.key)) numberDeadline = event.timeStamp + NUMBER_MS;
-    if (event.timeStamp < numberDeadline && ",.".includes(event.key)) return;
-    const pageLink = event.timeStamp < secondKeyDeadline && find(`#menu [data-key="${CSS.escape(event.key)}"]`);
+    if (!key || isTyping(event.target)) return;
+    if (/^\d$/.test(key)) numberDeadline = event.timeStamp + NUMBER_MS;
+    if (event.timeStamp < numberDeadline && ",.".includes(key)) return;
+    const pageLink = event.timeStamp < secondKeyDeadline && find(`#menu [data-key="${CSS.escape(key)}"]`);
     if (pageLink) {
       secondKeyDeadline = 0;
       pageLink.click();
@@ -36,13 +38,11 @@ export function startKeyboard(actions) {
       "[": actions.earlier,
       "]": actions.later,
       l: actions.live,
-      L: actions.live,
       p: actions.present,
-      P: actions.present,
       "?": actions.keys,
       "/": () => find("main input:not([type=hidden])")?.focus(),
       g: () => { secondKeyDeadline = event.timeStamp + SECOND_KEY_MS; },
-    }[event.key];
+    }[key];
     if (!action) return;
     event.preventDefault();
     action();
