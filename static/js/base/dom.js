@@ -47,7 +47,8 @@ export const iconAddress = (name) => `${document.body.dataset.icons}#${name}`;
 /** The colour of a CSS custom property in the current theme. */
 export function colour(name, root = document.body) {
   const probe = make("span", { hidden: "" });
-  probe.style.color = `var(${name})`;
+  // Forced colours (high contrast) would make every colour that of the text.
+  Object.assign(probe.style, { color: `var(${name})`, forcedColorAdjust: "none" });
   root.append(probe);
   const value = getComputedStyle(probe).color;
   probe.remove();
