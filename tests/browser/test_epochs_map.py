@@ -122,3 +122,16 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
             page.get_by_role("button", name="Result").click()
         page.get_by_label(label).set_input_files(letter)
         expect(page.locator("[data-toast]")).to_contain_text("letter.txt: ")
+
+
+def test_a_replay_on_the_live_bank_says_so_and_keeps_the_checks(visit: Callable[..., Visitor]) -> None:
+    visitor = visit()
+    rows = "payer,payee,amount\n" + "a,b,1\nb,a,1\n" * 20
+    token = {"Authorization": f"Token {visitor.site.partition('?token=')[2]}"}
+    run = {"bank": "live", "replay": rows, "epochs": 2}
+    answer = visitor.context.request.post("/api/benchmarks/", headers=token, data=run)
+    assert answer.ok, answer.text()
+    page = visitor.open_live_page(f"/shards/epochs/{answer.json()['id']}/")
+    expect(page.locator("#live")).to_contain_text("on the live bank")
+    expect(page.locator("[data-checks-chip]")).to_be_visible()
+    expect(page.get_by_role("button", name="Result")).to_be_visible(timeout=WAIT_MS)

@@ -132,7 +132,7 @@ export function start() {
   const root = find("#stage");
   const map = new EpochsMap(root);
   startDrop(root);
-  markSlowMotion("", "on a private bank");
+  markSlowMotion("", find("[data-private]", root) ? "on a private bank" : "on the live bank");
   const showError = (error) => text(map.player.parts.note, `The map is not up to date: ${error.message}`);
   repeat(() => map.poll(), POLL_MS, showError);
 }
