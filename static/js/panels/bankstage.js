@@ -247,5 +247,5 @@ function restCaption(view, calmCaption) {
   if (calmCaption) return calmCaption;
   const { committed } = figures(view);
   if (committed > LOAD_PER_S) return `About ${count(Number(committed.toPrecision(2)))} transactions a second. The logs show a sample of the slots.`;
-  return `${clusters.length > 1 ? "Each cluster agrees" : "The cluster agrees"} on one log. Send a transfer and watch it in slow motion.`;
+  return `${clusters.length > 1 ? "Each cluster agrees" : "The cluster agrees"} on one log.`;
 }

@@ -6,7 +6,7 @@
   const clicked = new Set();
   const hold = (event) => {
     // The stage's transfer could be sent without a script, but would not be played.
-    const button = event.target.closest("button[type=button]:not([popovertarget]), .stage [form=transfer-form], #request button");
+    const button = event.target.closest("button[type=button]:not([popovertarget]), .stage #send-transfer, #request button");
     if (!button) return;
     event.preventDefault();
     event.stopImmediatePropagation();
