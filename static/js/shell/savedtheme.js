@@ -7,6 +7,8 @@
     // Storage may be blocked; then the system's colour scheme applies.
   }
   if (theme === "light" || theme === "dark") document.documentElement.dataset.theme = theme;
+  // A page in a frame of a course page or a slide may do without its navigation.
+  document.documentElement.toggleAttribute("data-framed", parent !== window);
   // Tells the CSS that JavaScript is on.
   document.documentElement.classList.add("script");
 })();

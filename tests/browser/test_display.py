@@ -1,0 +1,95 @@
+"""The pages with forced colours, at 200 % zoom, with another keyboard layout, and at first sight."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.browser.stage import open_view, send_transfer, settled
+
+HUES_JS = """(canvas) => {
+  const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width || 1, canvas.height || 1);
+  const hues = new Set();
+  for (let at = 0; at < data.length; at += 4) {
+    const rgb = [...data.subarray(at, at + 3)];
+    const most = Math.max(...rgb);
+    if (data[at + 3] > 40 && most - Math.min(...rgb) > 60) hues.add(rgb.indexOf(most));
+  }
+  return hues.size;
+}"""
+"""How many of red, green and blue dominate somewhere on a canvas."""
+WORDS_JS = """() => [...document.querySelectorAll("body *")]
+  .filter((element) => element.checkVisibility() && !element.closest(".unseen, .skip, .experiments"))
+  .filter((element) => element.getBoundingClientRect().top < innerHeight)
+  .flatMap((element) => [...element.childNodes].filter((node) => node instanceof Text))
+  .flatMap((node) => node.data.match(/\\S*[a-z→]\\S*/gi) ?? [])
+  .filter((word) => !word.endsWith("/s"))"""
+"""Numbers and rates are no words."""
+STORY = "/lab/step/#story=one-round&at=2"
+
+
+def expect_hues(page, selector, count):
+    page.wait_for_function(
+        f"(selector) => [...document.querySelectorAll(selector)].map({HUES_JS}).some((n) => n >= {count})",
+        arg=selector,
+        polling=200,
+    )
+
+
+def test_forced_colours_leave_the_map_and_the_charts_their_colours(visit):
+    page = visit(theme="dark", forced_colors="active").open_live_page()
+    send_transfer(page, "2301", "2302")
+    open_view(page, "Figures")
+    expect_hues(page, ".uplot canvas", 1)
+    colours = page.locator(".u-marker:visible").evaluate_all(
+        "(all) => all.map((marker) => getComputedStyle(marker).backgroundColor)"
+    )
+    assert len(set(colours)) == len(colours) > 1
+    expect(page.get_by_role("button", name="Figures")).to_have_css("text-decoration-line", "underline")
+    page.goto("/shards/")
+    expect_hues(page, "canvas.map-dots", 3)
+
+
+def test_the_sandbox_has_its_navigation_in_a_low_window_but_not_in_a_frame(visit):
+    page = visit(viewport={"width": 960, "height": 470}).page
+    page.goto(STORY)
+    settled(page)
+    expect(page.get_by_role("link", name="Learn")).to_be_in_viewport()
+    expect(page.get_by_role("button", name="More")).to_be_in_viewport(ratio=1)
+    html = page.request.get(STORY).text()
+    # The site forbids frames, unlike a playground.
+    page.route("**/framed/", lambda route: route.fulfill(body=html, content_type="text/html"))
+    slide = '<iframe src="/framed/" width="800" height="450"></iframe>'
+    page.route("**/slide/", lambda route: route.fulfill(body=slide, content_type="text/html"))
+    page.goto("/slide/")
+    frame = page.frame_locator("iframe")
+    expect(frame.locator("[data-node='1']")).to_be_visible()
+    expect(frame.get_by_role("link", name="Learn")).to_be_hidden()
+
+
+def test_the_shortcuts_work_with_a_russian_layout(visit):
+    def press(key, code):
+        page.locator("body").dispatch_event("keydown", {"key": key, "code": code})
+
+    page = visit().page
+    page.goto(STORY)
+    settled(page)
+    press("з", "KeyP")
+    expect(page.locator("html")).to_have_attribute("data-presenting", "")
+    press("п", "KeyG")
+    press("ь", "KeyM")
+    expect(page).to_have_url(re.compile("/shards/"))
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_the_home_page_is_brief_and_its_form_has_its_button(visit, width):
+    page = visit(width=width).open_live_page()
+    send_transfer(page, "2303", "8303")
+    form, outcome = (page.locator(part).bounding_box() for part in ("#transfer", "#outcome .result"))
+    assert outcome["x"] >= form["x"] + form["width"] or outcome["y"] >= form["y"] + form["height"]
+    expect(page.locator("#transfer").get_by_role("button", name="Send a transfer")).to_be_in_viewport(ratio=1)
+    page.reload()
+    expect(page.locator("[data-caption]")).to_contain_text("one log")
+    assert 30 < len(page.evaluate(WORDS_JS)) < 80
