@@ -22,7 +22,7 @@ from consensus.project import shell_path
 from consensus.simulation.sandbox.play import play_json
 from playground import pages, runtime
 from playground.record import RECORDING
-from playground.shelf import card_requests, opening_requests, own_stories
+from playground.shelf import OWN_CHAPTER, card_requests, opening_requests, own_stories
 from playground.tools import ROOT, BuildError, node
 
 STAMP: Final = "playground.txt"
@@ -56,7 +56,8 @@ def _shelf(files: Iterable[Path]) -> dict[str, Any]:
         ((value, count),) = Counter(story[field] for story in stories).most_common(1)
         if count > 1:
             raise BuildError(f"Two stories have the {field} “{value}”.")
-    return listed | {"stories": stories}
+    own = {OWN_CHAPTER: {"title": "More stories", "about": ""}} if len(stories) > len(built_in) else {}
+    return listed | {"stories": stories, "chapters": listed["chapters"] | own}
 
 
 def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:

@@ -16,7 +16,9 @@ from consensus.text_files import strict_yaml
 from playground.tools import BuildError, node
 
 EMPTY_BANK: Final = Request().bank
-_LINKED: Final = ("bank", "title", "about", "moves", "captions", "questions")
+OWN_CHAPTER: Final = "own"
+_SETUP: Final = ("bank", "one", "rule")
+_LINKED: Final = (*_SETUP, "title", "about", "moves", "captions", "questions")
 
 
 def own_stories(file: Path) -> list[dict[str, Any]]:
@@ -43,7 +45,10 @@ def own_stories(file: Path) -> list[dict[str, Any]]:
         raise BuildError(f"{file}: is not text in UTF-8") from None
     except (ValueError, yaml.YAMLError) as error:
         raise BuildError(f"{file}: {error}") from None
-    return [story | {"link": link, "scenario": ""} for story, link in zip(listed, links, strict=True)]
+    return [
+        story | {"link": link, "scenario": "", "chapter": OWN_CHAPTER}
+        for story, link in zip(listed, links, strict=True)
+    ]
 
 
 def _of_links(text: str) -> list[dict[str, Any]]:
@@ -54,14 +59,16 @@ def _of_links(text: str) -> list[dict[str, Any]]:
     for number, link in zip(lines, links, strict=True):
         if "damage" in link:
             raise ValueError(f"line {number}: {link['damage']}")
-        if not link.get("title") or "rule" in link or "story" in link:
+        if not link.get("title") or ("rule" in link and "one" not in link) or "story" in link:
             raise ValueError(f"line {number} is no link to a story of your own with a title")
         stories.append(
             {
                 "name": f"own-{slugify(link['title'], allow_unicode=True)}",
                 "title": link["title"],
                 "about": link.get("about", ""),
-                "bank": link.get("bank", EMPTY_BANK),
+                "bank": "" if "one" in link else link.get("bank", EMPTY_BANK),
+                "one": link.get("one", ""),
+                "rule": link.get("rule", ""),
                 "moves": link.get("told", link.get("moves", [])),
                 "card": 0 if "told" in link else link.get("at", 0),
                 "captions": {int(beat): words for beat, words in link["captions"].items()},
@@ -72,7 +79,7 @@ def _of_links(text: str) -> list[dict[str, Any]]:
 
 
 def _check(story: Story) -> None:
-    answer = play(Request(story.bank, tuple(story.moves)))
+    answer = play(Request(story.bank, tuple(story.moves), story.rule, one=story.one))
     beyond = [
         beat for beat in (story.card, *story.captions, *story.questions) if not 0 <= beat < len(answer.beats)
     ]
@@ -86,14 +93,18 @@ def _check(story: Story) -> None:
         )
 
 
+def _request_of(story: dict[str, Any]) -> dict[str, Any]:
+    return {name: story[name] for name in _SETUP if story[name]} | {"moves": story["moves"]}
+
+
 def card_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     for story in shelf["stories"]:
-        yield {"bank": story["bank"], "moves": story["moves"], "first": story["card"], "last": story["card"]}
+        yield _request_of(story) | {"first": story["card"], "last": story["card"]}
 
 
 def opening_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield {"bank": EMPTY_BANK, "moves": []}
-    for story in shelf["stories"]:
-        yield {"bank": story["bank"], "moves": story["moves"]}
+    yield {"one": "3", "moves": []}
+    yield from map(_request_of, shelf["stories"])
     for puzzle in shelf["puzzles"]:
         yield {"bank": puzzle["bank"], "moves": puzzle["moves"], "rule": puzzle["name"]}

@@ -51,14 +51,20 @@ FAILURES_MAX: Final = 20
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def lab(request: HttpRequest) -> HttpResponse:
-    """``/lab/``: stories, puzzles, scenarios and lessons (``lab.html``). POST starts a simulation."""
+    """``/lab/``: stories and puzzles (``lab.html``). POST starts a simulation."""
     if request.method == "POST":
         return await _verify_page(request, SimulationForm, "simulation")
-    context = await _runs("lab")
+    return render(request, "lab.html", {"shelf": shelf()})
+
+
+@require_safe
+async def scenario_list(request: HttpRequest) -> HttpResponse:
+    """``/lab/scenarios/``: scenarios, lessons and their runs (``scenarios.html``)."""
+    context = await _runs("scenarios")
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
-    context |= {"shelf": shelf(), "scenarios": cards(), "lessons": await asyncio.to_thread(lessons)}
-    return render(request, "lab.html", context)
+    context |= {"scenarios": cards(), "lessons": await asyncio.to_thread(lessons)}
+    return render(request, "scenarios.html", context)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -70,7 +76,7 @@ async def verify(request: HttpRequest) -> HttpResponse:
 async def _runs(page: str) -> dict[str, Any]:
     """The context of ``partials/verdict_rows.html``, which is all that an htmx request gets of ``page``."""
     newest = await records.newest(RUNS_LISTED_MAX)
-    kinds = (SCENARIO,) if page == "lab" else (SIMULATION, VERIFY)
+    kinds = (SCENARIO,) if page == "scenarios" else (SIMULATION, VERIFY)
     rows = [api.summary(row) for row in newest if row.kind in kinds]
     unfinished = any(row["status"] not in FINISHED_STATUSES for row in rows)
     return {"rows": rows, "unfinished": unfinished, "rows_page": page}

@@ -7,12 +7,23 @@ from typing import Any
 import msgspec
 from django.urls import reverse
 
-from consensus.simulation.sandbox.stories import puzzles, stories
+from consensus.simulation.sandbox.one_value.rules import RULES
+from consensus.simulation.sandbox.stories import CHAPTERS, one_value_stories, puzzles, stories
 
 
 def shelf() -> dict[str, Any]:
     """A story's ``scenario`` is the address of its counterpart on real processes."""
-    listed: list[dict[str, Any]] = msgspec.to_builtins(stories(), str_keys=True)
+    listed: list[dict[str, Any]] = [
+        msgspec.to_builtins(story, str_keys=True) | {"chapter": name}
+        for name in CHAPTERS
+        for story in (*one_value_stories(), *stories())
+        if story.chapter == name
+    ]
     for story in listed:
         story["scenario"] = story["scenario"] and reverse("scenario", args=[story["scenario"]])
-    return {"stories": listed, "puzzles": msgspec.to_builtins(puzzles())}
+    return {
+        "chapters": {name: chapter._asdict() for name, chapter in CHAPTERS.items()},
+        "stories": listed,
+        "puzzles": msgspec.to_builtins(puzzles()),
+        "one_value_rules": {name: rule._asdict() for name, rule in RULES.items()},
+    }

@@ -17,13 +17,12 @@ from bankweb.lab.models import SCENARIO, Verdict, records
 from bankweb.lab.scenario_panel import guesses, scenario_panel, visitor
 from bankweb.lab.schemas import ScenarioRequest
 from bankweb.lab.service import PRIVATE, lab, recording_path
-from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, misfit
+from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.recording import lines_so_far
 from consensus.scenarios.scenario import LESSON, scenarios
@@ -40,12 +39,12 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
             return redirect("verdict", row.pk)
         except Problem as problem:
             messages.error(request, problem.detail)
-            return redirect("lab")
+            return redirect("scenarios")
     try:
         definition = await asyncio.to_thread(lessons.find, name)
     except Problem as problem:
         messages.error(request, problem.detail)
-        return redirect("lab")
+        return redirect("scenarios")
     if definition is None:
         raise Http404(f"there is no scenario {name}")
     bank = topology_file.generate(CLUSTERS, NODES_PER_CLUSTER, definition.accounts, definition.balance)
@@ -58,7 +57,7 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         ],
         **_still(definition, bank),
         "questions": sum(step.ask is not None for step in definition.steps),
-        "misfit": misfit(definition, topology()),
+        "misfit": requests.live_misfit(definition),
         "own": name not in scenarios(),
     }
     return render(request, "scenario.html", context)
@@ -175,7 +174,7 @@ async def add_lesson(request: HttpRequest) -> HttpResponse:
         name = await asyncio.to_thread(lessons.save, file.name or "", data)
     except Problem as problem:
         messages.error(request, problem.detail)
-        return redirect("lab")
+        return redirect("scenarios")
     await action_log.record(actor_of(request), "lesson", {"name": name}, "ok")
     messages.success(request, f"The lesson {name} is stored. Everyone who can sign in can open this page.")
     return redirect("scenario", name)
@@ -193,4 +192,4 @@ async def delete_lesson(request: HttpRequest, name: str) -> HttpResponse:
         messages.success(request, f"The lesson {name} is deleted.")
     else:
         messages.error(request, f"There is no lesson {name}.")
-    return redirect("lab")
+    return redirect("scenarios")

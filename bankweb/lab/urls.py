@@ -14,6 +14,7 @@ urlpatterns = [
     path("lab/step/beats/", open_to_viewers(step_pages.beats), name="step-beats"),
     path("lab/step/board/", open_to_viewers(step_pages.board_beats), name="step-board"),
     path("lab/step/record/", open_to_operators(step_pages.record), name="step-record"),
+    path("lab/scenarios/", open_to_viewers(pages.scenario_list), name="scenarios"),
     path("lab/scenarios/<slug:name>/", open_to_viewers(story_pages.scenario), name="scenario"),
     path("lab/lessons/example.yaml", open_to_viewers(story_pages.example), name="lesson-example"),
     path("lab/lessons/", open_to_operators(story_pages.add_lesson), name="lessons"),

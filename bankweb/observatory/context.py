@@ -58,7 +58,7 @@ NAVIGATION: Final = (
     Entry(
         "Learn",
         (
-            Link("Stories", "lab", below=("scenario",)),
+            Link("Stories", "lab", below=("scenarios", "scenario")),
             Link("Sandbox", "step", below=("step-record",)),
             Link("Help", "help", "h", ("api-docs",)),
         ),

@@ -108,6 +108,6 @@ def test_scenario_is_ended_from_the_notice(visit: Visit) -> None:
     expect(notice).to_contain_text("See the result of")
     page.goto(f"/lab/{run['id']}/")
     expect(page.locator("main .tag").first).to_have_text("cancelled")
-    page.goto("/lab/")
+    page.goto("/lab/scenarios/")
     page.locator("#verdicts").get_by_role("link", name="play").first.click()
     page.locator("body[data-replay-ready]").wait_for()

@@ -26,6 +26,7 @@ PATH_BY_PAGE = {
     "api": "/api/docs/",
     "reset": "/reset/",
     "lab": "/lab/",
+    "scenarios": "/lab/scenarios/",
     "verify": "/lab/verify/",
     "people": "/people/",
     "scenario": "/lab/scenarios/first-transfer/",

@@ -18,7 +18,7 @@ import pytest
 from playwright.sync_api import expect
 
 from consensus.simulation.sandbox.play import play_json
-from consensus.simulation.sandbox.stories import puzzles, stories
+from consensus.simulation.sandbox.stories import one_value_stories, puzzles, stories
 from consensus.simulation.stepping.rules import SOLUTIONS
 from tests.browser.stage import play_to_the_end, settled
 from tests.simulation.sandbox_moves import BANKS, random_moves
@@ -70,6 +70,9 @@ def page(browser, served):
 @pytest.mark.timeout(300)
 def test_the_browsers_engine_answers_exactly_as_native_python(page):
     requests = [{"bank": story.bank, "moves": story.moves} for story in stories()]
+    requests += [
+        {"one": story.one, "rule": story.rule, "moves": story.moves} for story in one_value_stories()
+    ]
     for seed in range(50):
         bank = BANKS[seed % len(BANKS)]
         requests.append({"bank": bank, "moves": random_moves(bank, random.Random(seed))})
@@ -95,8 +98,8 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.on("pageerror", lambda error: problems.append(error))
     page.goto(".")
     base = page.url
-    expect(page.locator("[data-story] svg")).to_have_count(len(stories()) + 1)
-    page.locator("[data-story]").first.click()
+    expect(page.locator("[data-story] svg")).to_have_count(len(one_value_stories()) + len(stories()) + 1)
+    page.locator("[data-story=one-round]").click()
     settled(page)
     page.keyboard.press(".")
     expect(page.locator("[data-message]").first).to_be_visible()
@@ -114,6 +117,11 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.get_by_role("button", name="Save as slides").click()
     with page.expect_download():
         page.get_by_role("button", name="Web page").click()
+    page.get_by_role("button", name="Close").click()
+
+    page.goto("lab/step/#story=agreeing&at=2")
+    page.locator("[data-pick=offer][data-id='1-3 Accept 1']").click()
+    expect(page.locator("[data-chosen]")).to_have_attribute("data-chosen", "X")
 
     # From here on without WebAssembly.
     page.add_init_script("delete globalThis.WebAssembly")

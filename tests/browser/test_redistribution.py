@@ -381,7 +381,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
 
 
 def test_learn_and_move_plays_on_the_map(visitor: Visitor) -> None:
-    page = visitor.open_live_page("/lab/")
+    page = visitor.open_live_page("/lab/scenarios/")
     view = start(page, "Learn and move", "the live")
     for state in ("traffic", "plan", "result"):
         if state != "result":  # a step without a question starts with "Next step"

@@ -142,7 +142,7 @@ def test_account_numbers_in_transfers_link_to_account_pages(visit: Visit) -> Non
     page.goto("/transactions/?account=8999")
     page.get_by_role("link", name="Show all").click()
     expect(page.locator(".transactions")).to_be_visible()
-    for path, name in (("/lab/", "First transfer"), ("/redistributions/", "Learn and move")):
+    for path, name in (("/lab/scenarios/", "First transfer"), ("/redistributions/", "Learn and move")):
         page.goto(path)
         page.locator("main").get_by_role("link", name=name, exact=True).click()
         expect(heading).to_have_text(name)

@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 import pytest
 from playwright.sync_api import Page, expect
 
-from consensus.simulation.sandbox.stories import stories
+from consensus.simulation.sandbox.stories import one_value_stories, stories
 from consensus.simulation.stepping.rules import RULES, SOLUTIONS
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
@@ -218,13 +218,19 @@ def test_a_slot_and_a_focused_node_explain_themselves_and_a_long_balance_fits_it
 def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
     page = opened(visit, "#moves=kill+1,kill+1")
     expect(page.locator("#toasts")).to_contain_text("n1 is down")
+    page.goto("/lab/step/#bank=1x3&mov")
+    expect(page.locator("#toasts")).to_contain_text("damaged")
+    page.goto("/lab/step/#bank=1x3&moves=kill+1&at=90")
+    expect(page.locator("#toasts")).to_contain_text("asks for beat 90")
+    page.get_by_role("link", name="Skip to content").press("Enter")
+    expect(page).to_have_url(re.compile("moves=kill"))
     page.goto("/lab/step/#bank=9x9")
     expect(page.locator("[data-caption]")).to_contain_text("1 to 5 clusters")
 
 
 def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/")
-    expect(page.locator("[data-story] svg")).to_have_count(len(stories()))
+    expect(page.locator("[data-story] svg")).to_have_count(len(one_value_stories()) + len(stories()))
     page.locator("[data-story=leader-dies]").click()
     page.get_by_role("button", name="The next in line").click()
     expect(page.locator("[data-choice=right]")).to_contain_text("times out first")
@@ -239,6 +245,22 @@ def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit:
     page.goto("/lab/")
     expect(page.locator("[data-story][data-seen]")).to_have_attribute("data-story", "leader-dies")
     assert_is_accessible(page, axe)
+
+
+@pytest.mark.controls
+def test_learn_has_four_chapters_and_leads_on_to_the_map_and_to_real_processes(visit: Visit) -> None:
+    page = visit().page
+    for name, path in (
+        ("Propose a value", "/lab/step/#one=3"),
+        ("The map", "/shards/"),
+        ("The partitioner", "/shards/by-hand/"),
+        ("scenarios and lessons", "/lab/scenarios/"),
+    ):
+        page.goto("/lab/")
+        chapters = ["One value", "A log", "Two clusters", "Moving accounts", "Break Paxos"]
+        expect(page.get_by_role("main").get_by_role("heading", level=2)).to_contain_text(chapters)
+        page.get_by_role("link", name=name).click()
+        expect(page).to_have_url(re.compile(re.escape(path)))
 
 
 def test_a_storys_captions_stop_where_the_visitor_does_otherwise(visit: Visit) -> None:

@@ -62,7 +62,7 @@ def use_stage_controls(page: Page, folder: Path) -> None:
 def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
     visit: Visit, axe: str, tmp_path: Path
 ) -> None:
-    page = visit().open_live_page("/lab/")
+    page = visit().open_live_page("/lab/scenarios/")
     view = start(page, "Kill the leader", "a private")
     expect(page.locator("[data-account='31']")).to_contain_text("10", timeout=RUN_MS)
     run_step(page)
@@ -128,7 +128,7 @@ def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
 
 @pytest.mark.controls
 def test_replicas_that_differ_are_shown_on_the_live_bank(visit: Visit) -> None:
-    page = visit().open_live_page("/lab/")
+    page = visit().open_live_page("/lab/scenarios/")
     view = start(page, "A node misses a transfer", "the live")
     run_step(page)
     run_url = page.url
@@ -183,7 +183,7 @@ def _open_recorded_transfer(page: Page, account: int) -> None:
 
 @pytest.mark.controls
 def test_queued_scenario_links_to_the_running_one_and_can_stop_it(visit: Visit) -> None:
-    page = visit().open_live_page("/lab/")
+    page = visit().open_live_page("/lab/scenarios/")
     view = start(page, "Kill the leader", "the live")
     view.get_by_role("button", name="Run the rest").wait_for(timeout=RUN_MS)
     page.goto("/lab/scenarios/first-transfer/")
@@ -198,7 +198,7 @@ def test_queued_scenario_links_to_the_running_one_and_can_stop_it(visit: Visit) 
 
 
 def test_a_batch_plays_as_four_paxos_rounds(visit: Visit) -> None:
-    page = visit().open_live_page("/lab/")
+    page = visit().open_live_page("/lab/scenarios/")
     start(page, "A leader dies while accounts move", "a private")
     run_step(page)
     kinds, tags = [], []

@@ -96,7 +96,7 @@ def test_a_recordings_page(visit: Visit) -> None:
 
 
 def test_a_scenarios_page(visit: Visit) -> None:
-    page = visit().open_live_page("/lab/")
+    page = visit().open_live_page("/lab/scenarios/")
     start(page, "Kill the leader", "a private")
     run_step(page)
     re_enact(page, "31 pays 4 to 32")

@@ -141,7 +141,7 @@ def test_verification_uses_the_values_of_its_form_and_can_be_cancelled(visit: Vi
 
 
 def test_lesson_is_uploaded_started_cancelled_and_deleted(visit: Visit, tmp_path: Path) -> None:
-    page = visit().open_live_page("/lab/")
+    page = visit().open_live_page("/lab/scenarios/")
     with page.expect_download() as download:
         page.get_by_role("link", name="Take an example").click()
     lesson_file = tmp_path / download.value.suggested_filename
@@ -158,10 +158,10 @@ def test_lesson_is_uploaded_started_cancelled_and_deleted(visit: Visit, tmp_path
     lesson_panel.get_by_role("button", name="Run it again").click()
     lesson_panel.get_by_role("button", name="Cancel").click()
     expect(lesson_panel.locator("[data-verdict]")).to_have_text("cancelled", timeout=RUN_TIMEOUT_MS)
-    page.goto("/lab/")
+    page.goto("/lab/scenarios/")
     page.locator("#verdicts").get_by_role("link", name="One node dies").first.click()
     expect(lesson_panel.locator("[data-verdict]")).to_have_text("cancelled")
-    page.goto("/lab/")
+    page.goto("/lab/scenarios/")
     page.get_by_role("link", name="One node dies", exact=True).click()
     page.get_by_role("button", name="Delete this lesson").click()
     expect(page.get_by_text("The lesson my-lesson is deleted.")).to_be_visible()

@@ -72,7 +72,7 @@ async def test_pages_vary_on_the_htmx_request_header(site: Site) -> None:
         "/shards/",
         "/transactions/",
         "/benchmarks/",
-        "/lab/",
+        "/lab/scenarios/",
     } <= paths_with_fragment
 
 

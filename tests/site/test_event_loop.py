@@ -192,7 +192,7 @@ async def test_showing_a_simulation_with_many_failed_seeds_does_not_block(
             )  # fmt: skip
             await records.add(row)
             row_ids.append(row.pk)
-        return [f"/lab/{row_ids[0]}/", "/lab/", "/api/verdicts/", f"/api/verdicts/{row_ids[0]}/"]
+        return [f"/lab/{row_ids[0]}/", "/lab/scenarios/", "/api/verdicts/", f"/api/verdicts/{row_ids[0]}/"]
 
     await site.sign_in()
     await get_all(site, await store_verdicts(1, {"seeds": 2, "failures": failures[:1], "runs": runs[:2]}))

@@ -352,7 +352,7 @@ async def test_queued_scenario_shows_what_it_waits_for_and_how_long(site: Site) 
     assert f'Its turn comes after <a href="{first_path}">Kill the leader</a>' in page
     assert "5 minutes pass without a click" in page
     assert '<meta http-equiv="refresh"' in page.partition("<noscript>")[2], "it reloads without JavaScript"
-    assert "unless you choose the live one" in (await site.get("/lab/", token=None)).text
+    assert "unless you choose the live one" in (await site.get("/lab/scenarios/", token=None)).text
     for path in (second_path, first_path):
         await site.form(f"{path}cancel/")
 

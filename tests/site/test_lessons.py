@@ -43,7 +43,7 @@ async def test_lesson_is_uploaded_opened_by_its_link_and_deleted(site: Site, fol
     assert "One &lt;b&gt;node&lt;/b&gt; dies" in page.text and "4 steps, 2 questions" in page.text
     assert "{follower of 1}" not in page.text
     assert (await site.get("/lab/scenarios/my-lesson/", token=None)).status == 200
-    assert '/lab/scenarios/my-lesson/"' in (await site.get("/lab/", token=None)).text
+    assert '/lab/scenarios/my-lesson/"' in (await site.get("/lab/scenarios/", token=None)).text
     scenario_rows = (await site.get("/api/scenarios/")).json["results"]
     assert scenario_rows[-1]["name"] == "my-lesson" and len(scenario_rows[-1]["steps"]) == 5
     await site.form("/lab/lessons/my-lesson/delete/")
@@ -71,7 +71,7 @@ async def test_invalid_file_in_the_lessons_folder_is_listed_with_its_error(site:
     folder.mkdir()
     (folder / "mine.yaml").write_text("title: T\nsteps: 5\n", encoding="utf-8")
     await site.sign_in()
-    assert "mine.yaml, line 1: a scenario needs" in (await site.get("/lab/", token=None)).text
+    assert "mine.yaml, line 1: a scenario needs" in (await site.get("/lab/scenarios/", token=None)).text
     answer = await site.post("/api/scenarios/", {"name": "mine"})
     assert answer.status == 409 and "mine.yaml, line 1" in answer.json["detail"]
     assert (await site.post("/api/scenarios/", {"name": "../lessons/mine"})).status == 400

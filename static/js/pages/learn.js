@@ -4,11 +4,14 @@ import { attribute, find, findAll, svg, text } from "../base/dom.js";
 import { toast } from "../shell/toasts.js";
 import { miniatureOf } from "../sandbox/dress.js";
 import { engineAt } from "../sandbox/engine.js";
+import { oneValueCardOf } from "../sandbox/onevalue/drawing.js";
 import { seenNames } from "../sandbox/progress.js";
 import { drawingOf } from "../stage/drawing.js";
 import { patch } from "../stage/patch.js";
 
 const [WIDTH, HEIGHT] = [350, 200];
+/** A run of One value needs more room than a cluster. */
+const ONE_SCALE = 1.7;
 
 function showProgress() {
   const seen = seenNames();
@@ -23,14 +26,16 @@ function showProgress() {
   );
 }
 
-async function draw(engine, { name, bank, moves, card }) {
-  const { beats } = await engine({ bank, moves, first: card, last: card });
-  const picture = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, "aria-hidden": "true" });
-  patch(picture, drawingOf(miniatureOf(beats[0].scene), WIDTH, HEIGHT));
+async function draw(engine, { name, bank, one, rule, moves, card }) {
+  const { beats } = await engine({ bank, one, rule, moves, first: card, last: card });
+  const [{ scene }] = beats;
+  const [width, height] = one ? [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT] : [WIDTH, HEIGHT];
+  const picture = svg("svg", { viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });
+  patch(picture, one ? oneValueCardOf(scene, width, height) : drawingOf(miniatureOf(scene), width, height));
   find(`[data-story="${name}"] .stage-picture`).append(picture);
   // Pills may stack above the clusters.
   const top = Math.min(0, picture.getBBox().y);
-  attribute(picture, "viewBox", `0 ${top} ${WIDTH} ${HEIGHT - top}`);
+  attribute(picture, "viewBox", `0 ${top} ${width} ${height - top}`);
 }
 
 // The way back from a story shows this page from the browser's cache.

@@ -1,15 +1,19 @@
 /**
- * The page around the sandbox. It opens what the link says: an empty sandbox, a story, a puzzle, a re-enactment, or a
- * board, which replays a search, a failed simulation or a link of an earlier release. And it keeps the link up to date.
+ * The page around the sandbox. It opens what the link says: an empty sandbox, One value, a story, a puzzle, a
+ * re-enactment, or a board, which replays a search, a failed simulation or a link of an earlier release. And it keeps
+ * the link up to date.
  */
 
 import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { toast } from "../shell/toasts.js";
+import { offerMessagesView } from "../stage/viewswitch.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { linkText, parseLink } from "./link.js";
+import { oneValueOf } from "./onevalue/drawing.js";
 import { noteSeen } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
+import { SetupForms } from "./setup.js";
 import { Telling } from "./telling.js";
 
 const DEFAULT_BANK = "2x3";
@@ -26,7 +30,14 @@ export class SandboxPage {
     });
     this.sandbox.addEventListener("beat", () => this.#onBeat());
     this.#listen();
-    addEventListener("hashchange", () => this.open());
+    const { picture, player } = this.sandbox.stage;
+    const drawWith = (drawing) => this.sandbox.drawBankWith(drawing);
+    offerMessagesView({ picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player }, this.parts.messages);
+    this.forms = new SetupForms(this.parts, () => movesOf(this.sandbox.path, true));
+    // An anchor in the page, such as that of "Skip to content", is no other sandbox.
+    addEventListener("hashchange", () =>
+      this.link && /^#[\w-]+$/.test(location.hash) ? this.#writeLink() : this.open(),
+    );
   }
 
   #listen() {
@@ -50,20 +61,13 @@ export class SandboxPage {
         }
       });
     }
-    parts.size.addEventListener("change", () => {
-      const { clusters, nodes } = parts.size.elements;
-      location.hash = linkText({ bank: `${clusters.value}x${nodes.value}` });
-    });
   }
 
   async open() {
     const link = parseLink(location.hash);
-    const { stories, puzzles, board } = this.shelf;
-    const story = stories.find(({ name }) => name === link.story);
-    const puzzle = puzzles.find(({ name }) => name === (board ? board.rule : link.rule));
+    const { story, puzzle, given, setup } = subjectOf(link, this.shelf);
+    if (link.damage) toast(link.damage, "warn");
     if (link.story && !story) toast(`There is no story “${link.story}”.`, "warn");
-    const given = board ?? story ?? puzzle ?? { bank: DEFAULT_BANK, moves: [] };
-    const setup = board ? {} : { bank: link.bank ?? given.bank, rule: link.rule, kept: Boolean(link.kept) };
     const shown = link.moves ?? given.moves;
     const told = story?.moves ?? link.told;
     const lists = [
@@ -75,7 +79,8 @@ export class SandboxPage {
       Object.assign(this, { link, story, puzzle, given });
       this.#begin(branches, branches[lists.findIndex((moves) => String(moves) === String(shown))], Boolean(told));
     } catch (error) {
-      this.sandbox.stage.show({ clusters: [] }, `This link cannot be played. ${error.message}`);
+      this.link = undefined;
+      this.sandbox.refuse(`This link cannot be played. ${error.message}`);
     }
   }
 
@@ -89,9 +94,17 @@ export class SandboxPage {
     sandbox.branches.straighten();
     this.telling.begin(...this.#wordsFor(own));
     if (link.reenacts && link.at === undefined) Object.assign(shown, { seen: Infinity, isGiven: true });
-    sandbox.show(shown, link.at ?? (isStory ? 0 : lastBeatOf(link.moves, shown)), {
-      plays: isStory && link.at === undefined,
-    });
+    sandbox.show(shown, this.#beatToOpen(shown, isStory), { plays: isStory && link.at === undefined });
+  }
+
+  /** In One value nothing travels by itself, so its end is that of the moves. */
+  #beatToOpen(shown, isStory) {
+    const { at, moves } = this.link;
+    const last = shown.beats.length - 1;
+    if (at > last) toast(`The link asks for beat ${at}, but its moves end with beat ${last}.`, "warn");
+    if (at === "end" && !this.sandbox.setup.one) return last;
+    if (at === "end") return Math.min(last, beatsIn(moves ?? this.given.moves, shown));
+    return at ?? (isStory ? 0 : lastBeatOf(moves, shown));
   }
 
   /** The story's words, or a puzzle's goal, and the path that they belong to. */
@@ -126,12 +139,10 @@ export class SandboxPage {
     text(parts.title, title || "Sandbox");
     text(parts.about, about);
     document.title = `${title || "Sandbox"} · Paxos Bank`;
-    const size = /^(\d)x(\d)$/.exec(sandbox.setup.bank);
-    const isFree = !title && Boolean(size);
-    parts.title.classList.toggle("unseen", isFree);
-    show(parts.size, isFree);
-    if (size) [parts.size.elements.clusters.value, parts.size.elements.nodes.value] = size.slice(1);
-    for (const name of ["heal", "write"]) show(parts[name], !shelf.board);
+    parts.title.classList.toggle("unseen", this.forms.show(sandbox.setup, Boolean(title)));
+    show(parts.heal, !shelf.board && !sandbox.setup.one);
+    show(parts.messages, !sandbox.setup.one);
+    show(parts.write, !shelf.board);
     show(parts.real, Boolean(story?.scenario));
     if (story?.scenario) parts.real.href = story.scenario;
   }
@@ -148,7 +159,7 @@ export class SandboxPage {
     const isOver = player.index === player.beats.length - 1 && beat.end;
     if (listed && isOver && branches.current.isGiven) noteSeen(listed.name);
     if (puzzle && beat.end === "broken") noteSeen(puzzle.name);
-    text(find("[data-live=note]"), beat.state ? `state ${beat.state}` : `simulated time, ${count(beat.ms)} ms`);
+    text(find("[data-live=note]"), noteOn(beat, sandbox.setup));
     show(parts.others, Boolean(beat.offers?.others));
     show(parts.hint, Boolean(puzzle) && !this.shelf.board && !link.kept);
     attribute(parts.hint, "aria-disabled", beat.end === "broken" ? "true" : null);
@@ -176,6 +187,8 @@ export class SandboxPage {
       return ["With the rule", go({ rule: puzzle.name, kept: "1", moves: movesOf(sandbox.path, true) })];
     if (end === "kept")
       return ["Next puzzle", go({ rule: puzzles[(puzzles.indexOf(puzzle) + 1) % puzzles.length].name })];
+    if (end === "broken" && sandbox.setup.one && !listed)
+      return ["With all rules", go({ one: sandbox.setup.one, moves: movesOf(sandbox.path, true), at: "end" })];
     const following = listed && stories[stories.indexOf(listed) + 1];
     return following && isOver ? ["Next story", go({ story: following.name }, following.link)] : [];
   }
@@ -226,6 +239,8 @@ export class SandboxPage {
       ...link,
       ...(isOwn && {
         bank: setup.bank,
+        one: setup.one,
+        rule: setup.rule,
         title: telling.title,
         about: telling.about,
         captions: telling.captions,
@@ -246,10 +261,45 @@ export class SandboxPage {
   }
 
   async #openSlides() {
-    this.sandbox.player.play(false);
+    const { player, setup, branches } = this.sandbox;
+    player.play(false);
     const { openSlides } = await import("../stage/slides.js");
-    await openSlides(this.root, this.sandbox.player, this.#heading()[0].replace(/^\d+ +/, ""));
+    const title = this.#heading()[0].replace(/^\d+ +/, "");
+    if (!setup.one) return openSlides(this.root, player, title);
+    // What Play would add is left out, unless it has been played.
+    const last = Math.max(player.index, lastBeatOf([], branches.current));
+    const shown = { beats: player.beats.slice(0, last + 1), index: player.index };
+    // The last slide has the whole run.
+    const options = {
+      drawing: oneValueOf,
+      entry: "../sandbox/onevalue/standalone.js",
+      styles: ["onevalue"],
+      ticked: [last],
+    };
+    return openSlides(this.root, shown, title || "One value", options);
   }
+}
+
+/** What a link opens: its `story` or `puzzle`, what is `given` by them, and the `setup` for the engine. */
+function subjectOf(link, { stories, puzzles, board }) {
+  const story = stories.find(({ name }) => name === link.story);
+  const one = !board && (story ? story.one : link.one);
+  if (one) return { story, given: story ?? { moves: [] }, setup: { one, rule: (story ?? link).rule } };
+  const puzzle = puzzles.find(({ name }) => name === (board ? board.rule : link.rule));
+  const given = board ?? story ?? puzzle ?? { bank: DEFAULT_BANK, moves: [] };
+  const setup = board ? {} : { bank: link.bank ?? given.bank, rule: link.rule, kept: Boolean(link.kept) };
+  return { story, puzzle, given, setup };
+}
+
+function noteOn({ state, ms }, { one }) {
+  if (one) return "one value";
+  return state ? `state ${state}` : `simulated time, ${count(ms)} ms`;
+}
+
+/** The beat of the last move by hand, and those that numbers after it let pass. */
+function beatsIn(moves, branch) {
+  const passes = moves.slice(moves.findLastIndex((move) => !/^\d+$/.test(move)) + 1);
+  return passes.reduce((sum, number) => sum + Number(number), lastBeatOf([], branch));
 }
 
 /** The beat that `moves` lead to: that of the last one by hand, or of an `until` after it. */

@@ -6,6 +6,8 @@ import { Branches, movesOf, pathOf } from "./branches.js";
 import { dressed } from "./dress.js";
 import { Menu, TransferForm } from "./menu.js";
 import { offersOn, pointedAt } from "./offers.js";
+import { oneValueOf } from "./onevalue/drawing.js";
+import { menuOf } from "./onevalue/offers.js";
 import { TimeLine } from "./timeline.js";
 
 /** What follows a move is asked for after this long, so that it does not hold up a second move. */
@@ -20,12 +22,19 @@ export class Sandbox extends EventTarget {
   constructor(root, engine, onProblem) {
     super();
     Object.assign(this, { root, engine, onProblem });
-    const kinds = ["node", "link", "arc", "message", "account"];
+    const kinds = ["node", "link", "arc", "message", "account", "fate"];
     const picks = Object.fromEntries(kinds.map((kind) => [kind, (id, element) => this.offer(kind, id, element)]));
     this.stage = new Stage(root, {
       ...picks,
       adder: (_, element) => this.#offerTransfer(element),
       slot: (_, element) => this.stage.picture.tip.show(element),
+      offer: (id) => this.make(`deliver ${id}`),
+    });
+    this.stage.picture.svg.addEventListener("contextmenu", (event) => {
+      const offer = event.target.closest("[data-pick=offer]");
+      if (!offer) return;
+      event.preventDefault();
+      this.offer("fate", offer.dataset.id, offer);
     });
     this.player = this.stage.player;
     this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
@@ -47,7 +56,7 @@ export class Sandbox extends EventTarget {
   }
 
   /**
-   * @param {{bank: string, rule?: string, kept?: boolean}} setup
+   * @param {{bank?: string, one?: string, rule?: string, kept?: boolean}} setup
    * @param {string[][]} lists the moves of each branch
    * @returns {Promise<object[] | null>} the branches; null if another opening has overtaken this one
    */
@@ -58,10 +67,37 @@ export class Sandbox extends EventTarget {
     const refused = answers.find((answer) => answer.refused)?.refused;
     if (answers.some(({ beats }) => beats.length === 0)) throw new Error(refused);
     if (refused) this.onProblem(refused);
-    this.setup = setup;
+    this.#setUp(setup);
     this.branches = new Branches();
     this.stage.picture.opened = null;
     return answers.map(({ beats }) => this.branches.add(beats));
+  }
+
+  /** Show no picture, but why there is none. */
+  refuse(reason) {
+    this.#setUp({});
+    this.#clearPicture();
+    this.timeLine.clear();
+    this.player.close();
+    this.player.say(reason);
+  }
+
+  /** Draw a bank in another way from now on, or as a ring again. One value keeps its own picture. */
+  drawBankWith(drawing) {
+    this.bankDrawing = drawing;
+    if (!this.setup?.one) this.stage.picture.drawWith(drawing);
+  }
+
+  #clearPicture() {
+    this.stage.picture.scene = null;
+    this.stage.picture.drawWith(this.setup.one ? oneValueOf : this.bankDrawing);
+  }
+
+  #setUp(setup) {
+    const isOtherMode = Boolean(setup.one) !== Boolean(this.setup?.one);
+    this.setup = setup;
+    attribute(this.stage.picture.root, "data-chosen", null);
+    if (isOtherMode) this.#clearPicture();
   }
 
   show(branch, index, { plays = false, travels = false } = {}) {
@@ -73,6 +109,7 @@ export class Sandbox extends EventTarget {
   /** The beats of the current branch as the stage plays them. */
   #beats() {
     const { beats } = this.branches.current;
+    if (this.setup.one) return this.tell(beats.map((beat) => ({ ...beat, kind: "sandbox" })));
     const scenes = dressed(beats.map(({ scene }) => scene));
     const canAdd = !beats[0].offers && beats[0].scene.clusters.flatMap(({ owns }) => owns).length > 1;
     return this.tell(beats.map((beat, index) => ({ ...beat, kind: "sandbox", scene: { ...scenes[index], canAdd } })));
@@ -87,7 +124,8 @@ export class Sandbox extends EventTarget {
     this.player.play(false);
     // While messages land, the picture still has things of the beat before.
     if (this.stage.picture.settle() && !element.isConnected) return;
-    const offers = offersOn(this.beat, kind, id, Boolean(this.setup.rule));
+    const { beat, setup } = this;
+    const offers = setup.one ? menuOf(beat.scene, kind, id) : offersOn(beat, kind, id, Boolean(setup.rule));
     if (offers.length > 0) this.menu.open(offers, element);
   }
 
@@ -100,6 +138,7 @@ export class Sandbox extends EventTarget {
   make(move) {
     this.making = Promise.resolve(this.making)
       .then(() => this.#make(move))
+      .then(() => this.#focusNextOffer())
       .catch((error) => this.onProblem(`The move was not made: ${error.message}`));
     return this.making;
   }
@@ -119,6 +158,12 @@ export class Sandbox extends EventTarget {
     branches.current = current;
     branches.fork(index, beats);
     return this.show(branches.current, index + 1, { travels: true, plays });
+  }
+
+  /** In One value, the keyboard follows the attempt from one message to the next. */
+  #focusNextOffer() {
+    const { svg } = this.stage.picture;
+    if (svg.contains(document.activeElement)) find(".is-next [data-pick=offer]", svg)?.focus({ preventScroll: true });
   }
 
   async #lookAhead(branch) {
@@ -156,6 +201,7 @@ export class Sandbox extends EventTarget {
     const { current } = this.branches;
     current.seen = Math.max(current.seen, this.player.index);
     attribute(this.root, "data-end", this.beat.end ?? null);
+    if (this.setup.one) attribute(this.stage.picture.root, "data-chosen", this.beat.scene.chosen.join(" "));
     this.menu.close();
     this.#showPlace();
     this.dispatchEvent(new Event("beat"));

@@ -41,7 +41,7 @@ function layOut(branches, width, isRoomy) {
     const path = pathOf(branch.beats);
     const forks = branches.slice(0, row).map(({ beats }) => forkOf(path, pathOf(beats)));
     const fork = Math.max(0, ...forks);
-    const labels = branch.beats.map((beat) => (beat.move ? deedOf(beat) : ""));
+    const labels = branch.beats.map((beat) => (beat.move ? (beat.scene.deed ?? deedOf(beat)) : ""));
     const end = branch.seen >= path.length ? (branch.beats.at(-1).end ?? "") : "";
     return { branch, row, fork, parent: forks.indexOf(fork), path, labels, end };
   });
@@ -77,8 +77,9 @@ export class TimeLine {
     this.root = root;
     this.svg = root.appendChild(svg("svg", { role: "group", "aria-label": "Your moves, and where they lead" }));
     const pickStop = ({ row, index, stop }) => onPick(this.rows[row].branch, Number(index), { plays: stop === "play" });
-    this.svg.addEventListener("click", (event) =>
-      pickStop(event.target.closest("[data-stop]")?.dataset ?? this.#nearest(event)),
+    this.svg.addEventListener(
+      "click",
+      (event) => this.branches && pickStop(event.target.closest("[data-stop]")?.dataset ?? this.#nearest(event)),
     );
     this.svg.addEventListener("keydown", ({ key, target }) => key === "Enter" && pickStop(target.dataset));
     new ResizeObserver(() => this.branches && this.show(this.branches, this.index)).observe(root);
@@ -92,6 +93,11 @@ export class TimeLine {
         .slice(row.parent < 0 ? 0 : row.fork + 1),
     );
     return stops.reduce((best, stop) => (stop.distance < best.distance ? stop : best));
+  }
+
+  clear() {
+    this.branches = null;
+    patch(this.svg, []);
   }
 
   show(branches, index) {

@@ -44,8 +44,9 @@ COUNTEREXAMPLES = {
     "promise-on-disk": (3, "prepare 1 X 2,prepare 3 Y 2,restart 2,accept 1 2,accept 3 2", "Y"),
     "accepted-on-disk": (3, "prepare 1 X 2,accept 1 2,restart 2,prepare 3 Y 2,accept 3 2", "X"),
     "accepted-ballot": (
-        3, "prepare 1 X 2,prepare 2 Y 3,accept 2 3 lost,prepare 3 Z 1 lost,restart 1,"
-        "prepare 3 Z 1,accept 3 1", "Y"),
+        3,
+        "prepare 1 X 2,prepare 2 Y 3,accept 2 3 lost,prepare 3 Z 1 lost,restart 1,prepare 3 Z 1,accept 3 1",
+        "Y"),
     "majority": (4, "prepare 1 X 2,accept 1 2,prepare 4 Y 3,accept 4 3", ""),
 }  # fmt: skip
 
@@ -84,6 +85,11 @@ def test_nothing_travels_until_a_move_or_play_says_so():
     assert [beat.end for beat in played[1:]] == ["", "", "", "X chosen"]
     assert {node["knows"] for node in last.scene["nodes"]} == {"X"}
     assert beats_of(5, "prepare 1 X,2") == played[:4]
+
+
+def test_play_goes_on_with_the_latest_attempt():
+    *_, last = beats_of(3, "prepare 1 X 2,prepare 3 Y,deliver 3-1 Prepare late")
+    assert [flight["kind"] for flight in last.scene["flights"] if flight["isNext"]] == ["Promise"]
 
 
 @pytest.mark.parametrize("story", one_value_stories(), ids=lambda story: story.name)

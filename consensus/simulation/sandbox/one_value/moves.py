@@ -50,13 +50,16 @@ def make(world: World, move: str) -> str:
 
 def offered(world: World) -> list[Flight]:
     """What the latest attempt sends next, or else the newest one that has something to send."""
-    latest = next((event.ballot for event in reversed(world.events) if event.ballot != BALLOT_NONE), None)
+    attempts = [
+        event.ballot for event in world.events if event.ballot != BALLOT_NONE and event.kind != "quit"
+    ]
     useful = [flight for flight in world.flights if _is_useful(world, flight)]
     if not useful:
         return []
     order = (*ANSWERS, "Chosen", "Accept", "Prepare")
     first = min(
-        reversed(useful), key=lambda each: (each.ballot != latest, -each.ballot.round, order.index(each.kind))
+        reversed(useful),
+        key=lambda each: (each.ballot != attempts[-1], -each.ballot.round, order.index(each.kind)),
     )
     return [flight for flight in useful if (flight.ballot, flight.kind) == (first.ballot, first.kind)]
 

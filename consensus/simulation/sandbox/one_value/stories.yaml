@@ -47,8 +47,8 @@
     4: {ask: "Can it get one that does not report X?", choices: ["Yes", "No"], answer: 1}
 
 - name: maybe-chosen
-  title: It may have been chosen
-  about: A proposer cannot tell.
+  title: The proposer crashes
+  about: X is not chosen yet.
   one: "5"
   moves: [prepare 1 X 2.3, accept 1 3, kill 1, prepare 5 Y 4, deliver 5-3 Prepare, accept 5 3.4]
   card: 5
@@ -88,7 +88,7 @@
     1: n1 gets a majority of promises, and proposes X. Its Accepts are slow, so only n1 has X.
     2: n2 and n3 promise (2, n2), and report nothing. Now X cannot be chosen in (1, n1) any more. n2 proposes Y.
     5: n1 reports X from (1, n1), and n3 itself has Y from (2, n2). n3 does not know that Y is chosen.
-    6: The highest ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y may be chosen.
+    6: The highest ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y can have been chosen.
     7: n1 replaces X with Y, and Y is chosen again. Had n3 taken X, two values would be chosen now.
   questions:
     5: {ask: "What must n3 propose?", choices: ["X", "Y", "Z"], answer: 1}

@@ -1,0 +1,111 @@
+/**
+ * The picture of One value: a lane for each node, time to the right, and the present beside it.
+ *
+ * @typedef {[number, number]} Ballot its round and its node
+ * @typedef {[Ballot, string]} Vote an accepted value
+ * @typedef {object} Scene from consensus/simulation/sandbox/one_value/play.py
+ * @property {{id: number, state: "up" | "down", promised?: Ballot, vote?: Vote, knows: string}[]} nodes
+ * @property {object[]} events all so far; world.py describes them
+ * @property {{from: number, to: number, kind: string, ballot: Ballot, cause: number, isNext: boolean}[]} flights the
+ *   messages under way, sent by the event `cause`. Those that Play would deliver are next
+ * @property {string[]} chosen likewise `possible`, which is null if a rule is off
+ * @property {string[]} off what happens instead of each rule that is off
+ * @property {boolean} prepares false if proposers skip phase 1
+ */
+
+import { laneOf } from "../../stage/draw/lane.js";
+import { pickerOf } from "../../stage/drawing.js";
+import { box, group, mark, words } from "../../stage/marks.js";
+import { arrowsOf, bracketsOf, eventsOf, headingsOf } from "./history.js";
+import { offersOf } from "./offers.js";
+import { TABLE, stateText, tableBelow, tableBeside, verdictOf } from "./present.js";
+import { timesOf } from "./times.js";
+
+const VERDICT_HEIGHT = 58;
+const HEADINGS_HEIGHT = 34;
+/** The distance between lanes that the shapes need at their own size. */
+const PITCH = 74;
+const SCALE = { least: 0.68, leastOnPhone: 0.74, most: 1.25 };
+
+/** A crash is a break in the lane. */
+function stretchesOf(id, { scene, spans, left, right }) {
+  const stretches = [{ from: left - 16, to: right, state: "up" }];
+  for (const [index, { kind, node }] of scene.events.entries()) {
+    if (node !== id || (kind !== "crash" && kind !== "restart")) continue;
+    const x = Math.max(left - 16, kind === "crash" ? spans[index].left : spans[index].right);
+    stretches.at(-1).to = x;
+    stretches.push({ from: x, to: right, state: kind === "crash" ? "down" : "up" });
+  }
+  return stretches;
+}
+
+/** @param {{top: number, bottom: number, left: number, right: number, least: number}} room */
+function lanesOf(scene, room, picks) {
+  const { top, bottom, left } = room;
+  const pitch = (bottom - top - HEADINGS_HEIGHT - 8) / scene.nodes.length;
+  const y = (id) => top + HEADINGS_HEIGHT + (id - 0.5) * pitch;
+  const most = Math.min(SCALE.most, pitch / PITCH);
+  const times = timesOf(scene, { ...room, most, least: Math.min(most, room.least) });
+  const grid = { scene, ...room, ...times, y, pitch, picks, pick: pickerOf(picks) };
+  const r = Math.min(left * 0.31, pitch / 2 - 4);
+  const lanes = scene.nodes.map((node) =>
+    laneOf({
+      id: node.id,
+      y: y(node.id),
+      hue: 1,
+      r,
+      nodeX: left - 14 - r,
+      node,
+      picks: { ...grid.pick("node", node.id, stateText(node)), "data-node": node.id },
+      stretches: stretchesOf(node.id, grid),
+    }),
+  );
+  const { ways, offers } = offersOf(grid);
+  const [arrows, brackets, headings, events] = [arrowsOf, bracketsOf, headingsOf, eventsOf].map((draw) => draw(grid));
+  const layers = { lanes, ways, arrows, brackets, headings, events, offers };
+  const marks = Object.entries(layers).map(([key, layer]) => mark("g", key, {}, layer));
+  return { marks, y, isCut: times.isCut };
+}
+
+const zoomOf = (isWhole, top, pick) =>
+  group(
+    "zoom",
+    { x: 6, y: top + 5 },
+    { class: "one-zoom", ...pick("cluster", 1, isWhole ? "Show the latest part larger" : "Show the whole run") },
+    box("box", 0, 0, 48, 24, 12, "body"),
+    words("word", 24, 16.5, isWhole ? "end ›" : "‹ all", "centred strong", 14),
+  );
+
+/** The whole run is shown if the viewer has `opened` it, or if nothing can be clicked, as on a slide. */
+export function oneValueOf(scene, width, height, { opened = null, picks = new Set() } = {}) {
+  const isPhone = width < 600;
+  const top = isPhone && scene.off.length === 0 ? 38 : VERDICT_HEIGHT;
+  const bottom = isPhone ? height - TABLE.height - 6 : height;
+  const [left, right] = isPhone ? [60, width - 6] : [78, width - TABLE.width - 16];
+  const isWhole = opened !== null || !picks.has("cluster");
+  const least = isPhone ? SCALE.leastOnPhone : SCALE.least;
+  const { marks, y, isCut } = lanesOf(scene, { top, bottom, left, right, least: isWhole ? 0 : least }, picks);
+  const table = isPhone
+    ? tableBelow(scene, { top: bottom + 6, width })
+    : tableBeside(scene, { x: right + 8, top: top + 8, bottom: bottom - 8 }, y);
+  return [
+    mark(
+      "g",
+      "one",
+      { class: "one", "data-hue": 1 },
+      verdictOf(scene, width),
+      mark("g", "ground", { class: "ground" }, box("box", 0, top, width, bottom - top, 12)),
+      marks,
+      mark("g", "table", {}, table),
+      (isCut || opened !== null) && zoomOf(isWhole, top, pickerOf(picks)),
+    ),
+  ];
+}
+
+/** For a card of Learn: only what has happened. */
+export function oneValueCardOf(scene, width, height) {
+  const room = { top: 0, bottom: height, left: 66, right: width - 10, least: 0 };
+  const { marks } = lanesOf({ ...scene, flights: [] }, room, new Set());
+  const ground = mark("g", "ground", { class: "ground" }, box("box", 0, 0, width, height, 16));
+  return [mark("g", "one", { class: "one", "data-hue": 1 }, ground, marks)];
+}

@@ -1,0 +1,182 @@
+/** What has happened, on the lanes: promises, acceptances, refusals, the messages between them, and what is chosen. */
+
+import { trailOf } from "../../stage/draw/messages.js";
+import { classes, flag, group, mark, round, words } from "../../stage/marks.js";
+import { ballotText } from "../../stage/notation.js";
+import { discOf, promiseOf, tintOfValue, voteOf, voteText } from "./shapes.js";
+import { ANSWER_REACH, isAnswer } from "./times.js";
+
+const NOTE = 13;
+/** A message that takes longer than this runs between the lanes. */
+const SLOW = 90;
+
+const above = (label, top, look = "note") => words("above", 0, -top - 7, label, `centred halo ${look}`, NOTE);
+const below = (label, top, look = "strong") => words("below", 0, top + 15, label, `centred halo ${look}`, NOTE);
+
+function reportOf({ vote }) {
+  if (!vote) return null;
+  return mark(
+    "g",
+    "report",
+    { class: "one-tinted", "data-tint": tintOfValue(vote[1]) },
+    below(`reports ${vote[1]}`, 14),
+    words("ballot", 0, 44, ballotText(vote[0]), "centred halo", NOTE),
+  );
+}
+
+const reportText = ({ vote }) => `and reports ${vote ? voteText(vote) : "no value"}`;
+
+function acceptanceOf({ node, ballot, value }, index, { scene: { events, nodes }, form }) {
+  const own = nodes.find(({ id }) => id === node);
+  const isLast = events.findLastIndex((each) => each.node === node && /^(accept|propose)$/.test(each.kind)) === index;
+  return voteOf([ballot, value], isLast && own.knows === value && own.vote?.[1] === value, form);
+}
+
+function dotOf({ kind, node, message, sender }) {
+  const effect = kind === "ignore" ? ", and changes nothing" : "";
+  const dot = mark("circle", "dot", { class: classes("one-dot", { "is-ignored": effect }), r: 3.5 });
+  return [`n${sender}’s ${message} reaches n${node}${effect}`, dot];
+}
+
+const damageOf = ({ damage = [] }) =>
+  damage.map((line, row) => words(`damage ${row}`, 0, 28 + 13 * row, line, "centred halo is-bad", NOTE));
+
+/** By kind of event: its title, and its parts. */
+const LOOKS = {
+  want: (event, _, { scene, form }) =>
+    scene.prepares && [
+      `n${event.node} sends Prepare ${ballotText(event.ballot)}. It promises that itself, ${reportText(event)}`,
+      promiseOf(event.ballot, form),
+      above("Prepare", 14),
+      reportOf(event),
+    ],
+  promise: (event, _, { form }) => [
+    `n${event.node} promises to refuse ballots below ${ballotText(event.ballot)}, ${reportText(event)}`,
+    promiseOf(event.ballot, form),
+    reportOf(event),
+  ],
+  propose(event, index, grid) {
+    const { node, ballot, value } = event;
+    const wish = grid.scene.events.find((each) => each.kind === "want" && String(each.ballot) === String(ballot)).value;
+    return [
+      `n${node} sends Accept for ${value} in ${ballotText(ballot)}, and accepts that itself`,
+      acceptanceOf(event, index, grid),
+      above("Accept", grid.form.voteHeight / 2),
+      wish !== value && below(`instead of ${wish}`, grid.form.voteHeight / 2),
+    ];
+  },
+  accept: (event, index, grid) => [
+    `n${event.node} accepts ${event.value} in ${ballotText(event.ballot)}`,
+    acceptanceOf(event, index, grid),
+  ],
+  refuse: ({ node, message, ballot, promised }) => [
+    `n${node} refuses ${message} ${ballotText(ballot)}, because it has promised ${ballotText(promised)}`,
+    mark("rect", "box", { class: "one-refusal", x: -22, y: -12, width: 44, height: 24, rx: 4 }),
+    words("word", 0, 4.5, "Nack", "centred is-bad", NOTE),
+    below("refuses", 12, "is-bad"),
+  ],
+  learn: ({ node, value }) => [
+    `n${node} learns that ${value} is chosen`,
+    discOf("value", { x: 0, y: 0 }, value),
+    below("knows", 13, "note"),
+  ],
+  hear: dotOf,
+  ignore: dotOf,
+  crash: (event) => [
+    `n${event.node} crashes`,
+    mark("path", "break", { class: "one-break", d: "M-20 -9l-4 18M-14 -9l-4 18" }),
+    above("crash", 10, "is-bad"),
+    damageOf(event),
+  ],
+  restart: (event) => [`n${event.node} restarts`, damageOf(event)],
+};
+
+/** The value that a message carries, if it is an Accept or a Chosen. */
+export const valueOf = ({ kind, cause }, { events }) => (/^(Accept|Chosen)$/.test(kind) ? events[cause].value : "");
+
+export const middleOf = ({ left, right }) => (left + right) / 2;
+
+export function eventsOf(grid) {
+  const { scene, spans, scale, left, y } = grid;
+  return scene.events.map((event, index) => {
+    const look = spans[index].isDrawn && spans[index].left >= left - 1 && LOOKS[event.kind]?.(event, index, grid);
+    if (!look) return null;
+    const [title, ...parts] = look;
+    const place = { x: middleOf(spans[index]), y: y(event.node), scale };
+    const isBroken =
+      scene.chosen.length > 1 && scene.events.some(({ kind, basis }) => kind === "chosen" && basis.includes(index));
+    const attributes = { class: classes("one-event", { "is-broken": isBroken }), "data-event": event.kind, title };
+    return group(`${index} ${event.kind}`, place, attributes, ...parts);
+  });
+}
+
+export const headingsOf = ({ scene, spans, scale, left, top }) =>
+  scene.events.map(
+    ({ kind, node, value }, index) =>
+      kind === "want" &&
+      spans[index].left >= left - 1 &&
+      group(
+        index,
+        { x: spans[index].left, y: top + 23, scale },
+        { class: "one-tinted", "data-tint": tintOfValue(value) },
+        words("wish", 0, 0, `n${node} wants ${value}`, "strong", 16),
+      ),
+  );
+
+/** From the event `cause` to the point `end`. One that left before the lanes begin starts with them. */
+export function wayOf(cause, end, { scene, spans, left, y, pitch }) {
+  const start = { x: Math.max(left - 8, spans[cause].right), y: y(scene.events[cause].node) };
+  const length = end.x - start.x;
+  if (length < SLOW) return [start, { x: start.x + length * 0.5, y: start.y }, { x: start.x, y: end.y }, end];
+  const between = end.y - Math.sign(end.y - start.y) * pitch * 0.62;
+  return [start, { x: start.x + 24, y: between }, { x: end.x - 30, y: between }, end];
+}
+
+/** Where a message that `cause` has sent would arrive, if it arrived at once. An answer is only begun. */
+export function nearEndOf({ cause, to, kind }, { scene, spans, scale, form, y, pitch }) {
+  const from = y(scene.events[cause].node);
+  if (!isAnswer(kind)) return { x: spans[cause].right + form.arrow * scale, y: y(to) };
+  return { x: spans[cause].right + ANSWER_REACH * scale, y: from + Math.sign(y(to) - from) * pitch * 0.36 };
+}
+
+export function arrowsOf(grid) {
+  const { scene, spans, left, y } = grid;
+  return scene.events.map(({ kind, node, cause, message }, index) => {
+    if (cause === undefined) return null;
+    const lost = kind === "lose";
+    const end = lost ? nearEndOf({ cause, to: node, kind: message }, grid) : { x: spans[index].left, y: y(node) };
+    if (end.x < left) return null;
+    const attributes = {
+      "data-look": isAnswer(message) ? "reply" : "ask",
+      "data-tint": tintOfValue(valueOf({ kind: message, cause }, scene)),
+      "data-lost": flag(lost),
+    };
+    const reach = lost && !isAnswer(message) ? { ...end, x: end.x + 12 } : end;
+    const trail = trailOf(index, { way: wayOf(cause, reach, grid), lost }, attributes);
+    const word = lost && words("lost", reach.x + 10, reach.y - 2, "lost", "halo is-bad", NOTE * grid.scale);
+    return mark("g", index, { title: lost && `The ${message} to n${node} is lost` }, trail, word);
+  });
+}
+
+/** A bracket joins the acceptances that choose, at the moment of the last. */
+export function bracketsOf({ scene: { events, chosen }, spans, scale, form, left, y }) {
+  return events.map(({ kind, value, ballot, basis }, index) => {
+    if (kind !== "chosen" || spans[index].left < left) return null;
+    const x = round(spans[index].right);
+    const ends = basis.map((each) => ({ x: round(Math.max(left, spans[each].right)), y: round(y(events[each].node)) }));
+    const ys = ends.map((end) => end.y);
+    const top = round(Math.min(...ys) - (form.voteHeight / 2 + 4) * scale);
+    const ties = ends.map((end) => `M${end.x} ${end.y}H${x}`).join("");
+    return mark(
+      "g",
+      index,
+      {
+        class: classes("one-bracket", { "is-broken": chosen.length > 1 }),
+        title: `${value} is chosen: a quorum has accepted it in ${ballotText(ballot)}`,
+      },
+      mark("path", "ties", { d: `${ties}M${x} ${top}V${Math.max(...ys)}` }),
+      ends.map((end, row) => mark("circle", row, { cx: x, cy: end.y, r: round(4.5 * scale) })),
+      group("label", { x, y: top - 4, scale }, {}, words("word", 0, 0, `${value} chosen`, "centred halo", 15)),
+    );
+  });
+}

@@ -1,0 +1,128 @@
+/** What the visitor can do: a `+` for each message under way, and the menus of messages and nodes. */
+
+import { trailOf } from "../../stage/draw/messages.js";
+import { classes, group, mark, words } from "../../stage/marks.js";
+import { ballotText } from "../../stage/notation.js";
+import { middleOf, nearEndOf, valueOf, wayOf } from "./history.js";
+import { tintOfValue } from "./shapes.js";
+import { isAnswer } from "./times.js";
+
+const VALUES = ["X", "Y", "Z"];
+const [LARGE, SMALL] = [16, 9];
+const PLUS = "M-1 0H1M0 -1V1";
+
+/** As a move names it. */
+const idOf = ({ from, to, kind, ballot }) => `${from}-${to} ${kind} ${ballot[0]}`;
+const labelOf = (flight, scene) => `${flight.kind} ${valueOf(flight, scene)}`.trim();
+const nameOf = (flight, scene) => `n${flight.from}’s ${labelOf(flight, scene)} ${ballotText(flight.ballot)}`;
+const isDown = (id, { nodes }) => nodes.find((node) => node.id === id).state === "down";
+
+/** An offer that was left stands above or below the mark that has sent it, or beside what has come to stand there. */
+function placeOf(flight, grid, taken) {
+  const { scene, spans, scale, offers, y } = grid;
+  const end = nearEndOf(flight, grid);
+  if (isAnswer(flight.kind)) return { ...end, r: (flight.isNext ? 12 : SMALL) * scale };
+  if (flight.isNext) return { x: offers + LARGE * scale, y: end.y, r: LARGE * scale };
+  const place = { x: middleOf(spans[flight.cause]), y: end.y, r: SMALL * scale };
+  const isCovered = scene.events.some(
+    ({ node }, index) =>
+      spans[index].isDrawn &&
+      y(node) === place.y &&
+      spans[index].left - place.r < place.x &&
+      place.x < spans[index].right + place.r,
+  );
+  const touches = (other) => Math.hypot(other.x - place.x, other.y - place.y) < other.r + place.r + 2;
+  if (isCovered || taken.some(touches)) place.y -= 33 * scale;
+  while (taken.some(touches)) place.x -= 2 * place.r;
+  return place;
+}
+
+function offerOf(flight, { x, y, r }, grid) {
+  const { scene, scale, pick, picks } = grid;
+  const { isNext, to, kind } = flight;
+  const [id, name] = [idOf(flight), nameOf(flight, scene)];
+  const size = r / scale;
+  const hasMenu = isNext && picks.has("fate");
+  return group(
+    `${id} ${flight.cause}`,
+    { x, y, scale },
+    { class: classes("one-offer", { "is-next": isNext }), "data-tint": tintOfValue(valueOf(flight, scene)) },
+    mark(
+      "g",
+      "plus",
+      isDown(to, scene) ? pick("fate", id, `${name}: n${to} is down`) : pick("offer", id, `Deliver ${name} to n${to}`),
+      mark("circle", "hit", { class: "hit", r: Math.max(size, 12 / scale) }),
+      mark("circle", "body", { class: "body", r: size }),
+      mark("path", "sign", { d: PLUS.replaceAll("1", Math.round(size * 0.42)) }),
+    ),
+    isNext &&
+      (isAnswer(kind)
+        ? words("name", size + 28, 4.5, kind, "halo strong", 13)
+        : words("name", -size + 2, -size - 5, labelOf(flight, scene), "halo strong", 13)),
+    hasMenu &&
+      group(
+        "menu",
+        { x: size + 14, y: 0 },
+        { class: "one-more", ...pick("fate", id, `Lose or delay: ${name} to n${to}`) },
+        mark("circle", "body", { class: "body", r: 12 }),
+        mark("path", "dots", { d: "M0 -5h0M0 0h0M0 5h0" }),
+      ),
+  );
+}
+
+export function offersOf(grid) {
+  const { scene, left } = grid;
+  const [taken, ways, offers] = [[], [], []];
+  for (const flight of scene.flights.toSorted((one, other) => other.isNext - one.isNext)) {
+    const place = placeOf(flight, grid, taken);
+    if (place.x < left) continue;
+    taken.push(place);
+    offers.push(offerOf(flight, place, grid));
+    if (!flight.isNext && !isAnswer(flight.kind)) continue;
+    const way = wayOf(flight.cause, { x: place.x - place.r, y: place.y }, grid);
+    const look = { "data-look": "ask", "data-flying": "", "data-tint": tintOfValue(valueOf(flight, scene)) };
+    ways.push(trailOf(`way ${idOf(flight)} ${flight.cause}`, { way }, look));
+  }
+  return { ways, offers };
+}
+
+function fatesOf(flight, scene) {
+  const id = idOf(flight);
+  const loss = { label: "Lose it", move: `drop ${id}`, isHarmful: true };
+  if (isDown(flight.to, scene)) return [loss];
+  const answers = [
+    { label: "Deliver it, and delay the answer", move: `deliver ${id} late` },
+    { label: "Deliver it, and lose the answer", move: `deliver ${id} lost`, isHarmful: true },
+  ];
+  const isAnswered = /^(Prepare|Accept)$/.test(flight.kind);
+  return [{ label: "Deliver it", move: `deliver ${id}` }, ...(isAnswered ? answers : []), loss];
+}
+
+/** A node's menu also has every message that is under way to it, however long ago that left. */
+function movesOfNode(id, scene) {
+  if (isDown(id, scene)) return [{ label: `Restart n${id}`, move: `restart ${id}` }];
+  const waiting = scene.flights
+    .filter(({ to }) => to === id)
+    .flatMap((flight) =>
+      fatesOf(flight, scene).map((fate) => ({
+        ...fate,
+        label: fate.label.replace(/\bit\b/, nameOf(flight, scene)),
+        isRare: true,
+      })),
+    );
+  return [
+    ...VALUES.map((value) => ({ label: `Propose ${value}`, move: `prepare ${id} ${value}` })),
+    { label: `Crash n${id}`, move: `kill ${id}`, isHarmful: true },
+    { label: "Crash and restart", move: `restart ${id}`, isHarmful: true },
+    ...waiting,
+  ];
+}
+
+/** The menu of a node, or of the message that has this id. */
+export function menuOf(scene, kind, id) {
+  if (kind === "node") return movesOfNode(Number(id), scene);
+  return fatesOf(
+    scene.flights.findLast((flight) => idOf(flight) === id),
+    scene,
+  );
+}

@@ -1,0 +1,84 @@
+/** The present: a table of what each node has promised, has accepted and knows, and what is or may still be chosen. */
+
+import { box, classes, group, mark, shortened, widthOf, words } from "../../stage/marks.js";
+import { ballotText } from "../../stage/notation.js";
+import { NARROW, WIDE, discOf, promiseOf, voteOf, voteText } from "./shapes.js";
+
+export const TABLE = { width: 256, height: 132 };
+/** Without Prepare nobody promises, but a node still refuses ballots below its highest. */
+const headingsOf = (prepares) => [prepares ? "promised" : "ballot", "accepted", "knows"];
+
+export function stateText({ id, state, promised, vote, knows }) {
+  const parts = [
+    state === "down" && "is down",
+    `has promised ${promised ? ballotText(promised) : "nothing"}`,
+    `has accepted ${vote ? voteText(vote) : "nothing"}`,
+    knows && `knows that ${knows} is chosen`,
+  ];
+  return `n${id} ${parts.filter(Boolean).join(", ")}`;
+}
+
+function entriesOf(node, form, placeOf) {
+  const { id, state, promised, vote, knows } = node;
+  const cells = [
+    promised && promiseOf(promised, form),
+    vote && voteOf(vote, knows === vote[1], form),
+    knows && discOf("value", { x: 0, y: 0 }, knows),
+  ];
+  return mark(
+    "g",
+    id,
+    { class: classes("one-row", { "is-down": state === "down" }), "data-row": id, title: stateText(node) },
+    cells.map((cell, index) => group(index, placeOf(index), {}, cell || words("none", 0, 5, "–", "centred note", 15))),
+  );
+}
+
+/** Each row continues its node's lane. */
+export function tableBeside({ nodes, prepares }, { x, top, bottom }, y) {
+  const xs = [x + 48, x + 146, x + 226];
+  return [
+    box("sheet", x, top, TABLE.width, bottom - top, 9, "one-sheet"),
+    ...headingsOf(prepares).map((heading, index) => words(heading, xs[index], top + 18, heading, "centred note", 14)),
+    ...nodes.map((node) => entriesOf(node, WIDE, (index) => ({ x: xs[index], y: y(node.id) }))),
+  ];
+}
+
+/** On a phone, each node has a column below the lanes. */
+export function tableBelow({ nodes, prepares }, { top, width }) {
+  const ys = [top + 39, top + 78, top + 115];
+  const x = (column) => 76 + ((width - 80) * (column + 0.5)) / nodes.length;
+  return [
+    box("sheet", 0, top, width, TABLE.height, 9, "one-sheet"),
+    ...headingsOf(prepares).map((heading, index) => words(heading, 8, ys[index] + 5, heading, "note", 14)),
+    ...nodes.flatMap((node, column) => [
+      words(`name ${node.id}`, x(column), top + 18, `n${node.id}`, "centred strong", 15),
+      entriesOf(node, NARROW, (index) => ({ x: x(column), y: ys[index] })),
+    ]),
+  ];
+}
+
+/** With a rule off, nothing is promised about what may still be chosen, so the rule stands there. */
+export function verdictOf({ chosen, possible, off }, width) {
+  const isPhone = width < 600;
+  const [font, r, y] = isPhone ? [17, 12, 17] : [22, 15, 27];
+  const listed = (key, x, label, values, look) => {
+    const start = x + widthOf(label, font) * 0.9 + r + 12;
+    return [
+      words(key, x, y + font * 0.35, values.length > 0 ? label : `${label} nothing`, look, font),
+      ...values.map((value, index) => discOf(`${key} ${value}`, { x: start + index * (2 * r + 5), y }, value, r)),
+    ];
+  };
+  const second = isPhone ? 168 : 216;
+  const rule = off.length > 1 ? `${off.length} rules are off.` : off[0];
+  const ruleLines = isPhone
+    ? [words("rule", 0, y + 30, shortened(rule ?? "", width * 1.15, 14), "is-bad", 14)]
+    : [words("off", second, y - 6, "Rule off", "is-bad", 14), words("rule", second, y + 14, rule, "strong", 17)];
+  return mark(
+    "g",
+    "verdict",
+    { class: classes("one-verdict", { "is-broken": chosen.length > 1 }) },
+    listed("chosen", 2, "chosen:", chosen, chosen.length > 1 ? "is-bad" : "strong"),
+    possible && chosen.length === 0 && listed("possible", second, "may still be:", possible, "note"),
+    rule && ruleLines,
+  );
+}
