@@ -110,7 +110,9 @@ async def _resolve_outcome(tx_id: TxId, transaction: dict[str, Any]) -> dict[str
     """Ask the bank for the outcome, store it if it is final, and return the updated transaction."""
     legs = tuple(value for leg in transaction["legs"] for value in leg)
     result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
-    record = to_record(result, legs, transaction["source"], transaction["actor"])
+    record = to_record(
+        result, legs, transaction["source"], transaction["actor"], sent_in=transaction["incarnation"] or 0
+    )
     if result.final:
         await unstored().store(record)
     elif result.reason in OUTCOME_DELETED_REASONS:

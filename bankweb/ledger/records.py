@@ -162,6 +162,9 @@ def to_record(
 ) -> Ended:
     """``sent_in`` is the incarnation in which it was sent, if that may be past and is not the claim's."""
     body = to_body(result)
+    sent_in = sent_in or (claim and claim.incarnation) or gateway().incarnation or incarnation()
+    if result.final and result.resolved_in > sent_in:  # its slot may be one that only that incarnation has
+        body["resolved_in"] = result.resolved_in
     return Ended(
         tx=str(result.id),
         outcome=result.outcome,
@@ -172,7 +175,7 @@ def to_record(
         claim=claim,
         is_final=result.final,
         position=format_session_position(body),
-        incarnation=sent_in or (claim and claim.incarnation) or gateway().incarnation or incarnation(),
+        incarnation=sent_in,
     )
 
 

@@ -87,7 +87,9 @@ class Resolver:
     async def _request_outcome(self, record: Ended) -> None:
         result = await gateway().resolve(parse_tx_id(record.tx), record.legs, deadline_s=DEADLINE_S)
         if result.final:
-            final_record = to_record(result, record.legs, record.source, record.actor, record.claim)
+            final_record = to_record(
+                result, record.legs, record.source, record.actor, record.claim, record.incarnation
+            )
             await unstored().store(final_record)
         # If the bank has deleted the outcome, further requests are useless.
         if result.final or result.reason in OUTCOME_DELETED_REASONS:

@@ -120,7 +120,7 @@ class AccountVersion(Body):
     balance: int
 
 
-class Transaction(Body):
+class Transaction(Body, kw_only=True):
     id: Annotated[str | None, about("Null if a batch item was refused before it got an id.")]
     outcome: Outcome
     reason: Annotated[
@@ -140,6 +140,10 @@ class Transaction(Body):
     ]
     epoch: Annotated[int, about("The number of ownership changes known to the node that answered.")]
     latency_ms: float
+    resolved_in: (
+        Annotated[int, about("The incarnation that told the outcome, if it is later than the request's.")]
+        | UnsetType
+    ) = UNSET
 
 
 class KeptTransaction(Transaction):
@@ -152,7 +156,7 @@ class KeptTransaction(Transaction):
     created: Time
     incarnation: Annotated[
         int | None,
-        about("The period between two resets in which it ran. Versions restart at 0 after a reset."),
+        about("The period between two resets or restores in which it ran. A reset sets versions to 0."),
     ]
     undone: Annotated[
         bool | None,

@@ -14,13 +14,15 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from bankweb.store import read
-from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
+from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, cluster_of_ballot, status_name
 from consensus.core.bank.origin import Origin
+from consensus.protocol.messages.client import Status
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, parse_tx_id
 
 UNDONE: Final = "undone"
 RESTORED: Final = "restored"
+_NEVER_RAN: Final = status_name(Status.COORDINATOR_TIMEOUT)
 ASK_S: Final = 1.0
 """How long a list waits for the outcome of a transaction that a restore has reopened."""
 
@@ -54,17 +56,32 @@ async def hear_of(ran_in: int | None) -> None:
         await (await gateway().client()).wait_for_incarnation(ran_in)
 
 
+def _logged_in(body: dict[str, Any]) -> ClusterId:
+    """Release 0.4 stored the cluster that answered in the position, so the ballot decides."""
+    return cluster_of_ballot(body["positions"][0]["ballot"], topology())
+
+
+def holds(body: dict[str, Any], ran_in: int, origin_by_cluster: dict[ClusterId, Origin]) -> bool | None:
+    """Whether the bank has the logged outcome ``body`` of the past incarnation ``ran_in``; None if open."""
+    origin, slot = origin_by_cluster.get(_logged_in(body), Origin()), body["positions"][0]["slot"]
+    if "resolved_in" not in body:
+        return origin.holds(body["id"], ran_in, slot)
+    if not is_past(body["resolved_in"]) or origin.holds(body["id"], body["resolved_in"], slot):
+        return True
+    # A later restore has dropped that answer, and its backup may have another outcome.
+    return None if origin.may_inherit(ran_in) else False
+
+
 def as_of_now(
     body: dict[str, Any], ran_in: int, origin_by_cluster: dict[ClusterId, Origin]
 ) -> dict[str, Any]:
     """The result ``body`` of the past incarnation ``ran_in``, corrected to what the bank holds now."""
     if not body["positions"]:  # nothing was logged
         return body
-    decision = body["positions"][0]
-    holds = origin_by_cluster.get(decision["cluster"], Origin()).holds(body["id"], ran_in, decision["slot"])
-    if holds or (holds is False and body["outcome"] != COMMITTED):
+    is_held = holds(body, ran_in, origin_by_cluster)
+    if is_held or (is_held is False and body["outcome"] != COMMITTED):
         return body
-    if holds is None:
+    if is_held is None:
         return {**body, "outcome": UNKNOWN, "reason": RESTORED, "positions": [], "accounts": {}}
     return {**body, "outcome": ABORTED, "reason": UNDONE, "accounts": {}}
 
@@ -79,7 +96,7 @@ async def correct(
 ) -> list[dict[str, Any]]:
     """Correct the stored results of a key that was used before a reset or a restore."""
     origin_by_cluster = await origins()
-    if any(body["positions"][0]["cluster"] not in origin_by_cluster for body in bodies if body["positions"]):
+    if {_logged_in(body) for body in bodies if body["positions"]} - {0, *origin_by_cluster}:
         raise origin_problem()
     return await ask_again(bodies, claim.incarnation, items, origin_by_cluster)
 
@@ -99,6 +116,8 @@ async def ask_again(
     for index, result in zip(open_indexes, resolved, strict=True):
         if result.final:
             results[index] = to_body(result)
+            if bodies[index]["outcome"] == COMMITTED and result.reason == _NEVER_RAN:
+                results[index]["reason"] = UNDONE
     return results
 
 
@@ -125,8 +144,9 @@ async def annotate(transactions: list[dict[str, Any]]) -> None:
 
 async def _now(transaction: dict[str, Any], origin_by_cluster: dict[ClusterId, Origin]) -> dict[str, Any]:
     body = as_of_now(transaction, transaction["incarnation"], origin_by_cluster)
-    origin = origin_by_cluster.get(transaction["positions"][0]["cluster"], Origin())
-    if not any(transaction["id"] in ancestor.undecided for ancestor in origin.ancestors):
+    origin = origin_by_cluster.get(_logged_in(transaction), Origin())
+    is_reopened = any(transaction["id"] in ancestor.undecided for ancestor in origin.ancestors)
+    if body["outcome"] != UNKNOWN or not (is_reopened or "resolved_in" in transaction):
         return body
     legs = tuple(value for leg in transaction["legs"] for value in leg)
     tx_id = parse_tx_id(transaction["id"])

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, Self, TypeVar
 
+from msgspec.structs import replace
+
 from consensus.client import checks
 from consensus.client.arguments import INT_MAX as INT_MAX  # ``X as X`` re-exports a name
 from consensus.client.arguments import (
@@ -44,6 +46,7 @@ from consensus.client.results import (
     ReadValues,
     TxResult,
     from_outcome,
+    located,
     refusal_name,
 )
 from consensus.client.routing import Directory
@@ -432,7 +435,7 @@ class BankClient:
         result = await self._resolve(check_tx_id(tx_id), cluster, payer, deadline_s)
         if self._raises and result.outcome == UNKNOWN:
             return checks.require_committed(result)  # raises OutcomeUnknownError
-        return result
+        return located(result, self.topology)
 
     async def _resolve(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
@@ -444,9 +447,10 @@ class BankClient:
         if session is not None and unsettled is not None and unsettled.stored is not None:
             # The outcome arrived after the client had given up, so there is no need to ask.
             session.settle(tx_id.number)
-            return from_outcome(
+            late = from_outcome(
                 tx_id, unsettled.clusters, unsettled.legs, unsettled.stored, unsettled.epoch, latency_ms=0.0
             )
+            return replace(late, resolved_in=self.incarnation)
         legs: tuple[int, ...] = ()
         if unsettled is not None:
             clusters, legs = unsettled.clusters, unsettled.legs
@@ -463,7 +467,7 @@ class BankClient:
                 tx_id,
                 clusters,
                 legs,
-                [partial(complete_future, future)],
+                [lambda result: complete_future(future, replace(result, resolved_in=self.incarnation))],
                 now,
                 give_up_at,
                 payer=payer_account,
@@ -914,7 +918,7 @@ class BankClient:
                 epoch,
                 (now - pending.started_s) * 1e3,
             )
-            self._deliver(pending, result)
+            self._deliver(pending, located(result, self.topology))
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
         return self.directory.clusters_of(legs)

@@ -43,6 +43,7 @@ from consensus.client.results import (
     BulkResult,
     Run,
     TxResult,
+    located,
 )
 from consensus.client.session import OnDone, Pending, Session
 from consensus.protocol.messages.bulk import BULK_MAX, NOT_RUN, SubmitBulk
@@ -412,9 +413,8 @@ class Call:
         if result.stored is None:  # refused
             return
         self._codes[np.asarray(flight.rows)] = restored.statuses_of(flight, result.stored)
-        self._decisions.append(
-            restored.decision_of(flight._replace(cluster=result.clusters[0]), result.stored.slot)
-        )
+        slot, result = result.stored.slot, located(result, self._host.topology)
+        self._decisions.append(restored.decision_of(flight._replace(cluster=result.clusters[0]), slot))
         self._runs.append(Run(flight.rows, result, not flight.payer, self._senders, self._receivers))
 
     def _progress(self) -> bytes:

@@ -60,7 +60,11 @@ class Flight(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """A flight whose outcome was logged in ``slot``. ``row_bits`` has a bit for each row from the first."""
+    """A flight whose outcome was logged in ``slot``. ``row_bits`` has a bit for each row from the first.
+
+    Release 0.4 wrote no ``is_located``. Its ``cluster`` is the one that answered, to which a single
+    transfer's outcome may have moved from another log.
+    """
 
     id: TxId
     cluster: ClusterId
@@ -68,6 +72,7 @@ class Decision(NamedTuple):
     slot: Slot
     first_row: int
     row_bits: bytes
+    is_located: bool = False
 
 
 class Resumes(NamedTuple):

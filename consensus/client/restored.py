@@ -23,11 +23,13 @@ _FINAL = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, S
 
 
 def decision_of(flight: Flight, slot: Slot) -> Decision:
+    """``slot`` is in the log of ``flight.cluster``."""
     rows = np.asarray(flight.rows)
     first = int(rows.min())
     is_included = np.zeros(rows.max() - first + 1, np.bool_)
     is_included[rows - first] = True
-    return Decision(flight.id, flight.cluster, flight.payer, slot, first, np.packbits(is_included).tobytes())
+    row_bits = np.packbits(is_included).tobytes()
+    return Decision(flight.id, flight.cluster, flight.payer, slot, first, row_bits, is_located=True)
 
 
 def rows_of(decision: Decision) -> NDArray[np.int64]:
@@ -41,6 +43,20 @@ def statuses_of(flight: Flight, outcome: Outcome) -> NDArray[np.uint8]:
     if flight.payer and outcome.status in _FINAL:
         codes[0] = outcome.status
     return codes
+
+
+def _holds(origin: Origin, incarnation: int, decision: Decision) -> bool | None:
+    if decision.payer and not decision.is_located:
+        return None if origin.may_inherit(incarnation) else False
+    return origin.holds(str(decision.id), incarnation, decision.slot)
+
+
+def is_whole(progress: Progress, origins: Mapping[ClusterId, Origin]) -> bool:
+    """Whether the bank is known to hold every outcome that ``progress`` has."""
+    return bool(progress.decisions) and all(
+        _holds(origins.get(decision.cluster, Origin()), progress.incarnation, decision)
+        for decision in progress.decisions
+    )
 
 
 async def codes_now(
@@ -58,8 +74,7 @@ async def codes_now(
     is_in_doubt = np.zeros(len(before), np.bool_)
     for decision in progress.decisions:
         rows = rows_of(decision)
-        origin = origins.get(decision.cluster, Origin())
-        holds = origin.holds(str(decision.id), progress.incarnation, decision.slot)
+        holds = _holds(origins.get(decision.cluster, Origin()), progress.incarnation, decision)
         last_holds[rows] = Status.COMMITTED if holds else NOT_RUN
         if holds is None and decision.cluster in origins:
             to_ask.append(Flight(decision.id, decision.cluster, decision.payer, rows.tolist()))

@@ -11,6 +11,7 @@ import msgspec
 from consensus.protocol.messages.bulk import NOT_RUN, changed_accounts
 from consensus.protocol.messages.client import Outcome, Refusal, Status, reason_name
 from consensus.protocol.messages.txn import MOVED
+from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot, TxId, parse_tx_id
 
 COMMITTED: Final = "committed"
@@ -71,12 +72,14 @@ class TxResult(msgspec.Struct, frozen=True):
     Attributes:
         id: the transaction's id, the same for all attempts.
         reason: why the transaction was aborted or refused; None if it committed.
-        clusters: the clusters of the transaction, the coordinator first.
+        clusters: the clusters of the transaction, the coordinator first. In a final result, that is the
+            cluster that logged the outcome, even if the payer has moved since; 0 if the client lacks it.
         legs: the balance changes as a flat tuple (account, delta, …); empty if only the id was known.
         stored: the outcome from the log; None unless the transaction committed or aborted.
         epoch: the number of moves of accounts between clusters that the answering node has applied.
         latency_ms: time from the call to the answer.
         detail: a sentence with the cause and the remedy, if ``reason`` does not explain enough.
+        resolved_in: the incarnation of the bank that answered :meth:`BankClient.resolve`; otherwise 0.
     """
 
     id: TxId
@@ -88,6 +91,7 @@ class TxResult(msgspec.Struct, frozen=True):
     epoch: int
     latency_ms: float
     detail: str = ""
+    resolved_in: int = 0
 
     @property
     def final(self) -> bool:
@@ -267,6 +271,25 @@ def from_outcome(
             clusters = (*clusters[:1], *stored.parts[::PART_INTEGERS])
         return TxResult(tx_id, COMMITTED, None, clusters, legs, stored, epoch, latency_ms)
     return TxResult(tx_id, ABORTED, status_name(stored.status), clusters, legs, stored, epoch, latency_ms)
+
+
+def cluster_of_ballot(ballot: Sequence[int], topology: Topology) -> ClusterId:
+    """The cluster in whose log ``ballot`` has proposed; 0 if the topology lacks its node."""
+    cluster = topology.cluster_by_node.get(ballot[1])
+    return 0 if cluster is None else cluster.id
+
+
+def located(result: TxResult, topology: Topology) -> TxResult:
+    """``result`` with the cluster that logged its outcome first, in place of the one that answered.
+
+    An outcome moves with its payer, but its slot is still one of the cluster that ran it.
+    """
+    if result.stored is None:
+        return result
+    logged_in = cluster_of_ballot(result.stored.ballot, topology)
+    if logged_in == result.clusters[0]:
+        return result
+    return msgspec.structs.replace(result, clusters=tuple(dict.fromkeys((logged_in, *result.clusters[1:]))))
 
 
 def from_json(document: Mapping[str, Any], legs: tuple[int, ...]) -> TxResult:

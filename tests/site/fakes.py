@@ -12,6 +12,7 @@ import secrets
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
 from channels.testing import HttpCommunicator, WebsocketCommunicator
 from django.conf import settings
 
@@ -210,6 +211,9 @@ class FakeBank:
         open_numbers = self._open_numbers_by_session.get(tx_id.session)
         return open_numbers is not None and tx_id.number < next(iter(open_numbers), self._last_number + 1)
 
+    def _ballot(self, payer: int) -> Ballot:
+        return Ballot(1, 1 if self.cluster_of(payer) == 1 else 4)
+
     def _apply(self, tx_id: TxId, legs: tuple[int, ...]) -> Outcome:
         deltas = list(zip(legs[::2], legs[1::2], strict=True))
         is_overdraft = any(self.balances[account] + delta < 0 for account, delta in deltas)
@@ -223,7 +227,9 @@ class FakeBank:
         # Each participant has five numbers: cluster, slot, index, ballot round and ballot node.
         parts = tuple(value for cluster in participants for value in (cluster, 7, 0, 1, 4))
         status, slot = int(is_overdraft), len(self.stored) + 1  # status 1 is INSUFFICIENT_FUNDS
-        self.stored[tx_id] = Outcome(status, slot, 0, Ballot(1, 1), leg_states, parts, payer_of(legs))
+        self.stored[tx_id] = Outcome(
+            status, slot, 0, self._ballot(payer_of(legs)), leg_states, parts, payer_of(legs)
+        )
         return self.stored[tx_id]
 
     def submit_nowait(
@@ -295,14 +301,15 @@ class FakeBank:
             reason = "in_doubt" if tx_id in self._legs_in_flight else "session_expired"
             return TxResult(tx_id, "unknown", reason, (queried_cluster,), (), None, 0, 2.0)
         # Status 6 is COORDINATOR_TIMEOUT.
-        timeout_abort = Outcome(6, len(self.stored) + 1, 0, Ballot(1, 1), (), (), payer or 0)
+        timeout_abort = Outcome(6, len(self.stored) + 1, 0, self._ballot(payer or 0), (), (), payer or 0)
         outcome = self.stored.get(tx_id)
         if outcome is not None and outcome.payer and self.cluster_of(outcome.payer) != queried_cluster:
             outcome = timeout_abort
         elif outcome is None:
             outcome = self.stored[tx_id] = timeout_abort
         self._close_number(tx_id)
-        return from_outcome(tx_id, (queried_cluster,), (), outcome, 0, 2.0)
+        result = from_outcome(tx_id, (queried_cluster,), (), outcome, 0, 2.0)
+        return msgspec.structs.replace(result, resolved_in=self.incarnation)
 
     async def wait_for_incarnation(self, at_least: int) -> bool:
         return self.incarnation >= at_least

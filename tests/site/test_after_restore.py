@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import datetime
 
+import msgspec
 import pytest
 
+from consensus.core.bank.origin import Ancestor, Origin
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 from tests.site.restart import kill_site
 from tests.site.test_people import create_user, fast_password_hasher, sign_in_with_password
@@ -114,6 +116,78 @@ async def test_key_that_a_killed_site_failed_to_claim_is_undone_by_a_restore(
     bank.incarnation = 9
     workers[1].answers["origin"] = {"incarnation": 9, "origin": {"complete": True}}
     assert await outcome() == "aborted"
+
+
+def restore_to(bank: FakeBank, workers: dict[int, FakeWorker], *ancestors: tuple[int, int, int]) -> None:
+    """An ancestor is an incarnation, and the last inherited slots of the clusters 1 and 2."""
+    bank.incarnation += 1
+    for cluster, node in ((1, 1), (2, 4)):
+        origin = Origin(True, tuple(Ancestor(each[0], each[cluster]) for each in ancestors))
+        bank.origins[cluster] = origin
+        workers[node].answers["origin"] = {
+            "incarnation": bank.incarnation,
+            "origin": msgspec.to_builtins(origin),
+        }
+
+
+async def ask_under_key(site: Site, is_batch: bool) -> tuple[str, str | None]:
+    """The repeated request and the lookup by id must agree."""
+    path, body = ("batch/", [TRANSFER]) if is_batch else ("", TRANSFER)
+    answer = (await site.post(f"/api/transactions/{path}", body, headers={"Idempotency-Key": "k"})).json
+    result = answer["results"][0] if is_batch else answer
+    if result["outcome"] != "unknown":
+        found = (await site.get(f"/api/transactions/{result['id']}/")).json
+        assert (found["outcome"] == "committed" and not found["undone"]) == (result["outcome"] == "committed")
+    return result["outcome"], result["reason"]
+
+
+@pytest.fixture
+def no_resolver(monkeypatch):
+    monkeypatch.setattr("bankweb.ledger.resolver.Resolver.add", lambda *_: None)
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+@pytest.mark.parametrize(
+    ("slots", "answer"), [((1, 0), ("committed", None)), ((0, 99), ("aborted", "undone"))]
+)
+async def test_a_slot_is_compared_with_its_own_log_after_the_payer_has_moved(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker], no_resolver, is_batch, slots, answer
+):
+    """As release 0.4 did, the fake client names the cluster that answered."""
+    bank.incarnation, bank.verdicts = 1, ["unknown"]
+    assert (await ask_under_key(site, is_batch))[0] == "unknown"
+    bank.moved[1] = 2
+    assert await ask_under_key(site, is_batch) == ("committed", None)
+    restore_to(bank, workers, (1, *slots))
+    assert await ask_under_key(site, is_batch) == answer
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+async def test_an_answer_from_a_restored_bank_does_not_outlive_the_next_restore(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker], no_resolver, is_batch
+):
+    bank.incarnation, bank.verdicts = 1, ["unknown"]
+    bank.has_forgotten = lambda tx_id: False
+    assert (await ask_under_key(site, is_batch))[0] == "unknown"
+    with_payment, bank.stored = bank.stored, {}
+    restore_to(bank, workers, (1, 0, 0))
+    assert (await ask_under_key(site, is_batch))[0] == "aborted"
+    bank.stored = with_payment
+    restore_to(bank, workers, (1, 1, 0))
+    assert await ask_under_key(site, is_batch) == ("committed", None)
+
+
+async def test_a_commit_that_a_restored_bank_told_is_undone_by_an_older_backup(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker], no_resolver
+):
+    bank.incarnation, bank.verdicts = 1, ["unknown"]
+    bank.has_forgotten = lambda tx_id: False
+    await ask_under_key(site, False)
+    restore_to(bank, workers, (1, 1, 0))
+    assert await ask_under_key(site, False) == ("committed", None)
+    bank.stored = {}
+    restore_to(bank, workers, (1, 0, 0))
+    assert await ask_under_key(site, False) == ("aborted", "undone")
 
 
 @pytest.fixture

@@ -51,8 +51,15 @@ class Origin(msgspec.Struct, frozen=True):
         ancestors = (ancestor, *self.ancestors)
         return Origin(self.complete and len(ancestors) <= ANCESTORS_MAX, ancestors[:ANCESTORS_MAX])
 
+    def may_inherit(self, incarnation: int) -> bool:
+        """False if nothing that ``incarnation`` did is left."""
+        return not self.complete or any(ancestor.incarnation == incarnation for ancestor in self.ancestors)
+
     def holds(self, tx: str, incarnation: int, slot: Slot) -> bool | None:
-        """Whether the outcome that ``incarnation`` logged in ``slot`` is inherited; None if that is open."""
+        """Whether the outcome that ``incarnation`` logged in ``slot`` is inherited; None if that is open.
+
+        ``slot`` must be one of this cluster's log.
+        """
         for ancestor in self.ancestors:
             if ancestor.incarnation == incarnation:
                 return None if tx in ancestor.undecided else slot <= ancestor.slot
