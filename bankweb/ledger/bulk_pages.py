@@ -19,6 +19,7 @@ from bankweb.ledger import bulk_files, bulk_previews, bulks, keys
 from bankweb.ledger.bulk_files import MAY_BE_PAID, Sheet
 from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING
 from bankweb.ledger.forms import BulkForm
+from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.models import Bulk
 from bankweb.ledger.pages import render_transactions
 from bankweb.ledger.undone import is_past
@@ -33,6 +34,9 @@ PREVIEW_ROWS: Final = 5
 CELLS_MAX: Final = 120
 CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
 """From the worst kind of status to the best."""
+OUTDATED: Final = (
+    "Nothing was paid: the bank may have been reset or restored since that preview. This one is new."
+)
 
 _confirming: set[str] = set()
 """The hashes of the drafts being confirmed. Two of one file must not both find no earlier request."""
@@ -89,13 +93,16 @@ async def _act(request: HttpRequest, row: Bulk) -> None:
     if request.POST.get("do") == "drop":
         await bulks.drop_rest(row, actor_of(request))
     elif row.is_draft:
-        await _confirm(row, actor_of(request), seen=set(request.POST.getlist("seen")))
+        shown_in = incarnation()
+        if request.POST.get("shown_in") != str(shown_in):
+            raise Problem("conflict", OUTDATED)
+        await _confirm(row, actor_of(request), set(request.POST.getlist("seen")), shown_in)
     else:
         await bulks.send_rest(row, actor_of(request), FORM_WAIT_S)
 
 
-async def _confirm(row: Bulk, actor: str, seen: set[str]) -> None:
-    """Pay, unless there is an earlier request that the preview did not show."""
+async def _confirm(row: Bulk, actor: str, seen: set[str], shown_in: int) -> None:
+    """Pay in the incarnation that the preview showed, unless it lacked an earlier request."""
     while row.body_hash in _confirming:  # noqa: ASYNC110  (only a double click or a second tab waits here)
         await asyncio.sleep(0.05)
     _confirming.add(row.body_hash)
@@ -104,7 +111,7 @@ async def _confirm(row: Bulk, actor: str, seen: set[str]) -> None:
         unseen = {each.row.id for each in repeats if each.paid or each.waiting} - seen
         if unseen and row.id not in unseen:
             raise Problem("conflict", "Nothing was paid: some of these transfers have been sent meanwhile.")
-        await bulks.send_rest(row, actor, FORM_WAIT_S)
+        await bulks.send_rest(row, actor, FORM_WAIT_S, only_in=shown_in)
     finally:
         _confirming.remove(row.body_hash)
 
@@ -114,6 +121,7 @@ async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
 
 
 async def _preview(row: Bulk) -> dict[str, Any]:
+    shown_in = incarnation()  # first, so that a restore during the rest makes the page outdated
     transfers = await bulks.transfers_of(row)
     sheet, totals = await _sheet_of(row, transfers), await asyncio.to_thread(bulk_previews.totals, transfers)
     repeats = await bulk_previews.repeats(row, transfers)
@@ -124,6 +132,7 @@ async def _preview(row: Bulk) -> dict[str, Any]:
         **totals,
         **await bulk_previews.check_payers(totals["payers"]),
         "bulk": row,
+        "shown_in": shown_in,
         "remarks": sheet.remarks,
         "stray_line": sheet.lines[totals["strays"][0]] if totals["strays"] else None,
         "repeats": repeats,

@@ -68,6 +68,10 @@ class _TakenOverError(Exception):
     """Another runner has the row now."""
 
 
+class _OtherBankError(Exception):
+    """The bank is not in the incarnation for which the request was confirmed. Nothing was sent."""
+
+
 # --- sending -------------------------------------------------------------------------------------
 
 
@@ -97,14 +101,18 @@ async def send(
     name: str,
     wait_s: float,
     file: bytes | None = None,
+    only_in: int = 0,
 ) -> Bulk:
     """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
+
+    A draft pays nothing unless the bank is in the incarnation ``only_in``, if that is given.
 
     Raises:
         Problem: the key belongs to another request (422), or the request could not be stored (503).
             Nothing was done then.
     """
     request = _request_of(actor, owner, key, transfers, name, file)
+    request.row.incarnation = only_in or None
     row = await keys.run_once(Key(owner, key, request.row.body_hash), _begin(request, actor, transfers))
     if row.id not in _running:
         return row
@@ -113,8 +121,8 @@ async def send(
     return task.result() if task.done() else row
 
 
-async def send_rest(row: Bulk, actor: str, wait_s: float) -> Bulk:
-    return await send(actor, row.owner, row.key, await transfers_of(row), row.name, wait_s)
+async def send_rest(row: Bulk, actor: str, wait_s: float, only_in: int = 0) -> Bulk:
+    return await send(actor, row.owner, row.key, await transfers_of(row), row.name, wait_s, only_in=only_in)
 
 
 async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
@@ -146,8 +154,14 @@ def _start(row: Bulk, transfers: Transfers) -> None:
 async def _run(row: Bulk, transfers: Transfers) -> Bulk:
     client = await gateway().client()
     try:
-        result = await client.transfer_many(*transfers, save=partial(_save, row), resume=progress_of(row))
-        await _end(row, result, result.reason or "", result.detail)
+        if row.incarnation and row.progress is None:
+            await client.wait_for_incarnation(row.incarnation)
+        try:
+            result = await client.transfer_many(*transfers, save=partial(_save, row), resume=progress_of(row))
+        except _OtherBankError:
+            await _end(row, None, "no_answer", "")
+        else:
+            await _end(row, result, result.reason or "", result.detail)
     except _TakenOverError:
         with contextlib.suppress(DatabaseError):  # what this runner last saw is true as well
             return await _find_stored(row.id) or row
@@ -158,7 +172,9 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
 
 async def _save(row: Bulk, progress: bytes) -> None:
     """While the database is full or away, this waits, and nothing more is sent."""
-    began_in = decode_progress(progress).incarnation or None
+    began_in = decode_progress(progress).incarnation or row.incarnation
+    if row.incarnation not in (None, began_in):
+        raise _OtherBankError
     await _update(row, progress=zlib.compress(progress, level=1), incarnation=began_in)
 
 
@@ -253,8 +269,11 @@ async def settle_inherited() -> None:
 
 
 def _silence_left_s(row: Bulk) -> float:
-    """A runner saves or gives up within the client's deadline. After that, it counts as gone."""
-    return _deadline_s() + keys.STILL_RUNNING_S - (now() - row.updated).total_seconds()
+    """A runner saves or gives up within the client's deadline. After that, it counts as gone.
+
+    So does one whose last save seems to lie far in the future, because the clock was set back.
+    """
+    return _deadline_s() + keys.STILL_RUNNING_S - abs(now() - row.updated).total_seconds()
 
 
 async def close() -> None:
@@ -330,8 +349,11 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
         elif token and row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)):
             if row.is_draft:
                 row.is_draft, row.actor, row.created = False, actor, now()
+                row.incarnation = wanted.incarnation
             row.runner, row.updated, row.ended = token, now(), None
-            row.save(update_fields=("runner", "updated", "ended", "is_draft", "actor", "created"))
+            row.save(
+                update_fields=("runner", "updated", "ended", "is_draft", "actor", "created", "incarnation")
+            )
         if token and row.runner == token:
             _log_action(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
         rows.append(row)

@@ -102,6 +102,7 @@ async def send_refused_bulk(world: World) -> str:
 
 
 async def upload_table(world: World) -> str:
+    world.bank.incarnation = 1  # as the workers say
     answer = await world.send_once(UPLOAD, None)
     assert answer is not None and answer.status == 302
     return answer.headers["location"].split("/")[-2]
@@ -170,7 +171,9 @@ SCENARIOS = {
     "bulk": Scenario((RequestSpec("api-bulks", COLUMNS, key="k"),), transfers=TRANSFERS),
     "upload": Scenario((UPLOAD,)),
     "confirmed upload": Scenario(
-        (RequestSpec("bulk", None, (PREPARED_ID,), key="k"),), setup=upload_table, transfers=TRANSFERS
+        (RequestSpec("bulk", {"shown_in": "1"}, (PREPARED_ID,), key="k"),),
+        setup=upload_table,
+        transfers=TRANSFERS,
     ),
     "dropped bulk": Scenario(
         (

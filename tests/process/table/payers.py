@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 import secrets
 from abc import ABC, abstractmethod
 from contextlib import suppress
@@ -74,12 +75,13 @@ class SingleByFolder(Payer):
 
     def ask(self) -> list[str]:
         try:
-            result = self.world.by_folder.resolve(self.id, payer=self.transfers[0][0])
-            self.status = status_of(result.to_json())
+            status = status_of(self.world.by_folder.resolve(self.id, payer=self.transfers[0][0]).to_json())
         except OutcomeUnknownError as error:
-            if error.result.reason != "session_expired":  # else the bank holds what it has told, and no more
-                return [UNKNOWN]
-        return [self.status]
+            # A bank forgets only an outcome that it has told to the client that sent the transfer.
+            return [self.status if error.result.reason == "session_expired" else UNKNOWN]
+        if self.status == UNKNOWN:
+            self.status = status
+        return [status]
 
 
 class SingleByUrl(Payer):
@@ -202,9 +204,12 @@ class BulkOnThePage(InBulk):
             text = "".join(f"{sender},{receiver},{amount}\n" for sender, receiver, amount in self.transfers)
             upload = self.world.form("/transactions/bulk/", {"file": ("pay.csv", text)}, key=self.key)
             self.page = upload.headers["Location"]
-        self.world.form(self.page)  # Pay, or Send the rest
+        shown_in = re.search(r'name="shown_in" value="(\d+)"', self.world.page(self.page).text)
+        self.world.form(self.page, shown_in=shown_in and shown_in[1])  # Pay, or Send the rest
         page, table = self.world.page(self.page), self.world.page(f"{self.page}?format=csv")
-        if {page.status_code, table.status_code} != {200} or 'data-state="running"' in page.text:
+        if {page.status_code, table.status_code} != {200} or re.search(
+            'data-state="(running|draft)"', page.text
+        ):
             return [UNKNOWN] * len(self.transfers)
         return [row["status"] for row in csv.DictReader(io.StringIO(table.text))]
 
