@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 from django.conf import settings
 
+from bankweb.file_ages import newest_first
 from bankweb.ledger import steps
 from bankweb.observatory import recordings
 from bankweb.store import StoreError
@@ -50,12 +51,12 @@ def newest() -> list[str]:
 
 def _files() -> list[tuple[Path, int]]:
     found = []
-    for path in _folder().glob(f"*{SUFFIX}"):
+    for path in newest_first(_folder().glob(f"*{SUFFIX}")):
         try:
-            found.append((path.stat(), path))
+            found.append((path, path.stat().st_size))
         except FileNotFoundError:  # another clip has just displaced it
             continue
-    return [(path, stat.st_size) for stat, path in sorted(found, key=lambda one: -one[0].st_mtime_ns)]
+    return found
 
 
 async def keep(tx: str, recording_id: str) -> None:

@@ -128,7 +128,7 @@ async def release(claim: StoredClaim | None, reservation: Reservation | None = N
 
 def refuse_if_recent(claim: StoredClaim) -> None:
     """Raise a 409 for a recent claim, because another site process may still be running its request."""
-    age_s = (datetime.datetime.now(datetime.UTC) - claim.created).total_seconds()
+    age_s = abs(datetime.datetime.now(datetime.UTC) - claim.created).total_seconds()  # clocks can be set back
     if age_s < topology().timings.client_deadline_ms / 1e3 + STILL_RUNNING_S:
         detail = "the first request with this Idempotency-Key is still at work; ask again in a second"
         raise Problem("conflict", detail, "Idempotency-Key", headers={"Retry-After": "1"})

@@ -1,0 +1,37 @@
+"""What the ledger stored before the clock was set back by an hour lies in the future."""
+
+from __future__ import annotations
+
+import datetime
+import os
+import time
+
+import pytest
+
+from bankweb.rest.problems import Problem
+
+HOUR = datetime.timedelta(hours=1)
+
+
+@pytest.mark.usefixtures("site")
+async def test_a_request_from_the_future_is_not_taken_for_a_running_one():
+    from bankweb.ledger import bulks, keys
+    from bankweb.ledger.models import Bulk
+    from bankweb.ledger.records import StoredClaim
+
+    now = datetime.datetime.now(datetime.UTC)
+    with pytest.raises(Problem, match="still at work"):
+        keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, "", now))
+    keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, "", now + HOUR))
+    assert [bulks.is_running(Bulk(updated=at)) for at in (now, now + HOUR)] == [True, False]
+
+
+@pytest.mark.usefixtures("site")
+async def test_a_clip_from_the_future_is_the_oldest():
+    from bankweb.ledger import clips
+
+    clips.path_of("before").parent.mkdir(exist_ok=True)
+    for name, written_at in (("before", time.time() + HOUR.total_seconds()), ("after", time.time())):
+        clips.path_of(name).touch()
+        os.utime(clips.path_of(name), (written_at, written_at))
+    assert clips.newest() == ["after", "before"]
