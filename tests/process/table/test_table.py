@@ -3,11 +3,17 @@
 For each change, every payer pays before it, during it and after it. "During" is forced: the first two
 clusters are held apart until each payer has a prepared transaction. The oracle is one sentence: the answers
 explain the balances exactly. It is asked of all payers so far, so a later change also tests earlier ones.
+
+Some faults need several changes with no question in between. The *sequences* draw those from a seed.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
+import os
+import random
+import secrets
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -23,8 +29,8 @@ DATABASE_AWAY_S = 22
 
 
 class Table:
-    def __init__(self, world: World, *, redistributes: bool) -> None:
-        self.world, self.redistributes = world, redistributes
+    def __init__(self, world: World, *, redistributes: bool, seed: str = "") -> None:
+        self.world, self.redistributes, self.random = world, redistributes, random.Random(seed)
         self.payers: list[Payer] = []
         self.first_attempts: list[asyncio.Task[None]] = []
         self.next_plan: tuple[str, int] | None = None
@@ -209,7 +215,7 @@ async def grow(table: Table) -> None:
     earlier = table.payers[-len(PAYERS) :]
     await hold_and_pay(table)
     cluster = await table.world.grow()
-    await table.world.move((payer.transfers[0][0] for payer in earlier), 1, cluster)
+    await table.world.gather((payer.transfers[0][0] for payer in earlier), cluster)
 
 
 async def replace(table: Table) -> None:
@@ -302,3 +308,93 @@ async def test_the_answers_explain_the_balances(tmp_path: Path, change: Change) 
         tmp_path, nodes=3 if change is replace else 1, has_postgres=change is dead_database
     ) as world:
         await run(Table(world, redistributes=True), (change,))
+
+
+# --- sequences -------------------------------------------------------------------------------------
+
+
+async def all_payers_move(table: Table) -> None:
+    target = table.random.choice(table.world.bank.topology.clusters[1:]).id
+    await table.world.gather((each[0] for payer in table.payers for each in payer.transfers), target)
+
+
+async def all_payers_move_to_a_new_cluster(table: Table) -> None:
+    target = await table.world.grow()
+    await table.world.gather((each[0] for payer in table.payers for each in payer.transfers), target)
+
+
+async def restore_of_the_present(table: Table) -> None:
+    await table.world.back_up()
+    await table.world.restore()
+
+
+async def restore_of_the_past(table: Table) -> None:
+    await table.world.back_up()
+    await table.world.restore(table.random.randrange(len(table.world.backups) - 1))
+
+
+async def restore_back_and_forth(table: Table) -> None:
+    await restore_of_the_past(table)
+    await table.settle()
+    await table.world.restore()
+
+
+KINDS: tuple[tuple[Change, ...], ...] = (
+    (killed_site, site_ends_beside_a_dead_cluster, site_stops_beside_a_dead_cluster, dead_cluster),
+    (all_payers_move, all_payers_move_to_a_new_cluster),
+    (
+        restore_of_the_present,
+        restore_of_the_past,
+        restore_back_and_forth,
+        restore_of_what_was_in_flight,
+        reset,
+    ),
+)
+"""Changes that lose answers, that move outcomes, and that take the bank back."""
+ORDERS = [order for size in (2, 3) for order in itertools.permutations(range(len(KINDS)), size)]
+SEED = os.environ.get("TABLE_SEED") or str(secrets.randbelow(10**8))
+
+
+async def run_sequence(table: Table, changes: list[Change]) -> None:
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(40))
+    await table.world.back_up()
+    await table.pay("before")
+    for change in changes:
+        await change(table)
+        await table.answered()
+        await table.world.ready()
+        if table.random.random() < 0.5:
+            await table.settle()
+    await table.check()
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(map(str, order)))
+async def test_the_answers_explain_the_balances_after_a_sequence(
+    tmp_path: Path, order: tuple[int, ...]
+) -> None:
+    """Each run has every order of two or three kinds. Half of the sequences get one more change anywhere."""
+    async with running_world(tmp_path) as world:
+        table = Table(world, redistributes=False, seed=f"{SEED} {order}")
+        changes = [table.random.choice(KINDS[kind]) for kind in order]
+        if table.random.random() < 0.5:
+            extra = table.random.choice(table.random.choice(KINDS))
+            changes.insert(table.random.randint(0, len(changes)), extra)
+        print(f"TABLE_SEED={SEED}:", *(change.__name__ for change in changes))
+        await run_sequence(table, changes)
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [killed_site, all_payers_move, restore_of_the_present],
+        [killed_site, restore_back_and_forth],
+    ],
+    ids=["a slot of another cluster", "a slot of another incarnation"],
+)
+async def test_sequences_that_once_got_a_wrong_answer(tmp_path: Path, changes: list[Change]) -> None:
+    async with running_world(tmp_path) as world:
+        await run_sequence(Table(world, redistributes=False), changes)

@@ -70,7 +70,7 @@ class World:
             each.id: iter(range(each.first_account, each.last_account + 1)) for each in bank.topology.clusters
         }
         self._parts = itertools.count(0, 100)
-        self._backup = bank.data_dir.with_name("backup.zip")
+        self.backups: list[Path] = []
         self.by_folder: Any = None
         self.by_url: Any = None
         self._cookies: dict[str, str] = {}
@@ -141,13 +141,14 @@ class World:
     # --- changes ---------------------------------------------------------------------------------
 
     async def back_up(self) -> None:
+        self.backups.append(self.bank.data_dir.with_name(f"backup-{len(self.backups)}.zip"))
         async with self.admin() as admin:
-            await backup.save(admin, self._backup, report=lambda _: None)
+            await backup.save(admin, self.backups[-1], report=lambda _: None)
 
-    async def restore(self) -> None:
+    async def restore(self, index: int = -1) -> None:
         self.restores += 1
         async with self.admin() as admin:
-            await backup.restore(admin, self._backup, report=lambda _: None)
+            await backup.restore(admin, self.backups[index], report=lambda _: None)
 
     async def reset(self) -> None:
         self.restores += 1
@@ -156,6 +157,12 @@ class World:
 
     async def move(self, accounts: Iterable[int], source: int, target: int) -> None:
         await move_accounts(self.bank, next(self._parts), source, target, set(accounts))
+
+    async def gather(self, accounts: Iterable[int], target: int) -> None:
+        """Move ``accounts`` to ``target`` from wherever they are."""
+        wanted, rows = set(accounts), await eventually(self.accounts)
+        for source in sorted({row["cluster"] for row in rows} - {target}):
+            await self.move(wanted & {row["id"] for row in rows if row["cluster"] == source}, source, target)
 
     def kill_cluster(self, cluster: int) -> None:
         for node in self.bank.topology.cluster_by_id[cluster].members:
