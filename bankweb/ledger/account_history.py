@@ -11,7 +11,7 @@ import datetime
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from bankweb.ledger import history, records
+from bankweb.ledger import history, records, undone
 from bankweb.ledger.change_sources import Stretch, known_changes, stretches_of
 from bankweb.ledger.gateway import incarnation
 from bankweb.store import read
@@ -37,9 +37,10 @@ class History(NamedTuple):
 
     Attributes:
         rows: the transactions, highest version first, in the form of :func:`with_effect_on`. Each has
-            ``reset_follows``, which is true if the bank was reset between this row and the next newer one.
+            ``reset_follows``, which is true if the bank was reset or restored between this row and the next
+            newer one. ``then`` says which: ``reset``, ``restore``, or "" if that is not known.
         next: the cursor for older rows, or "" if there are none.
-        changes: the committed changes since the bank was last reset, oldest first.
+        changes: the committed changes that the bank still holds, oldest first.
         oldest: the time of the site's oldest stored transaction, on any account; None if there is none.
         latest_stretches: the changes after the newest stored one, by source. A row's ``stretches`` are
             those directly before it.
@@ -62,13 +63,13 @@ class History(NamedTuple):
 async def history_of(account: AccountId, version: int | None = None) -> History:
     page = await history.page({"account": account}, "", ROWS_MAX)
     rows = [with_effect_on(account, row) for row in page.rows]
-    _note_resets(rows)
+    await _note_resets(rows)
     oldest = await read(records.oldest_answered_at)
     known = await known_changes(account)
     for row in rows:
         row["stretches"] = stretches_of(row["gap"], known)
     latest = stretches_of(page.gap_up_to(version), known)
-    return History(rows, page.next, _changes_since_reset(rows), oldest, latest)
+    return History(rows, page.next, _held_changes(rows), oldest, latest)
 
 
 def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
@@ -92,20 +93,24 @@ def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _note_resets(rows: list[dict[str, Any]]) -> None:
+async def _note_resets(rows: list[dict[str, Any]]) -> None:
+    beginnings: dict[int, str] = {}
+    if any(undone.is_past(row["incarnation"]) for row in rows):
+        (*restored, oldest), began_empty = await undone.lineage()
+        beginnings = dict.fromkeys(restored, "restore") | {oldest: "reset" if began_empty else ""}
     newer_incarnation = incarnation()
     for row in rows:
         row_incarnation = row["incarnation"] or newer_incarnation  # missing in rows of older releases
         row["reset_follows"] = row_incarnation < newer_incarnation
+        row["then"] = beginnings.get(newer_incarnation, "")
         newer_incarnation = row_incarnation
 
 
-def _changes_since_reset(rows: list[dict[str, Any]]) -> list[Change]:
-    current_incarnation = incarnation()
+def _held_changes(rows: list[dict[str, Any]]) -> list[Change]:
     return [
         Change(row["created"], row["delta"], row["balance"], row["version"], row["url"])
         for row in reversed(rows)
-        if row["version"] is not None and row["delta"] and row["incarnation"] == current_incarnation
+        if row["version"] is not None and row["delta"] and row["incarnation"] and row["undone"] is False
     ]
 
 

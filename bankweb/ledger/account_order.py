@@ -5,6 +5,7 @@ The site stores answers as they arrive, which is not the order in which the bank
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 import msgspec
@@ -40,6 +41,7 @@ class Entry(NamedTuple):
     """A transaction of one account. ``pk`` is 0 until it is in the database.
 
     ``version`` is the account's version that it produced (``is_change``) or saw, or None if that is unknown.
+    ``body`` is its result as JSON.
     """
 
     tx: str
@@ -48,6 +50,7 @@ class Entry(NamedTuple):
     incarnation: int | None
     version: int | None
     is_change: bool
+    body: bytes
 
 
 class _Value(msgspec.Struct):
@@ -74,7 +77,7 @@ def entry_of(
     value = _body_decoder.decode(body).accounts.get(str(account))
     version = None if value is None else value.version
     is_change = version is not None and outcome == COMMITTED and delta != 0
-    return Entry(tx, pk, outcome, incarnation, version, is_change)
+    return Entry(tx, pk, outcome, incarnation, version, is_change, body)
 
 
 def stored_entries(account: AccountId) -> list[Entry]:
@@ -101,19 +104,26 @@ def by_version(entries: list[Entry]) -> list[Entry]:
     return ordered
 
 
-def gaps_before(ordered: list[Entry]) -> dict[str, Gap]:
-    """The gap that directly precedes each transaction, by its id. ``ordered`` is from ``by_version``."""
+def gaps_before(ordered: list[Entry], gone: Collection[str] = ()) -> dict[str, Gap]:
+    """The gap that directly precedes each transaction, by its id. ``ordered`` is from ``by_version``.
+
+    The transactions that the bank still holds are one sequence of versions, through every restore. Those
+    that are ``gone`` form one for each incarnation, and where that began is not known.
+    """
     gaps: dict[str, Gap] = {}
-    newest_by_incarnation: dict[int, int] = {}
+    newest_by_sequence = {0: 0}
     for entry in reversed(ordered):
         if entry.version is not None and entry.incarnation:
-            first = newest_by_incarnation.get(entry.incarnation, 0) + 1
+            sequence = entry.incarnation if entry.tx in gone else 0
             last = entry.version - entry.is_change
+            first = newest_by_sequence.get(sequence, last) + 1
             if first <= last:
                 gaps[entry.tx] = Gap(entry.incarnation, first, last)
-            newest_by_incarnation[entry.incarnation] = entry.version
+            newest_by_sequence[sequence] = entry.version
     return gaps
 
 
-def newest_version(entries: list[Entry], incarnation: int) -> int:
-    return max((entry.version or 0 for entry in entries if entry.incarnation == incarnation), default=0)
+def newest_version(entries: list[Entry], gone: Collection[str]) -> int:
+    return max(
+        (entry.version or 0 for entry in entries if entry.incarnation and entry.tx not in gone), default=0
+    )

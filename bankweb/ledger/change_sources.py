@@ -8,12 +8,16 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
+from bankweb.ledger import undone
 from bankweb.ledger.account_order import Gap
+from bankweb.ledger.bulk_statuses import progress_of
 from bankweb.ledger.gateway import gateway
-from bankweb.ledger.models import BulkChanges
+from bankweb.ledger.models import Bulk, BulkChanges
 from bankweb.store import read
+from consensus.client.bulks import decode_progress
 from consensus.client.results import Run
-from consensus.protocol.types import AccountId
+from consensus.core.bank.origin import Origin
+from consensus.protocol.types import AccountId, ClusterId
 
 BLOCK_ACCOUNTS: Final = 1_024
 """The changes of this many neighbouring accounts share a row: one row for each change would slow bulks."""
@@ -55,10 +59,32 @@ def rows_of(bulk_id: str, runs: Iterable[Run]) -> list[BulkChanges]:
 
 async def known_changes(account: AccountId) -> Known:
     known = await read(_changes_by_bulks, account)
+    await _add_inherited(known)
     for its_account, incarnation, version, balance in gateway().ambient_changes:
         if its_account == account:
             known[incarnation, version] = Source(), balance
     return known
+
+
+async def _add_inherited(known: Known) -> None:
+    """The changes of a bulk request that restores have kept whole also belong to the later incarnations."""
+    if not any(undone.is_past(ran_in) for ran_in, _ in known):
+        return
+    lineage, _ = await undone.lineage()
+    inherited = {key: change for key, change in known.items() if key[0] in lineage[1:]}
+    whole = await read(
+        _whole_bulks, {source.bulk_id for source, _ in inherited.values()}, await undone.origins()
+    )
+    for (ran_in, version), change in inherited.items():
+        if change[0].bulk_id in whole:
+            known |= {(later, version): change for later in lineage if later > (ran_in or 0)}
+
+
+def _whole_bulks(ids: set[str], origins: dict[ClusterId, Origin]) -> set[str]:
+    from consensus.client.restored import is_whole  # loads NumPy
+
+    progresses = {row.id: progress_of(row) for row in Bulk.objects.filter(id__in=ids)}
+    return {id for id, data in progresses.items() if data and is_whole(decode_progress(data), origins)}
 
 
 def _changes_by_bulks(account: AccountId) -> Known:

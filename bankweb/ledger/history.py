@@ -15,7 +15,7 @@ from django.conf import settings
 from django.urls import reverse
 
 from bankweb.ledger import account_order, records, undone
-from bankweb.ledger.account_order import Gap
+from bankweb.ledger.account_order import Entry, Gap
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, incarnation
 from bankweb.ledger.models import Claim, Kept
 from bankweb.ledger.records import Ended, to_record, tx_ids_of
@@ -34,7 +34,7 @@ class Page(NamedTuple):
     """A page of transactions. ``next`` is the cursor of the following page, "" at the end.
 
     On a page of one account, each row also has ``gap``: the changes directly before it that are not stored,
-    or None. ``newest_version`` is then the highest version that is stored since the last reset.
+    or None. ``newest_version`` is then the highest stored version that the bank still holds.
     """
 
     rows: list[dict[str, Any]]
@@ -176,7 +176,8 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
         for tx, (record, _) in pending.items()
     ]  # fmt: skip
     ordered = account_order.by_version(entries + [entry for entry in stored if entry.tx not in pending])
-    gaps = account_order.gaps_before(ordered)
+    gone = await _gone(ordered)
+    gaps = account_order.gaps_before(ordered, gone)
     start = next((i + 1 for i, entry in enumerate(ordered) if entry.pk == after_pk), None)
     # Without that row, this is the first page, or the row has been deleted along with all older ones.
     rest = [entry for entry in ordered if entry.pk < after_pk] if start is None else ordered[start:]
@@ -196,7 +197,23 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
         if entry.pk in kept or not entry.pk  # it may have been deleted meanwhile
     ]
     await undone.annotate(rows)
-    return Page(rows, next_cursor, account_order.newest_version(ordered, incarnation()))
+    return Page(rows, next_cursor, account_order.newest_version(ordered, gone))
+
+
+async def _gone(entries: list[Entry]) -> set[str]:
+    """The ids of those with a version that a reset or a restore has, or may have, discarded."""
+    past = [entry for entry in entries if entry.version is not None and undone.is_past(entry.incarnation)]
+    origins = await undone.origins() if past else {}
+    holds = {
+        entry.tx: undone.holds(msgspec.json.decode(entry.body), entry.incarnation or 0, origins)
+        for entry in past
+    }
+    # The bank can tell of the few that it has decided anew.
+    open_ids = [entry.tx for entry in past if entry.is_change and holds[entry.tx] is None][:PAGE_SIZE]
+    asked = [found for tx in open_ids if (found := await find(tx)) is not None]
+    await undone.annotate(asked)
+    holds |= {found["id"]: found["undone"] is False for found in asked}
+    return {tx for tx, is_held in holds.items() if not is_held}
 
 
 def describe(row: Kept) -> dict[str, Any]:

@@ -45,6 +45,13 @@ async def _learn_origin(cluster: Cluster) -> None:
             known[cluster.id] = reply["incarnation"], msgspec.convert(reply["origin"], Origin)
 
 
+async def lineage() -> tuple[list[int], bool]:
+    """The present incarnation and those that it was restored from, and whether the last began empty."""
+    # A cluster that was added later has a shorter past.
+    origin = max((await origins()).values(), key=lambda each: len(each.ancestors), default=Origin())
+    return [incarnation(), *(ancestor.incarnation for ancestor in origin.ancestors)], origin.complete
+
+
 def is_past(ran_in: int | None) -> bool:
     """Whether the bank was reset or restored after the incarnation ``ran_in``, if that is known."""
     return 0 < (ran_in or 0) < incarnation()

@@ -20,6 +20,7 @@ from consensus.client import restored
 from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
+from consensus.core.bank.origin import Ancestor, Origin
 from consensus.protocol import codec
 from consensus.protocol.messages import control
 from consensus.protocol.messages.bulk import NOT_RUN
@@ -511,3 +512,15 @@ async def until(condition: Callable[[], Any], what: str = "") -> None:
                 await asyncio.sleep(0.005)
     except TimeoutError:
         raise AssertionError(f"did not happen: {what or condition}") from None
+
+
+def restore_to(bank: FakeBank, workers: dict[int, FakeWorker], *ancestors: tuple[int, int, int]) -> None:
+    """An ancestor is an incarnation, and the last inherited slots of the clusters 1 and 2."""
+    bank.incarnation += 1
+    for cluster, node in ((1, 1), (2, 4)):
+        origin = Origin(True, tuple(Ancestor(each[0], each[cluster]) for each in ancestors))
+        bank.origins[cluster] = origin
+        workers[node].answers["origin"] = {
+            "incarnation": bank.incarnation,
+            "origin": msgspec.to_builtins(origin),
+        }

@@ -13,7 +13,7 @@ from asgiref.sync import sync_to_async
 
 from consensus.protocol.messages.control import Telemetry
 from consensus.protocol.types import KEPT_PREFIX
-from tests.site.fakes import FakeBank, FakeWorker, Site, until
+from tests.site.fakes import FakeBank, FakeWorker, Site, restore_to, until
 
 Workers = dict[int, FakeWorker]
 HTMX_HEADERS = {"hx-request": "true"}
@@ -221,6 +221,28 @@ async def test_chart_omits_balances_from_before_a_reset(site: Site, nodes: Worke
         (tx_after_reset, False),
         (tx_before_reset, True),
     ]
+
+
+async def test_statement_follows_an_account_through_a_restore(site: Site, nodes: Workers, bank: FakeBank):
+    from bankweb.ledger.account_history import history_of
+
+    bank.incarnation = 1
+    kept, lost = await send_transfer(site, 1, 2, 3), await send_transfer(site, 1, 2, 1)
+    restore_to(bank, nodes, (1, 1, 0))
+    bank.balances[1], bank.versions[1] = 7, 1
+    page = (await site.get("/accounts/1/")).text
+    assert "restored from a backup" in page and "every account had" not in page
+    assert "not stored:" not in page and "between 7 and 10" in page
+    bank.versions[1] = 2  # by somebody else
+    new = await send_transfer(site, 1, 2, 2)
+    history = await history_of(1, version=3)
+    assert [(row["id"], row["undone"]) for row in history.rows] == [(new, False), (lost, True), (kept, False)]
+    assert [change.version for change in history.changes] == [1, 3]
+    gaps = (await site.get("/api/transactions/?account=1")).json["gaps"]
+    assert [(gap["first_version"], gap["last_version"]) for gap in gaps] == [(2, 2)]
+    restore_to(bank, nodes)  # nothing is inherited
+    bank.balances[1], bank.versions[1] = 10, 0
+    assert "every account had 10 again" in (await site.get("/accounts/1/")).text
 
 
 async def test_moved_account_is_shown_in_its_new_cluster(site: Site, nodes: Workers, bank: FakeBank) -> None:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import datetime
 
-import msgspec
 import pytest
 
-from consensus.core.bank.origin import Ancestor, Origin
-from tests.site.fakes import FakeBank, FakeWorker, Site, until
+from tests.site.fakes import FakeBank, FakeWorker, Site, restore_to, until
 from tests.site.restart import kill_site
 from tests.site.test_people import create_user, fast_password_hasher, sign_in_with_password
 from tests.site.test_personal_tokens import create_token
@@ -116,18 +114,6 @@ async def test_key_that_a_killed_site_failed_to_claim_is_undone_by_a_restore(
     bank.incarnation = 9
     workers[1].answers["origin"] = {"incarnation": 9, "origin": {"complete": True}}
     assert await outcome() == "aborted"
-
-
-def restore_to(bank: FakeBank, workers: dict[int, FakeWorker], *ancestors: tuple[int, int, int]) -> None:
-    """An ancestor is an incarnation, and the last inherited slots of the clusters 1 and 2."""
-    bank.incarnation += 1
-    for cluster, node in ((1, 1), (2, 4)):
-        origin = Origin(True, tuple(Ancestor(each[0], each[cluster]) for each in ancestors))
-        bank.origins[cluster] = origin
-        workers[node].answers["origin"] = {
-            "incarnation": bank.incarnation,
-            "origin": msgspec.to_builtins(origin),
-        }
 
 
 async def ask_under_key(site: Site, is_batch: bool) -> tuple[str, str | None]:

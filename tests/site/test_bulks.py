@@ -16,7 +16,7 @@ from django.core.files.base import ContentFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
 from consensus.core.bank.origin import Ancestor, Origin
-from tests.site.fakes import FakeBank, Site, until
+from tests.site.fakes import FakeBank, Site, restore_to, until
 from tests.site.restart import kill_site
 
 URL = "/api/transactions/bulk/"
@@ -292,7 +292,9 @@ class Clerk:
         return (await self.upload(text)).headers["location"]
 
     async def confirm(self, url: str, **fields: str) -> str:
-        await self.site.form(url, **fields)
+        from bankweb.ledger.gateway import incarnation
+
+        await self.site.form(url, **{"shown_in": str(incarnation()), **fields})
         await settled()
         return url
 
@@ -303,6 +305,53 @@ async def clerk(site: Site, settings) -> Clerk:
     clerk = Clerk(site, settings.CSRF_COOKIE_NAME)
     await clerk.read("/transactions/")
     return clerk
+
+
+def hidden_fields(page: str) -> dict[str, str]:
+    return dict(re.findall(r'type="hidden" name="(seen|shown_in)" value="(\w+)"', page))
+
+
+async def test_a_preview_from_before_a_restore_pays_nothing(clerk: Clerk, bank: FakeBank):
+    """It said that the payroll was undone, and the next restore brings that back."""
+    bank.incarnation = 1
+    await clerk.confirm(await clerk.preview("1,2,1\n"))
+    restore(bank, slot=0)
+    url = await clerk.preview("1,2,1\n")
+    outdated = await clerk.read(url)
+    assert "anyway" not in outdated
+    restore(bank, slot=1)
+    await clerk.confirm(url, **hidden_fields(outdated))
+    page = await clerk.read(url)
+    assert (len(bank.submitted), "Nothing was paid" in page, "anyway" in page) == (1, True, True)
+    await clerk.confirm(url, **hidden_fields(page))
+    assert len(bank.submitted) == 2
+
+
+async def test_a_restore_between_the_click_and_the_first_transfer_stops_the_payment(
+    clerk: Clerk, bank: FakeBank, workers, monkeypatch
+):
+    async def restore_first(*columns, **options):
+        restore(bank, slot=0)
+        return await FakeBank.transfer_many(bank, *columns, **options)
+
+    bank.incarnation = 1
+    url = await clerk.preview("1,2,1\n")
+    monkeypatch.setattr(bank, "transfer_many", restore_first)
+    page = await clerk.read(await clerk.confirm(url))
+    assert (bank.submitted, "reset or restored" in page, "Send the rest" in page) == ([], True, False)
+
+
+@pytest.mark.parametrize(("slot", "is_named"), [(1, True), (0, False)])
+async def test_a_statement_names_the_bulk_that_a_restore_has_kept(
+    clerk: Clerk, bank: FakeBank, workers, slot, is_named
+):
+    from bankweb.ledger.account_history import history_of
+
+    bank.incarnation = 1
+    await clerk.confirm(await clerk.preview("1,2,1\n"))
+    restore_to(bank, workers, (1, slot, slot))
+    [stretch] = (await history_of(2, version=1)).latest_stretches
+    assert (stretch.source is not None) == is_named
 
 
 async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank: FakeBank):
