@@ -63,6 +63,11 @@ def test_third_column_of_konect_is_a_weight_even_if_it_rises(tmp_path):
     assert (read.first, read.times) == (FIRST, "")
 
 
+def test_weights_without_a_leading_zero(tmp_path):
+    read = read_trace(tmp_path, "% asym posweighted\n1\t2 .5\n2\t1 1\n1\t3 1\n")
+    assert read.first == [(1, 2, 50), (2, 1, 100), (1, 3, 100)]
+
+
 def test_sides_of_a_bipartite_network_have_their_own_names(tmp_path):
     read = read_trace(tmp_path, "% bip unweighted\n1 1\n1 2\n2 1\n")
     assert (read.accounts, read.left_out, read.first) == (4, 0, [(1, 2, 1), (1, 3, 1), (4, 2, 1)])

@@ -12,10 +12,9 @@ from typing import Final, NamedTuple
 from consensus.benchmark.replay.table import find_columns
 from consensus.text_files.rows import DIVIDER
 
-_NUMBER: Final = r"[+-]?\d[\d.]*(?:[eE][+-]?\d+)?"
-_NUMBERS: Final = re.compile(rf"{_NUMBER}(?:\s+{_NUMBER})+")
-_EDGE: Final = re.compile(rf"\S+\s+\S+(?:\s+{_NUMBER}){{0,2}}")
-_CELLS_OF_TABS: Final = re.compile(r"(?:(?:\d{1,3}(?:[^\S\t]\d{3})+(?:\.\d+)?|\S*)\t)*")
+_NUMBER: Final = r"[+-]?\.?\d[\d.]*(?:[eE][+-]?\d+)?"
+_NUMBERS: Final = re.compile(rf"{_NUMBER}(?:\s+{_NUMBER})++")
+_CELLS_OF_TABS: Final = re.compile(r"(?:(?:\d{1,3}(?:[^\S\t]\d{3})+(?:\.\d+)?|\S*)\t)*+")
 """Cells that each end in a tab, and have spaces only between thousands."""
 _OTHER_SYNTAX: Final = re.compile(f'[",;|{DIVIDER}]')
 _KONECT: Final = re.compile(r"\s*%\s*(sym|asym|bip)\b")
@@ -66,8 +65,7 @@ def detect(lines: Sequence[str]) -> Spaced | None:
         return None
     are_numbers = all(map(_NUMBERS.fullmatch, rows))
     konect = _KONECT.match(lines[0])
-    has_percent = lines[0].lstrip().startswith("%")
-    if has_percent and (are_numbers or (konect and all(map(_EDGE.fullmatch, rows)))):
+    if konect or (are_numbers and lines[0].lstrip().startswith("%")):
         return Spaced(
             True, has_weights=konect is not None, is_bipartite=konect is not None and konect[1] == "bip"
         )
