@@ -38,3 +38,18 @@ class Acceptances:
             return False
         self.chosen[slot] = Choice(ballot, value, nodes)
         return True
+
+    def by(self, slot: Slot, ballot: Ballot, value: bytes) -> set[NodeId]:
+        return self._nodes[slot, ballot, value]
+
+    def values_chosen(self, slot: Slot) -> set[bytes]:
+        """More than one only if a safety rule is switched off."""
+        return {
+            value
+            for (its_slot, _, value), nodes in self._nodes.items()
+            if its_slot == slot and len(nodes) >= self._majority
+        }
+
+    def gaps(self) -> list[Slot]:
+        """The slots that are not chosen, although a later one is."""
+        return [slot for slot in range(1, max(self.chosen, default=0)) if slot not in self.chosen]

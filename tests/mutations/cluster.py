@@ -20,7 +20,7 @@ from consensus.core.paxos.reads import Freshness, IndexQueries, ReadIndex
 from consensus.core.paxos.timers import Heartbeats
 from consensus.core.replica import recovery, replica
 from consensus.core.replica.checkpoints import Checkpoints
-from consensus.core.replica.reads import Reads, evaluate
+from consensus.core.replica.reads import Reads
 from consensus.protocol.codec import CHUNK_BYTES
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.paxos import Chosen, IndexReply, SlotValue
@@ -36,6 +36,9 @@ from consensus.simulation.stepping.unsafe import (
 )
 from consensus.simulation.stepping.unsafe import (
     accepts_below_the_promise as accepts_below_the_promise,  # used as mutations.accepts_below_the_promise
+)
+from consensus.simulation.stepping.unsafe import (
+    reads_without_a_round as reads_without_a_round,  # used as mutations.reads_without_a_round
 )
 from consensus.simulation.stepping.unsafe import (
     retries_run_again as retries_run_again,  # used as mutations.retries_run_again
@@ -111,22 +114,6 @@ def gap_repair_tells_accepted_values(patch: Patch) -> None:
 def gaps_stay(patch: Patch) -> None:
     """Defect 8: a node never fetches the slots that are missing from its log."""
     patch.setattr(Catchup, "fetch_up_to", lambda self, target, source: None)
-
-
-def reads_without_a_round(patch: Patch) -> None:
-    """Defect 12: a leader answers linearizable reads without a heartbeat round to confirm that it leads."""
-    original_on_read = Reads.on_read
-
-    def on_read(
-        self: Reads, state: BankState, connection: int, message: Any, leads: bool, leader: int, watermark: int
-    ) -> None:
-        linearizable_reads = [item for item in message.items if item.level == Level.LINEARIZABLE]
-        if leads and linearizable_reads:
-            self._reply(connection, [evaluate(state, item) for item in linearizable_reads], state)
-        else:
-            original_on_read(self, state, connection, message, leads, leader, watermark)
-
-    patch.setattr(Reads, "on_read", on_read)
 
 
 def reads_join_an_earlier_round(patch: Patch) -> None:

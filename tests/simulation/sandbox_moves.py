@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 from consensus.simulation.sandbox.play import Request, Run
 
 BANKS = (
@@ -14,22 +16,31 @@ BANKS = (
     "2x3",
     "2x3",
     "2x3",
+    "3x1",
     "3x3",
     "1:2.1.3:21-100.5-7_3:9.8:70-9",
 )
 MOVES = 14
+RIVALS = (
+    "isolate 1,pay 1 1-2 5,stand 2,2,isolate 2,restart 2,connect 1,connect 2,stand 3",
+    "isolate 1,pay 1 1-2 5,stand 2,2,isolate 2,connect 1,stand 3",
+    "pay 1 1-2 5,drop 1-2 Accept,drop 1-3 Accept,pay 1 3-4 3,1,kill 1,stand 2",
+)
+"""Openings that leave different values in one slot, or a gap. Random moves alone seldom do."""
 
 
 def random_move(bank, rng):
     nodes, names = list(bank.nodes), list(bank.shape.names.values())
     node, other = rng.choice(nodes), rng.choice(nodes)
     few = names[:: max(1, len(names) // 4)]  # so that requests meet
-    payer, payee = rng.sample(few, 2)
+    payer, payee, third = rng.sample(few, 3)
+    joint = rng.choice([f"{payer}-{payee}.{third}", f"{payer}.{third}-{payee}"])
     leader = bank.topology.initial_owner(bank.shape.account_named(payer)).first_leader
     trip = rng.choice(bank.network.trips).name if bank.network.trips else "1-2 Accept"
     weights = {
         f"pay {rng.choice([leader, leader, node])} {payer}-{payee} {rng.choice([1, 5, 12])}": 6,
         f"{rng.choice(['read', 'peek'])} {node} {payer}": 1,
+        f"pay {leader} {joint} {rng.choice([1, 4, 6])}": 1,
         f"retry {node}": 1,
         f"move {payer} {rng.choice(bank.topology.clusters).id}": 2,
         f"{rng.choice(['kill', 'restart', 'restart', 'stand', 'stand', 'announce'])} {node}": 5,
@@ -43,11 +54,12 @@ def random_move(bank, rng):
     return rng.choices(list(weights), list(weights.values()))[0]
 
 
-def random_moves(bank, rng):
-    made = []
+def random_moves(bank, rng, opening=()):
+    made = [*opening]
 
     def choose():
-        while len(made) < MOVES:
+        yield from opening
+        while len(made) < len(opening) + MOVES:
             move = random_move(run.bank, rng)
             if move.isdigit() or is_possible(move):
                 made.append(move)
@@ -76,6 +88,14 @@ def random_moves(bank, rng):
     for _ in run.beats():
         pass
     return tuple(made)
+
+
+def random_request(seed):
+    rng = random.Random(seed)
+    if seed % 5 == 0:
+        bank, opening = rng.choice(["1x3", "1x5"]), rng.choice(RIVALS).split(",")
+        return Request(bank, random_moves(bank, rng, opening))
+    return Request(bank := rng.choice(BANKS), random_moves(bank, rng))
 
 
 def can_move(bank, name, destination):

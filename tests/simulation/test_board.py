@@ -14,7 +14,7 @@ from consensus.simulation.run import config_of
 from consensus.simulation.stepping import words
 from consensus.simulation.stepping.failed_run import FailedRun, play_run
 from consensus.simulation.stepping.play import _make_move, begin, play
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS, Hint, hint, switched_off
+from consensus.simulation.stepping.rules import BOARD_RULES, RULES, SOLUTIONS, Hint, hint, switched_off
 from tests.simulation.test_sandbox import assert_node_shows
 
 
@@ -52,7 +52,7 @@ def assert_shows(view, cluster):
 
 @pytest.mark.parametrize(
     "board",
-    [{}, {"commit": True}, {"searched": 2}, *({"rule": rule} for rule in RULES)],
+    [{}, {"commit": True}, {"searched": 2}, *({"rule": rule} for rule in BOARD_RULES)],
     ids=lambda board: "-".join(map(str, next(iter(board.items()), ["plain"]))),
 )
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 15))])
@@ -123,7 +123,7 @@ def test_damage_is_red(rule, cells, money):
     assert [card["state"] for card in view.board.scene["requests"] if card.get("tone")] == money
 
 
-@pytest.mark.parametrize("rule", RULES)
+@pytest.mark.parametrize("rule", BOARD_RULES)
 def test_hints_solve_each_puzzle_in_the_fewest_moves_that_the_board_offers(rule):
     moves = []
     while not (view := play(moves, rule)).end:

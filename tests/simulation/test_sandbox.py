@@ -6,6 +6,7 @@ import os
 import random
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -15,10 +16,12 @@ from consensus.protocol.messages import entries
 from consensus.simulation import scene
 from consensus.simulation.sandbox import play as playing
 from consensus.simulation.sandbox.play import MOVES_MAX, Request, Run, play
+from consensus.simulation.sandbox.shape import RefusedError
 from consensus.simulation.sandbox.stories import puzzles, stories
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS, switched_off
 from consensus.simulation.stepping.unsafe import values_of_the_quorum_ignored
-from tests.simulation.sandbox_moves import BANKS, random_moves
+from tests.simulation.sandbox_moves import random_moves, random_request
+from tests.simulation.truth import witnessed
 
 ROOT = Path(__file__).parents[2]
 STORY_BEATS = ROOT / "tests/data/story-beats.txt"
@@ -92,14 +95,13 @@ def assert_node_shows(node, slots, replica):
 
 @pytest.mark.long
 @pytest.mark.parametrize("hundred", range(5))
-def test_random_moves_keep_the_invariants_and_are_drawn_as_they_are(hundred):
+def test_random_moves_keep_the_invariants_and_are_drawn_and_told_as_they_are(hundred):
     ends = set()
     for seed in range(100 * hundred, 100 * hundred + 100):
-        rng = random.Random(seed)
-        request = Request(bank := rng.choice(BANKS), random_moves(bank, rng))
+        request = random_request(seed)
         run = Run(request)
         beats = []
-        for beat in run.beats():
+        for beat in witnessed(run):
             assert beat.end != "broken", (request, beat.caption)
             assert_shows(beat, run.bank)
             beats.append(beat)
@@ -253,18 +255,19 @@ def test_hints_solve_each_puzzle_and_its_rule_stops_the_solution(rule):
     is_red = [
         cell["state"] == "conflict" for node in nodes_of(broken).values() for cell in node["cells"].values()
     ]
-    assert any(is_red) or broken.scene["requests"][0]["tone"] == "bad"
+    assert any(is_red) or broken.scene["requests"][-1]["tone"] == "bad"
     kept = play(Request(bank, tuple(moves), rule, kept=True)).beats[-1]
     assert (kept.end, kept.move in moves) == ("kept", True)
     assert all(beat.end != "broken" for beat in play(Request(bank, tuple(moves))).beats)
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_random_moves_without_a_rule_end_in_words(rule):
+def test_random_moves_without_a_rule_are_told_as_they_are(rule):
+    bank, opening = opening_of(rule)
     for seed in range(10):
-        rng = random.Random(seed)
-        bank, opening = opening_of(rule)
-        assert play(Request(bank, (opening, *random_moves(bank, rng)), rule)).beats[-1].caption
+        moves = (opening, *SOLUTIONS[rule][:seed], *random_moves(bank, random.Random(seed)))
+        with switched_off(rule), suppress(RefusedError):  # the moves were drawn with the rule on
+            assert all(beat.caption for beat in witnessed(Run(Request(bank, moves, rule))))
 
 
 @pytest.mark.parametrize(
@@ -279,6 +282,8 @@ def test_random_moves_without_a_rule_end_in_words(rule):
         ("2x3", ("kill 1", "kill 1")),
         ("2x3", ("pay 1 1-1 5",)),
         ("2x3", ("pay 1 1-11 5",)),
+        ("3x1", ("pay 1 1.6-6 5",)),
+        ("3x1", ("pay 1 1.2.3-6.7.8 5",)),
         ("2x3", ("move 1 1",)),
         ("2x3", ("drop 1-2 Accept",)),
         ("2x3", ("stand 1",)),

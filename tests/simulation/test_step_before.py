@@ -15,7 +15,7 @@ from consensus.simulation.run import run_seed
 from consensus.simulation.stepping.commit_search import NAME as COMMIT_SCOPE
 from consensus.simulation.stepping.commit_search import CommitSearch
 from consensus.simulation.stepping.failed_run import FailedRun, SteppedWorld, failed_run, play_run
-from consensus.simulation.stepping.rules import RULES
+from consensus.simulation.stepping.rules import BOARD_RULES, RULES
 from consensus.simulation.stepping.view import View
 from tests.mutations import cluster as mutations
 from tests.simulation.counterexamples import check_counterexample
@@ -28,7 +28,7 @@ SCOPE_BY_RULE = {
     "accepted-on-disk": "restarts",
     "highest-ballot": "ballots",
 }
-SEARCHABLE_RULES = [rule for rule in RULES if rule != "once"]
+SEARCHABLE_RULES = [rule for rule in BOARD_RULES if rule != "once"]
 """The rule "once" (a retry runs only once) is left out, because the search has no client that retries."""
 
 

@@ -16,7 +16,7 @@ from consensus.simulation.exhaustive import SCOPES, Search, State, ViolationErro
 from consensus.simulation.small_world import EventEffect, NodeSnapshot
 from consensus.simulation.stepping.counterexample import moves_of
 from consensus.simulation.stepping.play import View, play, play_with_rule_on
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS, switched_off
+from consensus.simulation.stepping.rules import BOARD_RULES, RULES, SOLUTIONS, switched_off
 from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.checking import validate_recording
 
@@ -71,7 +71,7 @@ def _search_shortest_moves(rule: str) -> tuple[str, ...]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("rule", RULES)
+@pytest.mark.parametrize("rule", BOARD_RULES)
 def test_fewest_moves_break_the_bank_only_with_the_rule_off(rule):
     moves = shortest_breaking_moves(rule)
     assert len(moves) == RULES[rule].fewest_moves, moves

@@ -16,7 +16,7 @@ from django.core.management import call_command
 
 from bankweb.lab import step_links, stepping
 from consensus.simulation.stepping.failed_run import FailedRun
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS
+from consensus.simulation.stepping.rules import BOARD_RULES, SOLUTIONS
 from tests.site.fakes import Site
 
 pytestmark = pytest.mark.long
@@ -85,7 +85,7 @@ async def test_failed_run_url_opens_one_step_before_the_violation(site: Site) ->
     assert failure["invariant"] in broken["caption"]
 
 
-@pytest.mark.parametrize("rule", RULES)
+@pytest.mark.parametrize("rule", BOARD_RULES)
 async def test_links_of_earlier_releases_keep_their_outcomes(site: Site, rule: str) -> None:
     url = step_links.link({"rule": rule}, SOLUTIONS[rule])
     assert (await beats_of(site, url))[-1]["end"] == "broken"

@@ -6,7 +6,8 @@ file or Django. The modules are internal; a sandbox's link is the stable format 
 * ``shape``: which clusters, nodes and accounts there are.
 * ``network``, ``client``, ``bank``: messages on their links, requests and their retries, and time.
 * ``moves``: what the visitor does.
-* ``news``, ``ending``: what is worth a beat, and its sentence. All else passes in silence.
+* ``moment``, ``news``, ``ending``: what is worth a beat. All else passes in silence.
+* ``facts``, ``words``: what a caption claims, and the sentences that say it.
 * ``picture``, ``cards``: the scene of a beat, read from the replicas.
 * ``damage``: what goes wrong when a safety rule is switched off.
 * ``stories``: moves with captions and questions.

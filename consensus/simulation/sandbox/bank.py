@@ -10,15 +10,17 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from consensus.core.bank.state import BankState
+from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Input, Receive, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submit
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.messages.paxos import Commit, Heartbeat, NewViewNotice
+from consensus.protocol.messages.paxos import Commit, Heartbeat, NewViewNotice, Promise
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
+from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
 from consensus.simulation.node import FAR_US
@@ -37,13 +39,18 @@ _SETTLE_MS: Final = 10
 
 
 class Bank(ManualCluster):
-    """Without ``is_safe``, a rule is switched off, and only the damage is looked for."""
+    """If the caller has switched a ``rule`` off, only the damage is looked for."""
 
-    def __init__(self, shape: Shape, is_safe: bool) -> None:
+    def __init__(self, shape: Shape, rule: str = "") -> None:
         self.shape = shape
         self.network = Network(shape.topology)
         self.client = Client(shape.topology)
-        self.watchman = None if is_safe else Watchman(shape, self.client.requests)
+        self.watchman = Watchman(shape, self.client.requests, rule) if rule else None
+        self.acceptances = {cluster.id: Acceptances(cluster.members) for cluster in shape.topology.clusters}
+        self.fresh_choices: list[tuple[Cluster, Slot, Choice]] = []
+        """The values that were chosen since the caller last cleared this list."""
+        self.promises: dict[NodeId, dict[NodeId, list[Promise]]] = {}
+        """Those that a candidate has collected in its last campaign. It forgets them when it leads."""
         self.notes: list[Note] = []
         """What has happened since the caller last replaced this list."""
         self.ahead: dict[ClusterId, BankState] = {}
@@ -90,6 +97,7 @@ class Bank(ManualCluster):
                 self.request(cluster.first_leader, Submit(_FUNDING, 0, items))
         self.run(_SETTLE_MS)
         self.in_flight.clear()
+        self.fresh_choices.clear()
         self._has_begun = True
         self.watch = self._take_note
         for node in self.nodes:
@@ -115,8 +123,9 @@ class Bank(ManualCluster):
     def value_at(self, node: NodeId, slot: Slot) -> bytes | None:
         return self._values.get((node, slot))
 
-    def has_locked(self, cluster: ClusterId, letter: str) -> bool:
-        return any((where, whose) == (cluster, letter) for where, _, whose in self.effective)
+    def has_written(self, node: NodeId) -> bool:
+        """Whether the node is up, and all that it holds is on its disk."""
+        return self.nodes[node].up and not self.nodes[node].disk.dirty
 
     def deposes(self, trip: Trip) -> bool:
         """Whether it is a leader's routine message, on its way to one that leads in a lower ballot."""
@@ -142,6 +151,8 @@ class Bank(ManualCluster):
         replica = self.replica(node)
         for slot, proposal in replica.leader.in_flight.items() if replica.leader is not None else ():
             self.acceptors[node, slot] = proposal.accepted_by
+        if replica.election.phase is Phase.PREPARE:
+            self.promises[node] = replica.election.promises
         super().step(node, input)
         state, cluster = replica.machine.state, replica.ctx.cluster.id
         if state.slot > self.ahead.setdefault(cluster, state).slot:
@@ -150,6 +161,22 @@ class Bank(ManualCluster):
             self.watchman.after(
                 replica, [note.what for note in self.notes[first_note:] if note.kind == "event"]
             )
+
+    def sync(self, node: NodeId) -> bool:
+        """An acceptance counts from the moment at which it is on disk."""
+        disk, cluster = self.nodes[node].disk, self.topology.cluster_by_node[node]
+        history = self.acceptances[cluster.id]
+        disk.start_write()
+        for record in disk.writing.records if disk.writing else ():
+            if isinstance(record, AcceptedValue):
+                slot, ballot, value = record.slot, record.ballot, record.value
+                was_chosen = value in history.values_chosen(slot)
+                history.note(node, slot, ballot, value)
+                if not was_chosen and value in history.values_chosen(slot):
+                    self.fresh_choices.append(
+                        (cluster, slot, Choice(ballot, value, history.by(slot, ballot, value)))
+                    )
+        return super().sync(node)
 
     def _send(self, flight: Flight) -> None:
         if self._has_begun:
@@ -178,17 +205,17 @@ class Bank(ManualCluster):
                 self.notes.append(Note("replaced", node, what))
 
     def _check_reply(self, node: NodeId, message: Message) -> None:
-        if self.watchman is not None:
-            return
-        checker = self.nodes[node].checker
+        checker, is_checked = self.nodes[node].checker, self.watchman is None
         for index, request in enumerate(self.client.concerned(message)):
             if isinstance(message, Replies):
                 outcome = message.outcomes[index]
-                checker.check_outcome(SESSION, request.number, outcome)
+                if is_checked:
+                    checker.check_outcome(SESSION, request.number, outcome)
                 if not outcome.status:
                     checker.record_seen_versions(request.accounts, outcome.legs, self.now_us)
             elif isinstance(message, ReadReplies):
-                checker.check_read(request.read, message.results[index], request.least_versions)
+                if is_checked:
+                    checker.check_read(request.read, message.results[index], request.least_versions)
                 checker.record_seen_versions(request.accounts, message.results[index].values, self.now_us)
 
     def settle(self, node: NodeId) -> None:
@@ -292,14 +319,17 @@ class Bank(ManualCluster):
         if self.nodes[node].up:
             self.kill(node)
         del self.on_disk[node]
+        self.notes.append(Note("started", node, None))
         self.restart(node)
         replica = self.replica(node)
         replica.trace_level = 1
-        for key in [
-            key for key in self._values if key[0] == node and replica.acceptor.log.get(key[1]) is None
-        ]:
-            del self._values[key]
-            self.replaced.pop(key, None)
+        for key in [key for key in self._values if key[0] == node]:
+            entry = replica.acceptor.log.get(key[1])
+            if entry is None or entry.value != self._values[key]:  # it had not reached the disk
+                del self._values[key]
+                self.replaced.pop(key, None)
+            if entry is not None:
+                self._values[key] = entry.value
         self.settle(node)
 
     def _remember_disk(self, node: NodeId) -> None:

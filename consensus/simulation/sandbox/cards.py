@@ -12,8 +12,8 @@ from consensus.simulation import scene
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
 from consensus.simulation.sandbox.locks import waits_in
-from consensus.simulation.sandbox.news import Moment
-from consensus.simulation.sandbox.words import reason_words
+from consensus.simulation.sandbox.moment import Moment
+from consensus.simulation.sandbox.words import listed, reason_words
 from consensus.simulation.scene import SESSION, Mark
 
 CARDS_MAX: Final = 4
@@ -89,13 +89,23 @@ def _abort(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
         request = moment.request(fields["tx"])
         if account not in request.accounts:
             continue
-        is_payer = account == request.accounts[0]
-        if is_payer and fields.get("why") == "insufficient_funds":
-            return {"text": f"less than {request.amount:,}", "tone": "bad"}
-        if moment.bank.has_locked(cluster.id, request.letter):
-            change = f"{'−' if is_payer else '+'}{request.amount:,}"
-            return {"text": f"{request.letter}’s {change} undone", "tone": "bad"}
+        change = request.changes[account]
+        if moment.bank.shape.names[account] in moment.was_locked(cluster.id, request):
+            return {"text": f"{request.letter}’s {change:+,} undone".replace("-", "−"), "tone": "bad"}
+        if fields.get("why") == "insufficient_funds" and (
+            remark := _shortage(moment, cluster, request, account)
+        ):
+            return remark
+    for node, fields in moment.events("tx.vote"):
+        if node in cluster.members and fields.get("why") == "insufficient_funds":
+            return _shortage(moment, cluster, moment.request(fields["tx"]), account)
     return None
+
+
+def _shortage(moment: Moment, cluster: Cluster, request: Request, account: AccountId) -> Mark | None:
+    debit = -request.changes.get(account, 0)
+    is_short = moment.bank.ahead[cluster.id].accounts[account].balance < debit
+    return {"text": f"less than {debit:,}", "tone": "bad"} if is_short else None
 
 
 def _deadline(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
@@ -141,11 +151,14 @@ def _older_copies(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | No
 
 
 def request_of(bank: Bank, request: Request, is_blocked: bool) -> Mark:
-    names = [bank.shape.names[account] for account in request.accounts]
+    names = bank.shape.names
     if request.item:
-        text = f"{names[0]} pays {request.amount:,} to {names[1]}"
+        payers, payees = (listed(map(names.get, side)) for side in (request.payers, request.payees))
+        verb = "pay" if len(request.payers) > 1 else "pays"
+        text = f"{payers} {verb} {request.amount:,}{' each' if len(request.accounts) > 2 else ''} to {payees}"
     else:
-        text = f"read {names[0]}, {'linearizable' if request.level == Level.LINEARIZABLE else 'local'}"
+        level = "linearizable" if request.level == Level.LINEARIZABLE else "local"
+        text = f"read {names[request.accounts[0]]}, {level}"
     card: Mark = {"tx": request.letter, "text": text}
     answer = answer_to(request)
     if request.result is not None:
@@ -173,9 +186,10 @@ def _progress(bank: Bank, request: Request) -> str:
             return f"waits for {wait.holder}"
     if any(request.number in state.sessions[SESSION].outcomes for state in bank.ahead.values()):
         return "decided, client not told"
-    prepared = [each for state in bank.ahead.values() if (each := state.cross.prepared.get(tx))]
-    if prepared:
-        return "holds a lock" if all(each.coordinates for each in prepared) else "holds all its locks"
+    locks = sum(holder == tx for state in bank.ahead.values() for holder in state.cross.locks.values())
+    if locks:
+        needed = len(request.accounts)
+        return "holds all its locks" if locks == needed else f"holds {locks} of {needed} locks"
     if request.refusal is not None:
         return f"refused: {_REFUSALS.get(request.refusal, request.refusal.name.lower().replace('_', ' '))}"
     return "no answer yet"

@@ -38,6 +38,8 @@ class Request:
     number: int
     accounts: tuple[AccountId, ...]
     item: Item | None = None
+    amount: int = 0
+    """What each payer pays to each payee."""
     level: Level = Level.LINEARIZABLE
     least_versions: tuple[int, ...] = ()
     node: NodeId = 0
@@ -65,8 +67,17 @@ class Request:
         return ReadItem(self.number, self.accounts, self.level)
 
     @property
-    def amount(self) -> int:
-        return self.item.legs[3] if self.item else 0
+    def changes(self) -> dict[AccountId, int]:
+        legs = self.item.legs if self.item else ()
+        return dict(zip(legs[::2], legs[1::2], strict=True))
+
+    @property
+    def payers(self) -> list[AccountId]:
+        return [account for account, change in self.changes.items() if change < 0]
+
+    @property
+    def payees(self) -> list[AccountId]:
+        return [account for account, change in self.changes.items() if change > 0]
 
 
 class Client:

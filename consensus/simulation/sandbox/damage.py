@@ -6,23 +6,26 @@ The simulator's own checks would stop at the broken rule itself, before there is
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import product
 from typing import NamedTuple
 
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Event
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.paxos import Accept, Chosen
-from consensus.protocol.types import ClusterId, NodeId, Slot, parse_tx_id
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
 from consensus.simulation.sandbox.client import Request
+from consensus.simulation.sandbox.facts import Fact, fact, held
 from consensus.simulation.sandbox.shape import Shape
-from consensus.simulation.sandbox.words import value_words
 from consensus.simulation.scene import deeds_of
+from consensus.simulation.stepping.rules import RULES
 
 
 class Damage(NamedTuple):
     """``harm`` is written on the card of the request ``letter``."""
 
-    text: str
+    facts: list[Fact]
     cluster: ClusterId = 0
     slot: Slot = 0
     letter: str = ""
@@ -31,12 +34,13 @@ class Damage(NamedTuple):
 
 class DamageError(Exception):
     def __init__(self, damage: Damage) -> None:
-        super().__init__(damage.text)
+        super().__init__(damage.facts[0].sentence)
         self.damage = damage
 
 
 class Watchman:
-    def __init__(self, shape: Shape, requests: list[Request]) -> None:
+    def __init__(self, shape: Shape, requests: list[Request], rule: str) -> None:
+        self._watches_reads = RULES[rule].is_about_reads
         self._shape = shape
         self._requests = requests
         self._chosen: dict[tuple[ClusterId, Slot], tuple[bytes, NodeId]] = {}
@@ -50,13 +54,12 @@ class Watchman:
         if type(message) is Accept and message.ballot >= replica.acceptor.promised:
             offered = [(message.slot, message.value)]
         for slot, value in offered:
-            held = replica.acceptor.log.get(slot)
-            if held is not None and held.chosen and held.value != value:
-                text = (
-                    f"At n{replica.ctx.me}, {value_words(held.value)} is chosen in slot {slot},"
-                    f" yet n{source} overwrites it with {value_words(value)}."
+            entry = replica.acceptor.log.get(slot)
+            if entry is not None and entry.chosen and entry.value != value:
+                clash = fact(
+                    "overwrites", replica.ctx.me, other=source, old=entry.value, **held({slot: value})
                 )
-                raise self._conflict(text, replica, slot, (held.value, value))
+                raise self._conflict(clash, replica)
 
     def after(self, replica: Replica, events: Iterable[Event]) -> None:
         log, node = replica.acceptor.log, replica.ctx.me
@@ -66,46 +69,56 @@ class Watchman:
                 continue
             value, first = self._chosen.setdefault((replica.ctx.cluster.id, slot), (entry.value, node))
             if value != entry.value:
-                text = (
-                    f"Slot {slot} is chosen twice: {value_words(value)} at n{first},"
-                    f" {value_words(entry.value)} at n{node}."
-                )
-                raise self._conflict(text, replica, slot, (value, entry.value))
+                clash = fact("disagree", first, other=node, old=value, **held({slot: entry.value}))
+                raise self._conflict(clash, replica)
         for event in events:
             if event.kind in ("tx.lock", "tx.apply"):
                 request = self._requests[parse_tx_id(event.fields["tx"]).number - 1]
                 self._check(request, replica.ctx.cluster.id, event.fields["s"], event.fields.get("outcome"))
+        if self._watches_reads:
+            self._check_reads()
 
-    def _conflict(self, text: str, replica: Replica, slot: Slot, values: Iterable[bytes]) -> DamageError:
-        letters = {deed.tx for value in values for deed in deeds_of(value)}
+    def _conflict(self, clash: Fact, replica: Replica) -> DamageError:
+        letters = {deed.tx for value in (clash.old, *clash.values) for deed in deeds_of(value)}
+        place = replica.ctx.cluster.id, clash.slots[0]
         for request in self._requests:
             if request.letter in letters and request.outcome and not request.outcome.status:
-                text += f" The client was told that {request.letter} is committed."
-                harm = f"committed, yet {request.amount} lost"
-                return DamageError(Damage(text, replica.ctx.cluster.id, slot, request.letter, harm))
-        return DamageError(Damage(text, replica.ctx.cluster.id, slot))
+                facts = [clash, fact("was_told", txs=(request.letter,))]
+                return DamageError(
+                    Damage(facts, *place, request.letter, f"committed, yet {request.amount} lost")
+                )
+        return DamageError(Damage([clash], *place))
+
+    def _check_reads(self) -> None:
+        for request in self._requests:
+            if request.result is not None and request.is_stale and request.level == Level.LINEARIZABLE:
+                txs, balance = (request.letter,), request.result.values[1]
+                facts = [fact("stale_read", request.node, txs=txs, number=balance), fact("stale", txs=txs)]
+                raise DamageError(Damage(facts, letter=request.letter, harm=f"answer {balance:,}: stale"))
 
     def _check(self, request: Request, cluster: ClusterId, slot: Slot, outcome: str | None) -> None:
         if slot <= self._parts.get((request.number, cluster), (0, ""))[0]:
             return  # another replica was there first
         self._parts[request.number, cluster] = (slot, outcome or "prepared")
-        owners = [self._shape.topology.initial_owner(account) for account in request.accounts]
-        at_payer, at_payee = (
-            self._parts.get((request.number, owner.id), (0, ""))[1] for owner in owners if owner
-        )
-        payer, payee = (self._shape.names[account] for account in request.accounts)
-        amount, letter = request.amount, request.letter
-        if owners[0] is owners[1]:
-            if outcome == "committed" and self._paid_in.setdefault(request.number, slot) != slot:
-                text = (
-                    f"{letter} has run twice: account {payer} was to pay {amount}, and has paid {2 * amount}."
-                )
-                raise DamageError(Damage(text, letter=letter, harm="paid twice"))
-        elif at_payer == "committed" and at_payee in ("", "aborted"):
-            text = (
-                f"Account {payer} has paid {amount}, and account {payee} does not get it: the money is lost."
-            )
-            raise DamageError(Damage(text, letter=letter, harm=f"{amount} lost"))
-        elif at_payee == "committed" and at_payer in ("", "aborted"):
-            text = f"Account {payee} has got {amount} that account {payer} has not paid: money was created."
-            raise DamageError(Damage(text, letter=letter, harm=f"{amount} created"))
+        if len(set(map(self._home, request.accounts))) > 1:
+            for payer, payee in product(request.payers, request.payees):
+                self._check_both_sides(request, payer, payee)
+        elif outcome == "committed" and self._paid_in.setdefault(request.number, slot) != slot:
+            payer = request.payers[0]
+            names, debit = (self._shape.names[payer],), -request.changes[payer]
+            twice = fact("ran_twice", txs=(request.letter,), accounts=names, number=debit, total=2 * debit)
+            raise DamageError(Damage([twice], letter=request.letter, harm="paid twice"))
+
+    def _check_both_sides(self, request: Request, *sides: AccountId) -> None:
+        states = [self._parts.get((request.number, self._home(account)), (0, ""))[1] for account in sides]
+        if "committed" in states and {"", "aborted"} & set(states):
+            harm = "lost" if states[0] == "committed" else "created"
+            names = tuple(self._shape.names[account] for account in sides)
+            half = fact(f"money_{harm}", txs=(request.letter,), accounts=names, number=request.amount)
+            raise DamageError(Damage([half], letter=request.letter, harm=f"{request.amount} {harm}"))
+
+    def _home(self, account: AccountId) -> ClusterId:
+        """Accounts do not move while a rule is off."""
+        owner = self._shape.topology.initial_owner(account)
+        assert owner is not None
+        return owner.id

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from consensus.core.replica.replica import Replica
 from consensus.protocol.messages import paxos
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import majority
 from consensus.simulation.sandbox.bank import Bank
-from consensus.simulation.sandbox.words import listed, nodes_words
+from consensus.simulation.sandbox.facts import Fact, fact
+from consensus.simulation.sandbox.words import listed
 from consensus.simulation.scene import letter_of
 
 
@@ -17,7 +18,7 @@ class Ending(NamedTuple):
     """``word`` stands at the end of a branch of the time line."""
 
     word: str
-    caption: str
+    facts: list[Fact]
 
 
 def is_at_rest(bank: Bank) -> bool:
@@ -63,19 +64,22 @@ def ending_of(bank: Bank) -> Ending:
         for account, tx in state.cross.locks.items()
         if not state.cross.prepared[tx].coordinates
     ]
-    waiting = [request.letter for request in bank.client.requests if request.is_open]
-    cause = _why_stalled(bank, stalled[0]) if stalled else "The messages that are needed do not get through."
+    waiting = tuple(request.letter for request in bank.client.requests if request.is_open)
+    cause = _why_stalled(bank, stalled[0]) if stalled else fact("undelivered")
     if locks:
         cluster, account, tx = locks[0]
-        name = bank.shape.names[account]
-        kept = f"Cluster {cluster} has voted yes, so {letter_of(*tx)} keeps account {name} locked."
-        return Ending("blocked", f"Blocked. {cause} {kept}")
+        names = (bank.shape.names[account],)
+        kept = fact("stays_locked", clusters=(cluster,), txs=(letter_of(*tx),), accounts=names)
+        return Ending("blocked", [fact("blocked"), cause, kept])
     if waiting:
-        return Ending("blocked", f"Blocked. {cause} The client has no answer to {listed(waiting)}.")
+        return Ending("blocked", [fact("blocked"), cause, fact("unanswered", txs=waiting)])
     word, outcomes = _outcomes(bank)
     if stalled:
-        return Ending(word or "no majority", f"{outcomes} {cause}".strip())
-    return Ending(word or "at rest", f"{outcomes} {_state_of_logs(bank)}".strip())
+        return Ending(
+            word or ("stuck" if cause.kind in ("undelivered", "no_progress") else "no majority"),
+            [*outcomes, cause],
+        )
+    return Ending(word or "at rest", [*outcomes, _state_of_logs(bank)])
 
 
 def _can_choose(bank: Bank, cluster: Cluster) -> bool:
@@ -83,41 +87,55 @@ def _can_choose(bank: Bank, cluster: Cluster) -> bool:
     return leader is not None and leader.leads and leader.applied == leader.acceptor.log.last
 
 
-def _why_stalled(bank: Bank, cluster: Cluster) -> str:
+def _why_stalled(bank: Bank, cluster: Cluster) -> Fact:
     replicas, size = bank.replicas_of(cluster), len(cluster.members)
-    voters = [node for node, replica in replicas.items() if not replica.acceptor.learner]
-    if len(replicas) < majority(size):
-        return f"Cluster {cluster.id} has no majority: {len(replicas)} of {size} are up."
-    if len(voters) < majority(size):
-        return f"Cluster {cluster.id} has no majority that may vote: too many disks are lost."
-    if len(set(voters) - bank.stuck) < majority(size):
-        return f"Cluster {cluster.id} has no majority whose disks work."
-    return f"In cluster {cluster.id}, no majority hears from each other."
+    voters = {node for node, replica in replicas.items() if not replica.acceptor.learner}
+    writers = voters - bank.stuck
+    reached = [sum(node == other or bank.reaches(node, other) for other in writers) for node in writers]
+    about: dict[str, Any] = {"clusters": (cluster.id,), "number": len(replicas), "total": size}
+    if not replicas:
+        return fact("cluster_down", **about)
+    for kind, count in (
+        ("too_few_up", len(replicas)),
+        ("too_few_voters", len(voters)),
+        ("too_few_disks", len(writers)),
+        ("split", max(reached, default=0)),
+    ):
+        if count < majority(size):
+            return fact(kind, **about)
+    network = bank.network
+    is_hindered = network.faults or network.isolated or any(trip.is_held for trip in network.trips)
+    return fact("undelivered" if is_hindered else "no_progress", **about)
 
 
-def _outcomes(bank: Bank) -> tuple[str, str]:
+def _outcomes(bank: Bank) -> tuple[str, list[Fact]]:
     ended = [(request.letter, request.outcome) for request in bank.client.requests if request.outcome]
-    committed = [letter for letter, outcome in ended if not outcome.status]
-    aborted = [letter for letter, outcome in ended if outcome.status]
-    words, sentences = [], []
-    for letters, verb, state in ((committed, "commit", "committed"), (aborted, "abort", "aborted")):
+    committed = tuple(letter for letter, outcome in ended if not outcome.status)
+    aborted = tuple(letter for letter, outcome in ended if outcome.status)
+    words, facts = [], []
+    for letters, verb, kind in ((committed, "commit", "committed"), (aborted, "abort", "aborted")):
         if letters:
             who = listed(letters) if len(letters) <= 2 else str(len(letters))
             words.append(f"{who} {verb}{'s' if len(letters) == 1 else ''}")
-            sentences.append(f"{listed(letters)} {'is' if len(letters) == 1 else 'are'} {state}.")
-    return ", ".join(words), " ".join(sentences)
+            facts.append(fact(kind, txs=letters))
+    return ", ".join(words), facts
 
 
-def _state_of_logs(bank: Bank) -> str:
+def _state_of_logs(bank: Bank) -> Fact:
+    clusters = bank.topology.clusters
     behind = [
         node
-        for cluster in bank.topology.clusters
+        for cluster in clusters
         for node, replica in bank.replicas_of(cluster).items()
         if replica.applied < bank.ahead[cluster.id].slot
     ]
     if behind:
-        return f"{nodes_words(behind)} {'lag' if len(behind) > 1 else 'lags'} behind; a majority carries on."
+        return fact("lag", *behind)
     nodes = "nodes" if all(node.up for node in bank.nodes.values()) else "nodes that are up"
-    if len(bank.topology.clusters) > 1:
-        return f"In each cluster, all {nodes} have the same log."
-    return f"All {nodes} have the same log."
+    has_more = any(
+        replica.acceptor.log.last > replica.applied
+        for cluster in clusters
+        for replica in bank.replicas_of(cluster).values()
+    )
+    who = f"In each cluster, all {nodes}" if len(clusters) > 1 else f"All {nodes}"
+    return fact("same_applied" if has_more else "same_log", word=who)

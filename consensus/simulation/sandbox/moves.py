@@ -1,46 +1,52 @@
 """What a visitor can do, as it is written in a link (docs/howto/sandbox.md lists the moves).
 
-Each move changes the bank, and returns the sentence that says so.
+Each move changes the bank, and returns the facts that say so.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Move, Receive
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.messages.paxos import PreVoteReply
+from consensus.protocol.messages.paxos import Accepted, PreVoteReply, Promise
+from consensus.protocol.messages.txn import TxDecision
 from consensus.protocol.types import AccountId, NodeId, majority
+from consensus.protocol.vocabulary import MESSAGES
 from consensus.simulation.manual_cluster import Note
 from consensus.simulation.node import FAR_US
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
+from consensus.simulation.sandbox.facts import Fact, fact
 from consensus.simulation.sandbox.network import SLOW_US, Trip
 from consensus.simulation.sandbox.shape import RefusedError
-from consensus.simulation.sandbox.words import listed
-from consensus.simulation.stepping.labels import name_of_message
 
 REQUESTS_MAX: Final = 26
+ACCOUNTS_MAX: Final = 5
+"""In one transfer."""
 WAIT_US: Final = 10_000_000
+_VOUCHING: Final = (Promise, Accepted, TxDecision)
+"""Messages that should leave only after a disk write."""
 _PLAN: Final = b"sandbox".ljust(16, b".")
 _NUMBER: Final = "([0-9]{1,15})"
+_ACCOUNTS: Final = r"([0-9]{1,15}(?:\.[0-9]{1,15})*)"
 _MESSAGE: Final = "([0-9]+-[0-9]+ [A-Za-z]+(?: [0-9]+)?)"
 
 
-def make(bank: Bank, move: str) -> str:
+def make(bank: Bank, move: str) -> list[Fact]:
     """Raises ``RefusedError`` if it is no move, or cannot be made now."""
     for pattern, act in _MOVES:
         if found := pattern.fullmatch(move):
             lost = [trip for trip in bank.network.trips if bank.loses(trip)]
-            sentence = act(bank, *(int(part) if part.isdigit() else part for part in found.groups()))
+            facts = act(bank, *(int(part) if part.isdigit() else part for part in found.groups()))
             # What was drawn as lost does not come back with its link or its receiver.
             bank.network.trips = [trip for trip in bank.network.trips if trip not in lost or bank.loses(trip)]
-            return sentence
+            return facts
     raise RefusedError(f"“{move[:60]}” is not a move.")
 
 
@@ -60,27 +66,27 @@ def _running(bank: Bank, node: NodeId) -> Replica:
 # --- nodes -----------------------------------------------------------------------------------
 
 
-def _kill(bank: Bank, node: NodeId) -> str:
+def _kill(bank: Bank, node: NodeId) -> list[Fact]:
     replica = _running(bank, node)
     cluster, has_unwritten = replica.ctx.cluster, bank.nodes[node].disk.dirty
+    is_leader = replica is bank.leader_of(cluster)
     bank.kill(node)
     alive, size = len(bank.replicas_of(cluster)), len(cluster.members)
+    left: dict[str, Any] = {"clusters": (cluster.id,), "number": alive, "total": size}
     if alive < majority(size):
-        return f"n{node} dies. {alive} of {size} is no majority: cluster {cluster.id} can choose nothing."
+        return [fact("dies", node), *([fact("minority_up", **left)] if size > 1 else [])]
     if has_unwritten:
-        return f"n{node} dies, and with it what had not reached its disk."
-    if replica.leader is not None:
-        return f"The leader, n{node}, dies. Nobody tells the others."
-    return f"n{node} dies. {alive} of {size} are still a majority."
+        return [fact("dies_unwritten", node)]
+    return [fact("leader_dies", node)] if is_leader else [fact("dies", node), fact("majority_up", **left)]
 
 
-def _restart(bank: Bank, node: NodeId) -> str:
+def _restart(bank: Bank, node: NodeId) -> list[Fact]:
     was_up = bank.nodes[_known(bank, node)].up
     bank.start(node)
     _resume_alone(bank, node)
     if bank.replica(node).acceptor.learner:
-        return f"n{node} starts with an empty disk. It may have promised anything, so it must not vote yet."
-    return f"n{node} {'crashes and starts again' if was_up else 'is back'}, with only what its disk holds."
+        return [fact("starts_blank", node)]
+    return [fact("restarts" if was_up else "is_back", node)]
 
 
 def _resume_alone(bank: Bank, node: NodeId) -> None:
@@ -91,24 +97,24 @@ def _resume_alone(bank: Bank, node: NodeId) -> None:
         bank.notes.clear()
 
 
-def _wipe(bank: Bank, node: NodeId) -> str:
+def _wipe(bank: Bank, node: NodeId) -> list[Fact]:
     bank.wipe(_known(bank, node))
-    return f"n{node} is down, and its disk is lost."
+    return [fact("wiped", node)]
 
 
-def _isolate(bank: Bank, node: NodeId) -> str:
+def _isolate(bank: Bank, node: NodeId) -> list[Fact]:
     bank.network.isolated.add(_known(bank, node))
     replica = bank.nodes[node].replica
-    leads = replica is not None and replica.leader is not None
-    return f"n{node} is cut off from the other nodes.{' It still believes that it leads.' if leads else ''}"
+    leads = replica is not None and replica.leader is not None and bool(replica.ctx.others)
+    return [fact("isolated", node), *([fact("still_leads", node)] if leads else [])]
 
 
-def _connect(bank: Bank, node: NodeId) -> str:
+def _connect(bank: Bank, node: NodeId) -> list[Fact]:
     bank.network.isolated.discard(_known(bank, node))
-    return f"n{node} can reach the others again."
+    return [fact("connected", node)]
 
 
-def _stand(bank: Bank, node: NodeId) -> str:
+def _stand(bank: Bank, node: NodeId) -> list[Fact]:
     """Pre-votes would be refused while a leader is heard, so the visitor's hand stands in for them."""
     replica = _running(bank, node)
     if replica.leader is not None or replica.acceptor.learner:
@@ -121,53 +127,52 @@ def _stand(bank: Bank, node: NodeId) -> str:
     bank.settle(node)
     trips = bank.network.trips
     trips[:] = [trip for trip in trips if trip.source != node or "PreVote" not in trip.name]
-    return f"n{node}’s timer fires."
+    return [fact("timer", node)]
 
 
-def _announce(bank: Bank, node: NodeId) -> str:
+def _announce(bank: Bank, node: NodeId) -> list[Fact]:
     leader = _running(bank, node).leader
     if leader is None or not leader.commit_due_us:
         raise RefusedError(f"n{node} has nothing to announce.")
     bank.hurry(node, lambda: not leader.commit_due_us or bank.replica(node).leader is None)
-    return f"n{node}’s timer fires."
+    return [fact("timer", node)]
 
 
-def _wait(bank: Bank, node: NodeId) -> str:
+def _wait(bank: Bank, node: NodeId) -> list[Fact]:
     if _running(bank, node).ctx.others:
         raise RefusedError("Time can pass at one node only if that is its whole cluster.")
     bank.hurry(node, lambda: False, WAIT_US)
-    return f"Ten seconds pass at n{node}."
+    return [fact("waits", node)]
 
 
-def _stall(bank: Bank, node: NodeId) -> str:
+def _stall(bank: Bank, node: NodeId) -> list[Fact]:
     _running(bank, node)
     if node not in bank.stuck:
         bank.stall(node)
-    return f"n{node}’s disk stalls. It cannot vouch for anything that it has not written."
+    return [fact("stalls", node)]
 
 
-def _unstall(bank: Bank, node: NodeId) -> str:
+def _unstall(bank: Bank, node: NodeId) -> list[Fact]:
     bank.unstall(_known(bank, node))
-    return f"n{node}’s disk works again."
+    return [fact("unstalls", node)]
 
 
 # --- links and messages --------------------------------------------------------------------------
 
 
-def _link(bank: Bank, verb: str, a: NodeId, b: NodeId) -> str:
+def _link(bank: Bank, verb: str, a: NodeId, b: NodeId) -> list[Fact]:
     if _known(bank, a) == _known(bank, b):
         raise RefusedError("A link needs two nodes.")
     home, other = bank.topology.cluster_by_node[a], bank.topology.cluster_by_node[b]
-    ends = f"n{a} and n{b}" if home is other else f"clusters {home.id} and {other.id}"
     link = bank.network.link_of(a, b)
     if verb == "mend":
         bank.network.faults.pop(link, None)
-        return f"The link between {ends} works again."
-    bank.network.faults[link] = verb
-    return f"The link between {ends} {'is cut' if verb == 'cut' else f'now takes {SLOW_US // 1_000} ms'}."
+    else:
+        bank.network.faults[link] = verb
+    return [fact(verb, a, b, clusters=() if home is other else (home.id, other.id), number=SLOW_US // 1_000)]
 
 
-def _heal(bank: Bank) -> str:
+def _heal(bank: Bank) -> list[Fact]:
     bank.network.faults.clear()
     bank.network.isolated.clear()
     for trip in bank.network.trips:
@@ -177,50 +182,62 @@ def _heal(bank: Bank) -> str:
         bank.unstall(node)
         if not sim_node.up:
             bank.start(node)
-    return "Every node is up, and every link and disk works."
+    return [fact("healed")]
 
 
-def _trip(bank: Bank, name: str) -> tuple[Trip, str]:
+def _trip(bank: Bank, name: str) -> Trip:
     for trip in bank.network.trips:
         if trip.name == name:
-            return trip, f"n{trip.source}’s {name_of_message(trip.message)} to n{trip.target}"
+            return trip
     raise RefusedError(f"This message is not on its way: {name}.")
 
 
-def _deliver(bank: Bank, name: str, crash: str) -> str:
-    trip, words = _trip(bank, name)
+def _fate(kind: str, trip: Trip) -> Fact:
+    return fact(kind, trip.source, other=trip.target, word=MESSAGES[type(trip.message)].noun)
+
+
+def _deliver(bank: Bank, name: str, crash: str) -> list[Fact]:
+    trip, first_answer = _trip(bank, name), bank.network.next_id
     bank.network.trips.remove(trip)
     if not bank.reaches(trip.source, trip.target):
-        return f"{words} does not get there."
+        return [_fate("arrives_in_vain", trip)]
     bank.land([trip], crashes=bool(crash))
     if not crash:
-        return f"{words} arrives."
+        return [_fate("arrives", trip)]
+    answers = [
+        each for each in bank.network.trips if each.id >= first_answer and type(each.message) in _VOUCHING
+    ]
     bank.notes.clear()
     _resume_alone(bank, trip.target)
-    return f"{words} arrives, but n{trip.target} crashes before its disk write, and starts again."
+    return [_fate("arrives_at_crash", trip), *(_fate("left_early", each) for each in answers[:1])]
 
 
-def _hold(bank: Bank, name: str) -> str:
-    trip, words = _trip(bank, name)
+def _hold(bank: Bank, name: str) -> list[Fact]:
+    trip = _trip(bank, name)
+    kind = "arrives_in_vain" if bank.loses(trip) else "held"
     trip.due_us = FAR_US
-    return f"{words} is held up, until you deliver it."
+    return [_fate(kind, trip)]
 
 
-def _drop(bank: Bank, name: str) -> str:
-    trip, words = _trip(bank, name)
+def _drop(bank: Bank, name: str) -> list[Fact]:
+    trip = _trip(bank, name)
     bank.network.trips.remove(trip)
     bank.notes.append(Note("dropped", trip.source, trip))
-    return f"{words} is lost."
+    return [_fate("lost", trip)]
 
 
-def _double(bank: Bank, name: str) -> str:
-    trip, words = _trip(bank, name)
+def _double(bank: Bank, name: str) -> list[Fact]:
+    trip = _trip(bank, name)
     due_us = min(trip.due_us, bank.now_us) + 2 * bank.network.delay_us(trip.source, trip.target)
     bank.network.add(due_us, trip.source, trip.target, trip.message)
-    return f"{words} will arrive twice."
+    return [_fate("doubled", trip)]
 
 
 # --- requests ----------------------------------------------------------------------------------------
+
+
+def _split(names: str | int) -> list[int]:
+    return [int(name) for name in str(names).split(".")]
 
 
 def _name(bank: Bank, names: list[int]) -> tuple[AccountId, ...]:
@@ -238,47 +255,55 @@ def _request(bank: Bank, node: NodeId, names: list[int]) -> Request:
     return request
 
 
-def _ask(bank: Bank, request: Request, node: NodeId) -> str:
+def _ask(bank: Bank, kind: str, request: Request, node: NodeId) -> list[Fact]:
     """A leader that has a slot open waits a moment for more requests. The visitor need not."""
+    names = tuple(bank.shape.names[account] for account in request.accounts)
+    asked = fact(kind, node, txs=(request.letter,), accounts=names)
     bank.ask(request, node)
     replica = bank.nodes[node].replica
     if replica is None:
-        return ", which is down."
+        return [asked, fact("is_down", node)]
     delay_us = int(bank.topology.timings.batch_delay_ms * 1_000)
     bank.hurry(node, lambda: not replica.queue.pending, delay_us)
-    return "."
+    return [asked]
 
 
-def _pay(bank: Bank, node: NodeId, payer: int, payee: int, amount: int) -> str:
-    if payer == payee or not amount:
-        raise RefusedError("A transfer needs two different accounts, and an amount of 1 or more.")
-    request = _request(bank, node, [payer, payee])
-    request.item = Item(request.number, (request.accounts[0], -amount, request.accounts[1], amount))
-    return f"A client sends {request.letter} to n{node}{_ask(bank, request, node)}"
+def _pay(bank: Bank, node: NodeId, paying: str | int, paid: str | int, amount: int) -> list[Fact]:
+    """Each payer pays ``amount`` to each payee, all or nothing. The first payer's cluster coordinates."""
+    payers, payees = _split(paying), _split(paid)
+    names = [*payers, *payees]
+    if len(set(names)) < len(names) or len(names) > ACCOUNTS_MAX or not amount:
+        raise RefusedError(
+            f"A transfer needs 2 to {ACCOUNTS_MAX} different accounts, and an amount of 1 or more."
+        )
+    request = _request(bank, node, names)
+    changes = [-amount * len(payees)] * len(payers) + [amount * len(payers)] * len(payees)
+    legs = tuple(part for leg in zip(request.accounts, changes, strict=True) for part in leg)
+    request.item, request.amount = Item(request.number, legs), amount
+    return _ask(bank, "pays", request, node)
 
 
-def _read(bank: Bank, verb: str, node: NodeId, account: int) -> str:
+def _read(bank: Bank, verb: str, node: NodeId, account: int) -> list[Fact]:
     request = _request(bank, node, [account])
     request.level = Level.LINEARIZABLE if verb == "read" else Level.EVENTUAL
     versions = bank.checker.least_versions
     request.least_versions = versions(request.accounts, request.level, 0, bank.now_us)
     request.newest_versions = versions(request.accounts, Level.LINEARIZABLE, 0, bank.now_us)
-    what = "the balance" if verb == "read" else "its own copy"
-    return f"A client asks n{node} for {what} of account {account}{_ask(bank, request, node)}"
+    return _ask(bank, f"{verb}s", request, node)
 
 
-def _retry(bank: Bank, node: NodeId) -> str:
+def _retry(bank: Bank, node: NodeId) -> list[Fact]:
     transfers = [request for request in bank.client.requests if request.item]
     if not transfers:
         raise RefusedError("No transfer has been sent yet.")
     request = transfers[-1]
-    return f"The client sends {request.letter} again, to n{node}{_ask(bank, request, _known(bank, node))}"
+    return _ask(bank, "retries", request, _known(bank, node))
 
 
-def _move(bank: Bank, names: str | int, destination: int) -> str:
+def _move(bank: Bank, names: str | int, destination: int) -> list[Fact]:
     if bank.watchman is not None:
         raise RefusedError("Accounts move only while all rules are on.")
-    accounts = _name(bank, [int(name) for name in str(names).split(".")])
+    accounts = _name(bank, _split(names))
     owners = [cluster for cluster, state in bank.ahead.items() if state.accounts.keys() >= set(accounts)]
     if not owners or destination == owners[0] or destination not in bank.topology.cluster_by_id:
         raise RefusedError("Accounts move from one cluster of this bank to another.")
@@ -288,13 +313,12 @@ def _move(bank: Bank, names: str | int, destination: int) -> str:
     bank.batches += 1
     bank.step(leader.ctx.me, Move(_PLAN, bank.batches, destination, tuple(sorted(set(accounts)))))
     bank.settle(leader.ctx.me)
-    words = listed(bank.shape.names[account] for account in accounts)
-    return f"{'Accounts' if len(accounts) > 1 else 'Account'} {words} shall move to cluster {destination}."
+    return [fact("shall_move", accounts=tuple(dict.fromkeys(_split(names))), clusters=(destination,))]
 
 
-_MOVES: Final[list[tuple[re.Pattern[str], Callable[..., str]]]] = [
+_MOVES: Final[list[tuple[re.Pattern[str], Callable[..., list[Fact]]]]] = [
     (re.compile(pattern.replace("#", _NUMBER)), act)
-    for pattern, act in dict[str, Callable[..., str]](
+    for pattern, act in dict[str, Callable[..., list[Fact]]](
         {
             "kill #": _kill,
             "restart #": _restart,
@@ -312,10 +336,10 @@ _MOVES: Final[list[tuple[re.Pattern[str], Callable[..., str]]]] = [
             f"hold {_MESSAGE}": _hold,
             f"drop {_MESSAGE}": _drop,
             f"double {_MESSAGE}": _double,
-            "pay # #-# #": _pay,
+            f"pay # {_ACCOUNTS}-{_ACCOUNTS} #": _pay,
             "(read|peek) # #": _read,
             "retry #": _retry,
-            r"move ([0-9]{1,10}(?:\.[0-9]{1,10})*) #": _move,
+            f"move {_ACCOUNTS} #": _move,
         }
     ).items()
 ]

@@ -14,8 +14,9 @@ from consensus.simulation import scene
 from consensus.simulation.sandbox import cards
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.damage import Damage
+from consensus.simulation.sandbox.moment import Moment, News
 from consensus.simulation.sandbox.network import Trip
-from consensus.simulation.sandbox.news import Moment, News
+from consensus.simulation.sandbox.words import is_worth_naming
 from consensus.simulation.scene import Mark
 
 _QUIET: Final = (
@@ -61,12 +62,14 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None, is_blocked: b
     replicas = bank.replicas_of(cluster)
     on_disks = [slot for node in cluster.members for slot in bank.on_disk.get(node, ())]
     last = max([1, *on_disks, *(replica.acceptor.log.last for replica in replicas.values())])
-    slots = scene.columns_of(last)
+    slots, history = scene.columns_of(last), bank.acceptances[cluster.id]
     mark: Mark = {
         "id": cluster.id,
         "slots": slots,
         "last": last,
         "first": bank.first_slot[cluster.id],
+        "chosen": scene.chosen_marks(history.chosen, slots),
+        "gaps": history.gaps(),
         "nodes": [_node(moment, node, slots) for node in sorted(cluster.members)],
         "accounts": cards.accounts_of(moment, cluster, is_blocked),
         "owns": [
@@ -141,7 +144,7 @@ def _counted_slot(leader: Replica) -> Slot:
     """The slot whose acceptances the leader's ring counts; 0 if there is none, or it is housekeeping."""
     slot = scene.open_slot(leader)
     entry = leader.acceptor.log.get(slot)
-    return slot if entry is not None and not scene.is_housekeeping(entry.value) else 0
+    return slot if entry is not None and is_worth_naming(entry.value) else 0
 
 
 def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
@@ -219,7 +222,7 @@ def _is_quiet(bank: Bank, trip: Trip, news: list[News], first_trip: int) -> bool
         value = (
             message.value if isinstance(message, paxos.Accept) else bank.value_at(trip.source, message.slot)
         )
-        return value is not None and scene.is_housekeeping(value)
+        return value is not None and not is_worth_naming(value)
     homes = bank.topology.cluster_by_node
     if type(message) in migration.TRACE_NAMES and homes[trip.source] is homes[trip.target]:
         return True  # a follower forwards its copy to the leader

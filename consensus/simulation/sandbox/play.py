@@ -20,7 +20,9 @@ from consensus.simulation.sandbox import moves
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.damage import Damage, DamageError
 from consensus.simulation.sandbox.ending import check_at_rest, ending_of, is_at_rest
-from consensus.simulation.sandbox.news import Moment, News
+from consensus.simulation.sandbox.facts import Fact, fact
+from consensus.simulation.sandbox.moment import Moment, News
+from consensus.simulation.sandbox.news import news_of, rounds
 from consensus.simulation.sandbox.one_value import play as one_value
 from consensus.simulation.sandbox.picture import scene_of
 from consensus.simulation.sandbox.shape import RefusedError, shape_of
@@ -30,7 +32,8 @@ MOVES_MAX: Final = 100
 BEATS_MAX: Final = 300
 SILENCE_US: Final = 1_000_000
 """After this long without news, none will come: it is longer than any timeout of the nodes or the client."""
-CAPTION_MAX: Final = 160
+CAPTION_MAX: Final = 180
+"""Minor news is left out of a caption that would get longer than this."""
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
 
 
@@ -158,9 +161,12 @@ class Run:
 
     def __init__(self, request: Request) -> None:
         self._request = request
-        self.bank = Bank(shape_of(request.bank), is_safe=not request.rule)
+        self.bank = Bank(shape_of(request.bank), request.rule)
+        self.facts: list[Fact] = []
+        """Those of the last beat's caption."""
+        self._holdups: list[Fact] = []
         self._count = 0
-        self._told: set[object] = set()
+        self._told: set[tuple[object, ...]] = set()
         self._moment = Moment(self.bank)
         self._first_trip = 0
         self._steps: list[str] = []
@@ -172,7 +178,7 @@ class Run:
         return islice(self._all_beats(), self._request.first, self._request.last + 1)
 
     def _all_beats(self) -> Iterator[Beat]:
-        yield self._beat("Click a node, a link or an account, or send a transfer.", [])
+        yield self._beat([fact("invitation")], [])
         try:
             for move in self._request.moves:
                 yield from self._carry_out(move)
@@ -180,9 +186,9 @@ class Run:
         except DamageError as error:
             yield self._broken(error.damage)
         except Violation as error:
-            yield self._broken(Damage(f"The invariant “{error.invariant}” is broken: {error.detail}."))
+            yield self._broken(_violation(f"The invariant “{error.invariant}” is broken: {error.detail}."))
         except AssertionError as error:
-            yield self._broken(Damage(f"A node has found that it contradicts itself. {error}".strip()))
+            yield self._broken(_violation(f"A node has found that it contradicts itself. {error}".strip()))
 
     def _carry_out(self, move: str) -> Iterator[Beat]:
         if _is_by_hand(move):
@@ -206,13 +212,11 @@ class Run:
         self._steps = []
         # A request changes nothing for a node that campaigns in vain.
         is_request = move.startswith(("pay", "read", "peek"))
-        self._told = {
-            key for key in self._told if is_request and isinstance(key, tuple) and key[0] == "timeout"
-        }
+        self._told = {key for key in self._told if is_request and key[0] == "timeout"}
         opening = moves.make(self.bank, move)
         news = [each for each in self._fresh_news() if not each.is_aside]
         self._end = ""
-        return self._beat(_caption([opening, *(each.text for each in news)]), news)
+        return self._beat(opening, news)
 
     def _next(self) -> Beat:
         bank = self.bank
@@ -221,30 +225,31 @@ class Run:
         while not (is_resting := is_at_rest(bank)) and bank.pass_to_next(until_us):
             news = self._fresh_news()
             if not all(each.is_aside for each in news):
-                return self._beat(_caption([each.text for each in news]), news)
+                return self._beat([], news)
             self._begin_happening()
         if is_resting and not self._request.rule:
             check_at_rest(bank)
-        self._end, caption = ending_of(bank)
-        return self._beat(caption, [])
+        self._end, facts = ending_of(bank)
+        return self._beat(facts, [])
 
     def _begin_happening(self, move: str = "") -> None:
         self._moment = Moment(self.bank, move)
 
     def _fresh_news(self) -> list[News]:
         fresh = []
-        for news in self._moment.news():
-            key = news.key or news.text
-            if news.is_aside or key not in self._told:
-                self._told.add(key)
+        for news in news_of(self._moment):
+            if news.is_aside:
+                fresh.append(news)
+            elif news.key not in self._told:
+                self._told.add(news.key)
                 fresh.append(news)
         return fresh
 
     def _broken(self, damage: Damage) -> Beat:
         self._end = "broken"
-        return self._beat(damage.text, [], damage)
+        return self._beat(damage.facts, [], damage)
 
-    def _beat(self, caption: str, news: list[News], damage: Damage | None = None) -> Beat:
+    def _beat(self, opening: list[Fact], news: list[News], damage: Damage | None = None) -> Beat:
         bank = self.bank
         if self._count > BEATS_MAX:
             raise RefusedError(f"A sandbox holds {BEATS_MAX} beats. Go back, or start again.")
@@ -255,12 +260,25 @@ class Run:
         self._first_trip = bank.network.next_id
         steps = [f"{moment.cluster(each.node)} {step}" for each in news for step in each.steps]
         self._steps += steps
+        self.facts = self._caption(opening, news)
+        caption = " ".join(each.sentence for each in self.facts)
         return Beat(caption, (bank.now_us - bank.start_us) / 1_000, marks, moment.move, steps, self._end)
 
+    def _caption(self, opening: list[Fact], news: list[News]) -> list[Fact]:
+        """It ends with what has been chosen or held up since the last beat."""
+        holdups = rounds.holdups(self.bank)
+        closing = [*rounds.choices(self.bank), *(each for each in holdups if each not in self._holdups)]
+        self.bank.fresh_choices.clear()
+        self._holdups = holdups
+        first = next((each for each in news if not each.is_aside), None)
+        minor = [each for each in news if not each.steps and not each.is_aside and each is not first]
+        while True:
+            facts = [*opening, *(one for each in news for one in each.facts), *closing]
+            if not minor or sum(len(each.sentence) + 1 for each in facts) <= CAPTION_MAX:
+                return facts
+            least = minor.pop()
+            news = [each for each in news if each is not least]
 
-def _caption(sentences: list[str]) -> str:
-    caption = sentences[0]
-    for sentence in sentences[1:]:
-        if len(caption) + len(sentence) < CAPTION_MAX:
-            caption += f" {sentence}"
-    return caption
+
+def _violation(text: str) -> Damage:
+    return Damage([fact("violation", word=text)])

@@ -7,15 +7,16 @@
   card: 1
   scenario: first-transfer
   captions:
-    0: Three nodes keep the same log. n1 leads.
-    1: A client sends the transfer A. The leader puts it into the log’s next slot, and asks the others to accept it.
-    2: Each writes A to its disk, with the ballot (1, n1), which is n1’s term of office. Dashed means accepted, but not final.
-    3: "A majority has it: slot 2 is chosen, for good. Only now does the money move."
+    0: Three nodes keep the same log. n1 leads, in the ballot (1, n1), which is its term of office.
+    1: A client sends the transfer A. The leader accepts it in the log’s next slot, and asks the others to do the same.
+    2: "A majority has accepted A in one ballot, so it is chosen, for good. No node knows that yet: their cells are dashed."
+    3: From the answers, n1 learns that A is chosen, and its cell turns solid. Now it moves the money, and tells the client.
     4: The leader tells the others what is chosen.
-    5: They apply it too. The same log gives the same balances on every node.
+    5: Now they know it, and apply A too. The same log gives the same balances on every node.
     6: Now n3 dies.
-    9: 2 of 3 is a majority, so B is chosen without n3.
+    8: 2 of 3 are a majority, so B is chosen without n3.
   questions:
+    1: {ask: "When is A chosen?", choices: ["It is already", "When a majority accepts", "When n1 hears of that"], answer: 1}
     6: {ask: "Can the next transfer commit?", choices: ["Yes", "Only when n3 is back"], answer: 0}
 
 - name: leader-dies
@@ -29,27 +30,50 @@
     0: The ring around a follower is its timer. Each heartbeat of the leader winds it up again.
     2: No heartbeat comes. Timeouts are random, and n3’s runs out first. It asks whether the others would vote for it.
     4: "n3 takes a higher ballot, (2, n3), and asks for promises: Prepare."
-    5: n2 promises to refuse every lower ballot. Should n1 come back, it gets no majority any more.
-    6: With its own promise, n3 has 2 of 3, and leads. Its first entry, NEW-VIEW, opens its term.
+    5: n2 promises to refuse every lower ballot. Should n1 come back, its old ballot gets no majority any more.
+    6: With its own promise, n3 has 2 of 3, and leads. It proposes an entry that opens its term, called NEW-VIEW.
   questions:
-    1: {ask: "Who takes over?", choices: ["The next in line, n2", "Whoever times out first"], answer: 1}
+    1: {ask: "Who stands for election?", choices: ["The next in line, n2", "Whoever times out first"], answer: 1}
 
 - name: recovered-value
   title: A value is recovered
-  about: Accepted once, it may be chosen.
+  about: It may be chosen already.
   bank: 1x3
   moves: [pay 1 1-2 5, drop 1-3 Accept, "2", kill 1]
   card: 9
   captions:
-    0: A leader is about to commit a transfer, and die before anybody else knows that it did.
-    4: n1 and n2 are a majority, so A is chosen, and the client is told. n3 has never heard of A.
-    5: n1 dies. Nobody alive knows that A is chosen.
+    0: A leader is about to commit a transfer, and die before any other node knows that it is chosen.
+    3: n1 and n2 have accepted A. They are a majority, so A is chosen. n3 has never heard of it.
+    4: n1 learns that A is chosen, applies it, and tells the client.
+    5: n1 dies. A is still chosen, but neither of the others knows that.
     8: n3, whose slot 2 is empty, stands for election.
     9: "Any two majorities share a node, here n2. Its promise reports what it has accepted: A, in slot 2."
-    10: n3 cannot know whether A was chosen. So it must propose A again, in the same slot.
-    12: A is chosen again, in the same slot. What the client was told stays true.
+    10: n3 cannot know whether A is chosen. So it must propose A again, in the same slot, before its own NEW-VIEW.
+    11: n2 accepts both in the new ballot. Slot 2 keeps the value that was chosen there.
+    12: Now n3 knows that A is chosen. What the client was told stays true.
   questions:
-    8: {ask: "What will it put there?", choices: ["Its NEW-VIEW", "A", "Nothing"], answer: 1}
+    8: {ask: "What will it propose there?", choices: ["Its NEW-VIEW", "A", "Nothing"], answer: 1}
+
+- name: gap
+  title: A gap in the log
+  about: A no-op lets the rest run.
+  bank: 1x3
+  moves: [pay 1 1-2 5, drop 1-2 Accept, drop 1-3 Accept, pay 1 3-4 3, "1", deliver 2-1 Accepted, kill 1, stand 2]
+  card: 6
+  captions:
+    0: A leader need not wait for one slot before it proposes the next. So slots can be chosen out of order.
+    3: The other Accept is lost too. Only n1 has A, in slot 2.
+    5: "A majority accepts B, so slot 3 is chosen. Slot 2 is not: the log has a gap."
+    6: n1 learns that B is chosen.
+    7: B must wait, because every node applies the slots in order. And now n1 dies, before it has sent A again.
+    9: n3 promises, and reports B in slot 3. Neither n2 nor n3 has a value in slot 2.
+    10: n2 leads. It must propose B again. For the gap it may propose anything, and takes a no-op, which changes nothing.
+    11: n3 accepts. The no-op is chosen in slot 2, and the gap is closed.
+    12: n2 learns that, and applies the slots in order. At last B pays.
+    13: Nobody was told that A had committed. Its client asks again, and A gets a new slot.
+  questions:
+    6: {ask: "May it apply B now?", choices: ["Yes, B is chosen", "Not before slot 2"], answer: 1}
+    9: {ask: "What will n2 propose there?", choices: ["A", "B", "A no-op"], answer: 2}
 
 - name: minority
   title: A minority cannot commit
@@ -62,10 +86,10 @@
     0: The network is about to split, with the leader on the smaller side.
     2: n1 accepts A itself, but its Accepts get nowhere. 1 of 3 is no majority, so the client gets no answer.
     7: Now two nodes believe that they lead, and they have different values in slot 2.
-    9: Only n3 has a majority, so only its value is chosen.
+    8: n2 and n3 are a majority, so n3’s value is chosen in slot 2. Now A can never be chosen there.
     10: The network heals.
     11: n3’s next message to n1 carries the higher ballot.
-    15: Nobody was told that A had committed, so nothing is lost. The client asks again, and A gets slot 3.
+    15: Nobody was told that A had committed, so nothing is lost. The client asks again, and n3 proposes A for slot 3.
   questions:
     10: {ask: "What becomes of the A in n1’s slot 2?", choices: ["It commits", "It is overwritten"], answer: 1}
 
@@ -82,11 +106,29 @@
     8: Now n3 has a majority of promises, and proposes.
     10: But n2 tries again, with a still higher ballot.
     11: Again a Prepare gets to n1 before the other’s Accept.
-    12: n1 refuses n3’s Accept. Nothing wrong is ever chosen, but this could go on for ever.
+    12: n1 refuses n3’s Accept. No slot gets two chosen values, but this could go on for ever.
     13: The link is back, and this time nobody forces n3’s timer.
-    14: It ends when one of them waits long enough. That is why timeouts are random.
+    14: A duel ends when one waits long enough for the other to finish. Random timeouts make that likely.
   questions:
-    11: {ask: "Is n3’s value chosen?", choices: ["Yes, it has won", "No"], answer: 1}
+    11: {ask: "Will n1 accept n3’s value?", choices: ["Yes, n3 has won", "No"], answer: 1}
+
+- name: stale-read
+  title: A stale read
+  about: A copy is not the truth.
+  bank: 1x3
+  moves: [isolate 3, pay 1 1-2 5, until 1 transfer chosen, peek 3 1, read 3 1]
+  card: 5
+  scenario: stale-read
+  captions:
+    0: Every node has a copy of account 1. Why not read any of them?
+    4: n1 learns that A is chosen, without n3. Account 1 has 5, and the client knows.
+    5: "Asked for its own copy, n3 answers 10. That is stale: it has never heard of A."
+    6: For a linearizable read, n3 must first ask the leader how far the log is chosen. It cannot, so it stays silent.
+    9: The client tries n1. A leader can be deposed without knowing it, so it first asks whether it still leads.
+    11: A majority has confirmed the leader. It answers 5, the true balance.
+    12: The copy was quick and wrong. The linearizable read took a round trip, and is right.
+  questions:
+    5: {ask: "And to a linearizable read?", choices: ["5", "10", "Nothing"], answer: 2}
 
 - name: across-clusters
   title: Across two clusters
@@ -97,10 +139,11 @@
   scenario: across-clusters
   captions:
     0: Accounts 1 and 6 are in different clusters, with different logs. Both must change, or neither.
-    1: The payer’s cluster coordinates a two-phase commit. It logs a lock, and asks the other cluster whether it can commit.
-    3: The lock is chosen. Account 1 is debited, but only for the time being.
-    9: The decision is chosen, so A is committed. The client is told, and so is cluster 2.
-    13: Two clusters, two phases, four Paxos rounds.
+    1: The payer’s cluster coordinates a two-phase commit. Its leader proposes a lock, and asks the other cluster whether it can commit.
+    3: n1 learns that the lock is chosen, and applies it. Account 1 is debited, but only for the time being.
+    8: A majority has accepted the decision, so it is chosen. This is the commit point, though no node knows it yet.
+    9: n1 learns it, and releases the lock. It tells the client, and cluster 2.
+    13: Two clusters and two phases take four Paxos rounds. A fifth only lets cluster 1 forget its decision.
 
 - name: lock-conflict
   title: Two transfers, one account
@@ -112,7 +155,7 @@
   captions:
     0: Two transfers are about to cross. Here each cluster is one node, so that only the locks matter.
     1: A locks its payer, account 1, and asks cluster 2 for account 6.
-    2: B locks account 6, and asks for account 1. If both waited, they would wait for ever.
+    2: B locks account 6, and asks for account 1. If each waited for the other, that would be a deadlock.
     3: A is the older one, so it may wait.
     4: "B is younger, so it gives way: cluster 1 votes no. This rule is called wait-die."
     5: B aborts, and its debit is undone. A gets the lock on account 6, and cluster 2 votes yes.
@@ -122,9 +165,43 @@
   questions:
     2: {ask: "Who gives way?", choices: ["A, the older", "B, the younger"], answer: 1}
 
+- name: overdraft
+  title: An overdraft
+  about: The other side is undone.
+  bank: 2x3
+  moves: [pay 1 1-6 15]
+  card: 6
+  captions:
+    0: Account 1 has 10, and is about to pay 15 to another cluster.
+    1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
+    3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
+    4: The request arrives first. Cluster 2 knows of no abort, and its leader proposes a lock.
+    6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
+    7: The abort arrives, and needs a round of its own.
+    9: The undo record takes account 6 back to 10.
+    11: Both accounts are as they were.
+
+- name: one-no
+  title: Three clusters, one no
+  about: All commit, or none.
+  bank: "1:1:1-10_2:2:6-2_3:3:11-10"
+  moves: [pay 1 1.6-11 5, deliver 1-3 TxPrepare, deliver 3-1 TxVote]
+  card: 4
+  captions:
+    0: Accounts 1 and 6 are about to pay 5 each to account 11, but account 6 has only 2. Here each cluster is one node.
+    1: Cluster 1 coordinates. It locks account 1, and asks both participants whether they can commit.
+    2: Cluster 3 can. It locks account 11, and votes yes.
+    3: The yes arrives. To commit, the coordinator needs one from every participant.
+    4: Account 6 has too little money, so cluster 2 locks nothing, and votes no.
+    5: One no is enough. The coordinator logs the abort, undoes its debit, and tells both participants.
+    7: Cluster 3 has voted yes, and aborts all the same. Its undo record takes account 11 back to 10.
+    8: All three accounts are as they were.
+  questions:
+    4: {ask: "Who commits?", choices: ["Clusters 1 and 3", "Nobody"], answer: 1}
+
 - name: blocking
   title: Two-phase commit blocks
-  about: A yes is a promise.
+  about: A yes cannot be taken back.
   bank: 2x3
   moves: [pay 1 1-6 5, until 2 vote, kill 1, kill 2]
   card: 10
@@ -145,46 +222,28 @@
   card: 12
   scenario: coordinator-dies
   captions:
-    0: A lone coordinator that dies blocks two-phase commit. This one is a cluster of three.
+    0: A lone coordinator that dies can block two-phase commit. This one is a cluster of three.
     5: The coordinator’s leader dies, and the vote is lost with it.
     12: The new leader finds A’s lock in the log, without a decision. It takes A up, and asks for the vote again.
     18: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
   questions:
-    5: {ask: "What becomes of A?", choices: ["It blocks", "It aborts", "It commits"], answer: 2}
+    5: {ask: "What becomes of A?", choices: ["It waits for n1", "A new leader finishes it"], answer: 1}
 
-- name: overdraft
-  title: An overdraft
-  about: The other side is undone.
-  bank: 2x3
-  moves: [pay 1 1-6 15]
-  card: 6
+- name: told-one
+  title: Only one is told
+  about: The other stays in doubt.
+  bank: 3x1
+  moves: [pay 1 1-6.11 4, "3", drop 1-3 TxDecision, kill 1]
+  card: 8
   captions:
-    0: Account 1 has 10, and is about to pay 15 to another cluster.
-    1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
-    3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
-    4: The request arrives first. Cluster 2 knows of no abort, and logs a lock.
-    6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
-    7: The abort arrives, and needs a round of its own.
-    9: The undo record takes account 6 back to 10.
-    11: Both accounts are as they were.
-
-- name: stale-read
-  title: A stale read
-  about: A copy is not the truth.
-  bank: 1x3
-  moves: [isolate 3, pay 1 1-2 5, until 1 transfer chosen, peek 3 1, read 3 1]
-  card: 5
-  scenario: stale-read
-  captions:
-    0: Every node has a copy of account 1. Why not read any of them?
-    4: A is chosen without n3. Account 1 has 5, and the client knows.
-    5: "Asked for its own copy, n3 answers 10. That is stale: it has never heard of A."
-    6: For a linearizable read, n3 must first ask the leader how far the log is chosen. It cannot, so it stays silent.
-    9: The client tries n1. Even a leader may have been deposed, so it first asks whether it still leads.
-    11: A majority has confirmed the leader. It answers 5, the true balance.
-    12: The copy was quick and wrong. The linearizable read took a round trip, and is right.
+    0: Account 1 is about to pay 4 each to accounts 6 and 11. Here each cluster is one node.
+    4: Both votes are yes. The coordinator logs “commit A”, and sends that decision to both participants.
+    6: The coordinator dies. Its decision is on its way to cluster 2 only.
+    7: Cluster 2 commits. Cluster 3 has voted yes, and hears nothing.
+    8: It must not abort, since another may have committed, as cluster 2 has. It asks the coordinator, and nobody answers.
+    9: Blocked. Cluster 2 could tell it, but in this bank a participant asks only the coordinator. Restart n1, and play on.
   questions:
-    5: {ask: "And to a linearizable read?", choices: ["5", "10", "Nothing"], answer: 2}
+    7: {ask: "May it abort after a timeout?", choices: ["Yes", "No"], answer: 1}
 
 - name: batch-moves
   title: An account moves
@@ -195,6 +254,8 @@
   scenario: learn-and-move
   captions:
     0: Account 1 often pays account 6. In one cluster, they would need no two-phase commit.
+    9: A majority has accepted the flip, so it is chosen. This is the commit point, and the move can no longer be rolled back.
+    10: n1 learns that, and cluster 1 gives the account up.
     15: The client sends A to the new owner. Both accounts are here now, so one round is enough.
     18: At no time did the account have two owners, and the transfer that met the move ran once.
 

@@ -6,15 +6,16 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from consensus.protocol.types import NodeId, Slot
-from consensus.simulation.scene import Deed, deeds_of
+from consensus.protocol.vocabulary import LOCK, NO_OP, TRANSFER
+from consensus.simulation.scene import Deed, deeds_of, is_housekeeping
 
 REASONS: Final = {
     "insufficient_funds": "too little money",
-    "lock_timeout": "it waited too long for a lock",
+    "lock_timeout": "it could not get a lock in time",
     "lock_conflict": "it gave way",
-    "participant_unavailable": "no vote came in time",
+    "participant_unavailable": "a vote did not come in time",
     "coordinator_timeout": "it timed out",
-    "moved": "an account is moving",
+    "moved": "an account is moving, or has moved",
 }
 
 
@@ -27,17 +28,16 @@ def nodes_words(nodes: Iterable[NodeId]) -> str:
     return listed(f"n{node}" for node in sorted(nodes))
 
 
-def they(nodes: Iterable[NodeId], verb: str) -> str:
-    """``n2 accepts``, or ``n2 and n3 accept``."""
-    distinct = set(nodes)
-    return f"{nodes_words(distinct)} {verb}{'' if len(distinct) > 1 else 's'}"
+def numbered(noun: str, numbers: Sequence[int]) -> str:
+    """``slot 2``, or ``slots 2 and 3``."""
+    return f"{noun}{'s' if len(numbers) > 1 else ''} {listed(numbers)}"
 
 
 def slots_words(slots: Iterable[Slot]) -> str:
     ordered = sorted(set(slots))
-    if len(ordered) > 2:
+    if len(ordered) > 2 and len(ordered) == ordered[-1] - ordered[0] + 1:
         return f"slots {ordered[0]}–{ordered[-1]}"
-    return f"slot{'s' if len(ordered) > 1 else ''} {listed(ordered)}"
+    return numbered("slot", ordered)
 
 
 def ballot_words(ballot: Sequence[int]) -> str:
@@ -49,14 +49,21 @@ def reason_words(reason: str) -> str:
 
 
 def deed_words(deed: Deed) -> str:
-    if deed.word == "transfer":
+    if deed.word == TRANSFER.word:
         return deed.tx or "a transfer"
-    if deed.word == "prepare":
-        return f"{deed.tx}’s lock"
+    if deed.word == LOCK.word:
+        return f"{deed.tx}’s {LOCK.label}"
+    if deed.word == NO_OP.word:
+        return f"a {NO_OP.word}"
     if deed.leader:
-        return f"n{deed.leader}’s NEW-VIEW"
+        return f"n{deed.leader}’s {deed.word}"
     return f"“{deed.word} {deed.tx}”" if deed.tx else f"“{deed.word}”"
 
 
 def value_words(*values: bytes) -> str:
     return listed(deed_words(deed) for value in values for deed in deeds_of(value))
+
+
+def is_worth_naming(value: bytes) -> bool:
+    """Of all housekeeping, only the no-op belongs to Paxos as it is taught."""
+    return not is_housekeeping(value) or deeds_of(value)[0].word == NO_OP.word

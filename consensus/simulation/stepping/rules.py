@@ -21,6 +21,7 @@ from consensus.simulation.stepping.unsafe import (
     lowest_ballot_wins,
     participant_ends_it_by_the_clock,
     promise_only_in_memory,
+    reads_without_a_round,
     retries_run_again,
     values_of_the_quorum_ignored,
     yes_without_an_entry,
@@ -45,6 +46,7 @@ class Rule(NamedTuple):
     switch_off: Callable[[Patch], None]
     goal: str = "Make two nodes treat different values as chosen in the same slot."
     is_two_phase_commit: bool = False
+    is_about_reads: bool = False
 
 
 class _UndoablePatch:
@@ -101,23 +103,23 @@ RULES: Final[dict[str, Rule]] = {
             "Before it proposes anything new, a new leader re-proposes the values that its majority reports."
         ),
         source=f"{PAXOS_PAPER}, 2.2, P2c",
-        without="A new leader begins with an empty log.",
+        without="A new leader ignores the accepted values that its majority reports.",
         fewest_moves=6,
         switch_off=values_of_the_quorum_ignored,
     ),
     "promise-on-disk": Rule(
-        title="A promise survives a crash",
+        title="A promise is written before it is sent",
         sentence="A node writes a promise to its disk before it sends it.",
         source=f"{PAXOS_PAPER}, 2.5",
-        without="A node sends a promise before it is on the disk, and may forget it.",
+        without="A node sends its Promise first. If it crashes before the write, it forgets it.",
         fewest_moves=6,
         switch_off=promise_only_in_memory,
     ),
     "accepted-on-disk": Rule(
-        title="An accepted value survives a crash",
+        title="An acceptance is written before it is sent",
         sentence="A node writes an accepted value to its disk before it confirms it.",
         source=f"{PAXOS_PAPER}, 2.5",
-        without="A node confirms a value before it is on the disk, and may forget it.",
+        without="A node sends Accepted first. If it crashes before the write, it forgets the value.",
         fewest_moves=6,
         switch_off=accepted_only_in_memory,
     ),
@@ -155,8 +157,18 @@ RULES: Final[dict[str, Rule]] = {
         switch_off=retries_run_again,
         goal="Make an account pay twice.",
     ),
+    "read-confirmed": Rule(
+        title="A leader asks before it answers a read",
+        sentence="Before it answers a read, a leader has a majority confirm that it still leads.",
+        source="Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, 8",
+        without="A node that believes that it leads answers a read from its own copy.",
+        fewest_moves=9,
+        switch_off=reads_without_a_round,
+        goal="Make a leader answer with a balance that the client knows to be out of date.",
+        is_about_reads=True,
+    ),
     "vote-on-disk": Rule(
-        title="A yes is a promise",
+        title="A yes is written before it is sent",
         sentence="A cluster that votes yes has locked the account in its log, and can commit later.",
         source=COMMIT_PAPER,
         without="A cluster votes yes without a log entry.",
@@ -189,7 +201,8 @@ RULES: Final[dict[str, Rule]] = {
         is_two_phase_commit=True,
     ),
 }
-
+BOARD_RULES: Final = {name: rule for name, rule in RULES.items() if not rule.is_about_reads}
+"""Those that a stepped cluster can break too. Only the sandbox has a client that reads."""
 
 _N2_WINS: Final = "stand 2,deliver 2-3 Prepare,deliver 3-2 Promise"
 SOLUTIONS: Final = {
@@ -210,6 +223,10 @@ SOLUTIONS: Final = {
         ),
         "once": (
             "deliver 1-2 Accept,deliver 2-1 Accepted,retry 1,deliver 1-2 Accept 2,deliver 2-1 Accepted 2"
+        ),
+        "read-confirmed": (
+            f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,retry 2,"
+            "deliver 2-3 Accept 2,deliver 3-2 Accepted 2,read 1 1"
         ),
         "vote-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote",
         "decision-is-awaited": "deliver 1-2 TxPrepare,deliver 2-1 TxVote,wait 2",

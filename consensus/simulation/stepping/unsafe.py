@@ -10,12 +10,14 @@ from typing import Any, Protocol
 
 from consensus.core import context
 from consensus.core.bank.sessions import Session
+from consensus.core.bank.state import BankState
 from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.paxos import Paxos
+from consensus.core.replica.reads import Reads, evaluate
 from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant
-from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.client import Level, Status
 from consensus.protocol.messages.entries import DecideRow
 from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, VoteRow
@@ -125,6 +127,22 @@ def retries_run_again(patch: Patch) -> None:
     """Defect 14: outcomes are not stored, so a retried transaction runs again."""
     always_empty = property(fget=lambda self: {}, fset=lambda self, value: None)
     patch.setattr(Session, "outcomes", always_empty)
+
+
+def reads_without_a_round(patch: Patch) -> None:
+    """Defect 12: a leader answers linearizable reads without a heartbeat round to confirm that it leads."""
+    original_on_read = Reads.on_read
+
+    def on_read(
+        self: Reads, state: BankState, connection: int, message: Any, leads: bool, leader: int, watermark: int
+    ) -> None:
+        linearizable_reads = [item for item in message.items if item.level == Level.LINEARIZABLE]
+        if leads and linearizable_reads:
+            self._reply(connection, [evaluate(state, item) for item in linearizable_reads], state)
+        else:
+            original_on_read(self, state, connection, message, leads, leader, watermark)
+
+    patch.setattr(Reads, "on_read", on_read)
 
 
 def decision_leaves_before_it_is_chosen(patch: Patch) -> None:

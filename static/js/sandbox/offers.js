@@ -58,7 +58,7 @@ function requestOffers(scene, { owns }, id) {
 }
 
 function finerOffers({ requests }, { nodes }, { id, role, canAnnounce }) {
-  const last = requests.findLast(({ text }) => text.includes(" pays "));
+  const last = requests.findLast(({ text }) => / pays? /.test(text));
   return [
     canAnnounce && nodes.length > 1 && { label: "Announce what is chosen", move: `announce ${id}` },
     last && role === "leader" && { label: `Send it ${last.tx} again`, move: `retry ${id}` },
@@ -102,6 +102,22 @@ function nodesLinkOffers(scene, [a, b]) {
     : linkOffers(`${a}-${b}`, scene.faults[`${a}>${b}`]);
 }
 
+/** Transfers over three clusters. The account's own coordinates them, and the other two vote. */
+function jointOffers(others, account, leader, amount) {
+  const [second, third] = others.flatMap(({ owns }) => owns.slice(0, 1));
+  if (third === undefined) return [];
+  return [
+    {
+      label: `Pay ${amount} each to ${second} and ${third}`,
+      move: `pay ${leader} ${account}-${second}.${third} ${amount}`,
+    },
+    {
+      label: `With ${second}, pay ${amount} each to ${third}`,
+      move: `pay ${leader} ${account}.${second}-${third} ${amount}`,
+    },
+  ];
+}
+
 function accountOffers(scene, account, isPuzzle) {
   const home = ownerOf(scene, account);
   const others = scene.clusters.filter((cluster) => cluster !== home);
@@ -116,6 +132,7 @@ function accountOffers(scene, account, isPuzzle) {
     ...others.map(
       ({ id, owns }, index) => owns.length > 0 && { ...pay(owns[0], `, in cluster ${id}`), isRare: index > 0 },
     ),
+    ...jointOffers(others, account, leader, amount),
     { label: "Read its balance", move: `read ${leader} ${account}` },
     ...others.map(
       ({ id }, index) =>

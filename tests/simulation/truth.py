@@ -1,0 +1,980 @@
+"""What is true in a sandbox, found without its narrator, and what each kind of its facts claims.
+
+A :class:`Witness` taps the nodes' disks and steps. From the disks it computes what is chosen, by the
+definition: a majority has accepted the value in one ballot.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from consensus.core.step_io import Receive
+from consensus.protocol.codec import decode_batch
+from consensus.protocol.messages import client, entries, migration, paxos, txn
+from consensus.protocol.messages.records import AcceptedValue, ChosenValue
+from consensus.protocol.types import TxId
+from consensus.protocol.vocabulary import ENTRIES, MESSAGES
+from consensus.simulation.sandbox.words import is_worth_naming
+from consensus.simulation.scene import SESSION
+
+
+class Sent(NamedTuple):
+    source: int
+    target: int
+    message: object
+
+
+class Witness:
+    """``sent``, ``got``, ``replies``, ``written`` and ``events`` are those since the last beat."""
+
+    def __init__(self, bank):
+        self.bank = bank
+        self.acceptors = defaultdict(set)
+        self.ever_sent, self.ever_got, self.ever_replied, self.ever_events = [], [], [], []
+        self.outcomes_claimed = {}
+        for node in bank.nodes.values():
+            log = node.replica.acceptor.log
+            for slot in range(1, log.last + 1):
+                self.acceptors[self.home(node.id), slot, log.get(slot).ballot, log.get(slot).value].add(
+                    node.id
+                )
+            self._tap(node)
+        self.next_beat()
+
+    def _tap(self, node):
+        step, finish_write = node.step, node.disk.finish_write
+
+        def tapped_step(now_us, input):
+            if type(input) is Receive:
+                got = [Sent(input.sender, node.id, message) for message in input.messages]
+                self.got += got
+                self.ever_got += got
+            outputs, sends = step(now_us, input)
+            sent = [Sent(node.id, target, send.message) for send in sends for target in send.to]
+            self.sent += sent
+            self.ever_sent += sent
+            self.replies += [(node.id, reply.message) for reply in outputs.replies]
+            self.ever_replied += [reply.message for reply in outputs.replies]
+            self.written += [(node.id, append.record) for append in outputs.persist]
+            events = [(node.id, event.kind, event.fields) for event in outputs.events]
+            self.events += events
+            self.ever_events += events
+            return outputs, sends
+
+        def tapped_write():
+            position, records = finish_write()
+            for record in records:
+                if type(record) is AcceptedValue:
+                    self.acceptors[self.home(node.id), record.slot, record.ballot, record.value].add(node.id)
+            return position, records
+
+        node.step, node.disk.finish_write = tapped_step, tapped_write
+
+    def next_beat(self):
+        self.sent, self.got, self.replies, self.written, self.events = [], [], [], [], []
+        self.was_chosen = self.chosen()
+        self.logs_before = {node: self.log(node) for node in self.bank.nodes}
+        self.led = {node: self.replica(node).leader.ballot for node in self.bank.nodes if self.leads(node)}
+        self.was_up = {node for node in self.bank.nodes if self.replica(node)}
+        self.was_dirty = {node for node, each in self.bank.nodes.items() if each.disk.dirty}
+        self.locks_before = {cluster: dict(state.cross.locks) for cluster, state in self.bank.ahead.items()}
+
+    # --- Paxos ---
+
+    def chosen(self):
+        """Each as (cluster, slot, value)."""
+        return {
+            (cluster, slot, value)
+            for (cluster, slot, _, value), nodes in self.acceptors.items()
+            if 2 * len(nodes) > len(self.members(cluster))
+        }
+
+    def chosen_slots(self, cluster):
+        return {slot for its, slot, _ in self.chosen() if its == cluster}
+
+    def gaps(self, cluster):
+        slots = self.chosen_slots(cluster)
+        return sorted(set(range(1, max(slots))) - slots)
+
+    def home(self, node):
+        return self.bank.topology.cluster_by_node[node].id
+
+    def members(self, cluster):
+        return self.bank.topology.cluster_by_id[cluster].members
+
+    def up(self, cluster):
+        return [node for node in self.members(cluster) if self.replica(node)]
+
+    def is_majority(self, cluster, nodes):
+        return 2 * len(set(nodes)) > len(self.members(cluster))
+
+    def replica(self, node):
+        return self.bank.nodes[node].replica
+
+    def leads(self, node):
+        return self.replica(node) is not None and self.replica(node).leader is not None
+
+    def log(self, node):
+        if (replica := self.replica(node)) is None:
+            return {}
+        log = replica.acceptor.log
+        held = {slot: log.get(slot) for slot in range(1, log.last + 1)}
+        return {slot: paxos.SlotValue(slot, e.ballot, e.chosen, e.value) for slot, e in held.items() if e}
+
+    def knows(self, node, slot, value):
+        entry = self.log(node).get(slot)
+        return entry is not None and entry.chosen and entry.value == value
+
+    def says(self, node, kind, target=0):
+        return [
+            each.message
+            for each in self.sent
+            if each.source == node and type(each.message) is kind and target in (0, each.target)
+        ]
+
+    def hears(self, node, kind):
+        return [each.message for each in self.got if each.target == node and type(each.message) is kind]
+
+    def accepts(self, node):
+        """By slot, what the node has accepted in this beat."""
+        return {each.slot: each for who, each in self.written if who == node and type(each) is AcceptedValue}
+
+    def reports(self, node, ballot):
+        """By slot. A candidate's promise to itself is no message: it reports the log that it had."""
+        if node == ballot.node:
+            return self.logs_before[node] or self.log(node)
+        sent = [each.message for each in self.ever_sent if each.source == node]
+        promises = [each for each in sent if type(each) is paxos.Promise and each.ballot == ballot]
+        assert promises, f"n{node} has not promised {ballot}"
+        return {entry.slot: entry for promise in promises for entry in promise.entries}
+
+    # --- the bank ---
+
+    def request(self, letter):
+        return self.bank.client.requests[ord(letter) - ord("A")]
+
+    def state(self, cluster):
+        return self.bank.ahead[cluster]
+
+    def holder(self, name, locks):
+        tx = locks.get(self.bank.shape.account_named(name))
+        return tx and chr(ord("A") + tx.number - 1)
+
+    def stored_status(self, letter):
+        """The outcome in the log of any cluster. With a rule off, only the client may have it."""
+        stored = (
+            each.sessions[SESSION].outcomes.get(_tx(letter).number) for each in self.bank.ahead.values()
+        )
+        return next(outcome.status for outcome in (*stored, self.request(letter).outcome) if outcome)
+
+    def rows(self, node, kind, letter):
+        """The rows about a request that the node has sent, each with the cluster to which it went."""
+        return [
+            (self.home(each.target), row)
+            for each in self.sent
+            if each.source == node and type(each.message) is kind
+            for row in each.message.rows
+            if row.number == _tx(letter).number
+        ]
+
+
+def _tx(letter):
+    return TxId(SESSION, ord(letter) - ord("A") + 1)
+
+
+def _held(f):
+    return list(zip(f.slots, f.values, strict=True))
+
+
+def _entries(f, kind):
+    return [entry for entry in decode_batch(f.values[0]).entries if type(entry) is kind]
+
+
+class Claims:
+    """A method for each kind of fact, ``f``, returns whether it is true. ``f`` is part of ``caption``."""
+
+    def __init__(self, witness, move, caption, fact):
+        self.w, self.move, self.caption, self.f = witness, move, caption, fact
+        self.node = fact.nodes[0] if fact.nodes else 0
+        self.cluster = fact.clusters[0] if fact.clusters else self.node and witness.home(self.node)
+        self.tx = fact.txs[0] if fact.txs else ""
+        self.replica = self.node and witness.replica(self.node)
+        self.network = witness.bank.network
+
+    def hold(self):
+        verb, _, what = self.f.kind.partition(" ")
+        return getattr(self, f"move_{verb}")(what) if what else getattr(self, verb)()
+
+    def _fact(self, *kinds):
+        return next((each for each in self.caption if each.kind in kinds), None)
+
+    # --- moves ---
+
+    def invitation(self):
+        return not self.move
+
+    def dies(self):
+        return self.node in self.w.was_up and not self.replica
+
+    def leader_dies(self):
+        return self.dies() and self.node in self.w.led
+
+    def dies_unwritten(self):
+        return self.dies() and self.node in self.w.was_dirty
+
+    def _counts_those_up(self):
+        return (self.f.number, self.f.total) == (
+            len(self.w.up(self.cluster)),
+            len(self.w.members(self.cluster)),
+        )
+
+    def majority_up(self):
+        return self._counts_those_up() and 2 * self.f.number > self.f.total
+
+    def minority_up(self):
+        return self._counts_those_up() and 2 * self.f.number <= self.f.total
+
+    def is_back(self):
+        return self.replica and self.node not in self.w.was_up
+
+    def restarts(self):
+        return self.replica and self.node in self.w.was_up and self.move == f"restart {self.node}"
+
+    def starts_blank(self):
+        return self.replica.acceptor.learner
+
+    def wiped(self):
+        return not self.replica and self.move == f"wipe {self.node}"
+
+    def isolated(self):
+        return not any(self.w.bank.reaches(self.node, other) for other in self.w.bank.nodes)
+
+    def still_leads(self):
+        return self.w.leads(self.node)
+
+    def connected(self):
+        return self.node not in self.network.isolated
+
+    def timer(self):
+        return self.move in (f"stand {self.node}", f"announce {self.node}")
+
+    def waits(self):
+        return self.move == f"wait {self.node}"
+
+    def stalls(self):
+        return self.node in self.w.bank.stuck
+
+    def unstalls(self):
+        return not self.stalls()
+
+    def cut(self):
+        return self.network.faults.get(self.network.link_of(*self.f.nodes), "mend") == self.f.kind
+
+    slow = mend = cut
+
+    def healed(self):
+        bank = self.w.bank
+        return all(bank.reaches(a, b) for a in bank.nodes for b in bank.nodes) and not bank.stuck
+
+    def _is_named(self, messages):
+        ends = (self.node, self.f.other)
+        return any(
+            (each.source, each.target) == ends and MESSAGES[type(each.message)].noun == self.f.word
+            for each in messages
+        )
+
+    def arrives(self):
+        return self._is_named(self.w.got)
+
+    def arrives_in_vain(self):
+        return not self.w.got
+
+    def arrives_at_crash(self):
+        return self.arrives() and self.move.endswith(" crash")
+
+    def left_early(self):
+        return self._is_named(self.w.sent)
+
+    def held(self):
+        return self._is_named(trip for trip in self.network.trips if trip.is_held)
+
+    def lost(self):
+        return self.move.startswith(f"drop {self.node}-{self.f.other} ")
+
+    def doubled(self):
+        return self._is_named(self.network.trips[-1:])
+
+    def pays(self):
+        return self.w.request(self.tx).node == self.node
+
+    def retries(self):
+        return self.pays() and self.w.request(self.tx).tries > 1
+
+    def reads(self):
+        return self.move == f"{self.f.kind[:-1]} {self.node} {self.f.accounts[0]}"
+
+    peeks = reads
+
+    def is_down(self):
+        return not self.replica
+
+    def shall_move(self):
+        return self.move.startswith("move ") and self.move.endswith(f" {self.cluster}")
+
+    # --- elections ---
+
+    def _has_stepped_down(self):
+        return self.node in self.w.led and not self.w.leads(self.node)
+
+    def _has_fired(self, name):
+        return any(
+            (node, kind, fields.get("name")) == (self.node, "timer.fire", name)
+            for node, kind, fields in self.w.events
+        )
+
+    def majority_lost(self):
+        return self._has_stepped_down() and self._has_fired(self.f.kind)
+
+    disk_stalled = majority_lost
+
+    def deposed(self):
+        own = self.w.led[self.node]
+        met = [getattr(each.message, "ballot", own) for each in self.w.got if each.target == self.node]
+        return self._has_stepped_down() and max(met, default=own) > own
+
+    def caught_up(self):
+        return not self.replica.acceptor.learner
+
+    def rival(self):
+        leader = self.w.replica(self.f.other).leader
+        on_link = [
+            each for each in self.network.trips if (each.source, each.target) == (self.node, self.f.other)
+        ]
+        return any(getattr(each.message, "ballot", leader.ballot) > leader.ballot for each in on_link)
+
+    def silence(self):
+        return self._has_fired("election") and self.f.other in self.w.members(self.cluster)
+
+    def times_out(self):
+        return self._has_fired("election") and self.w.says(self.node, paxos.PreVote)
+
+    def would_vote(self):
+        return all(
+            any(reply.granted for reply in self.w.says(node, paxos.PreVoteReply, self.f.other))
+            for node in self.f.nodes
+        )
+
+    def stands(self):
+        return self.f.ballot in [each.ballot for each in self.w.says(self.node, paxos.Prepare)]
+
+    def stands_stalled(self):
+        return self.replica.acceptor.promised == self.f.ballot and not self.stands()
+
+    def promises(self):
+        return all(
+            self.f.ballot in [each.ballot for each in self.w.says(node, paxos.Promise)]
+            and self.w.replica(node).acceptor.promised >= self.f.ballot
+            for node in self.f.nodes
+        )
+
+    def promises_blank(self):
+        return self.promises() and not any(self.w.reports(node, self.f.ballot) for node in self.f.nodes)
+
+    def _campaign(self):
+        """The ballot that the caption is about, and the nodes that it says have promised it."""
+        earlier = self.caption[: self.caption.index(self.f) + 1]
+        told = next(
+            each for each in reversed(earlier) if each.kind in ("promises", "elected", "elected_alone")
+        )
+        return told.ballot if told.kind == "promises" else self.w.replica(
+            told.other
+        ).leader.ballot, told.nodes
+
+    def _reported(self, slot):
+        ballot, nodes = self._campaign()
+        return {node: entry for node in nodes if (entry := self.w.reports(node, ballot).get(slot))}
+
+    def reports(self):
+        is_known = self.f.kind == "reports_known"
+        return all(
+            (entry := self._reported(slot).get(node))
+            and (entry.value, entry.chosen) == (value, is_known)
+            and (is_known or entry.ballot == self.f.ballot)
+            and self._tells_all_reports(slot)
+            for node in self.f.nodes
+            for slot, value in _held(self.f)
+        )
+
+    reports_known = reports
+
+    def _tells_all_reports(self, slot):
+        told = [
+            each for each in self.caption if each.kind in ("reports", "reports_known") and slot in each.slots
+        ]
+        return {node for each in told for node in each.nodes} >= self._reported(slot).keys()
+
+    def reports_nothing(self):
+        return not any(self.w.reports(node, self._campaign()[0]) for node in self.f.nodes)
+
+    def reports_more(self):
+        return all(map(self._reported, self.f.slots))
+
+    def refuses(self):
+        return all(
+            paxos.Nack(self.f.ballot) in self.w.says(node, paxos.Nack, self.f.other)
+            and any(
+                each[:2] == (self.f.other, node)
+                and MESSAGES[type(each.message)].noun == self.f.word
+                and each.message.ballot < self.f.ballot
+                for each in self.w.got
+            )
+            for node in self.f.nodes
+        )
+
+    def elected(self):
+        ballot = self.w.replica(self.f.other).leader.ballot
+        promises = [each for each in self.w.ever_got if type(each.message) is paxos.Promise]
+        promised = {self.f.other, *(each.source for each in promises if each.message.ballot == ballot)}
+        return promised >= set(self.f.nodes) and self.w.is_majority(self.cluster, self.f.nodes)
+
+    def elected_alone(self):
+        return self.w.leads(self.f.other) and len(self.w.members(self.cluster)) == 1
+
+    def _best(self, slot):
+        return max(self._reported(slot).values(), key=lambda entry: (entry.chosen, entry.ballot))
+
+    def proposes_again(self):
+        return self.proposes() and all(self._best(slot).value == value for slot, value in _held(self.f))
+
+    def proposes_own(self):
+        return self.proposes_again() and all(self.node in self._reported(slot) for slot in self.f.slots)
+
+    def highest_wins(self):
+        return self.proposes_again() and not self._best(self.f.slots[0]).chosen
+
+    def known_wins(self):
+        return self.proposes_again() and self._best(self.f.slots[0]).chosen
+
+    def disregards(self):
+        is_off = self.w.bank.watchman is not None
+        return (
+            is_off and self.proposes() and self._best(self.f.slots[0]).value == self.f.old != self.f.values[0]
+        )
+
+    def _proposed_freely(self):
+        assert not any(map(self._reported, self.f.slots))
+        return [decode_batch(self.w.accepts(self.node)[slot].value).entries for slot in self.f.slots]
+
+    def fills_gap(self):
+        return not any(self._proposed_freely())
+
+    def opens_term(self):
+        return type(self._proposed_freely()[0][0]) is entries.NewView
+
+    # --- rounds ---
+
+    def _is_accepted_by(self, node):
+        accepted = self.w.accepts(node)
+        return all(slot in accepted and accepted[slot].value == value for slot, value in _held(self.f))
+
+    def proposes(self):
+        return (
+            self._is_accepted_by(self.node)
+            and self.w.accepts(self.node)[self.f.slots[0]].ballot.node == self.node
+        )
+
+    def proposes_transfer(self):
+        return self.proposes() and self.f.values[0] in [
+            each.value for each in self.w.says(self.node, paxos.Accept)
+        ]
+
+    def _writes_and_answers(self):
+        """The (on disk, answered) of each node and slot."""
+        assert all(map(self._is_accepted_by, self.f.nodes))
+        return {
+            (
+                node in self.w.acceptors[self.cluster, slot, self.w.accepts(node)[slot].ballot, value],
+                slot in [each.slot for each in self.w.says(node, paxos.Accepted)],
+            )
+            for node in self.f.nodes
+            for slot, value in _held(self.f)
+        }
+
+    def accepts(self):
+        return self._writes_and_answers() == {(True, True)}
+
+    def cannot_write(self):
+        return self._writes_and_answers() == {(False, False)}
+
+    def answers_unwritten(self):
+        return self._writes_and_answers() == {(False, True)}
+
+    def replaces(self):
+        ((slot, value),) = _held(self.f)
+        for node in self.f.nodes:
+            written = [each for who, each in self.w.written if who == node]
+            records = [
+                each for each in written if type(each) in (AcceptedValue, ChosenValue) and each.slot == slot
+            ]
+            before = [each.value for each in (self.w.logs_before[node].get(slot), *records[:-1]) if each]
+            assert (self.f.old in before, records[-1].value) == (True, value)
+            assert type(records[-1]) is (AcceptedValue if self.f.kind == "replaces" else ChosenValue)
+        return self.f.old != value
+
+    corrects = replaces
+
+    def _is_open(self):
+        is_whole = self.f.total == len(self.w.members(self.cluster))
+        return is_whole and self.f.slots[0] not in self.w.chosen_slots(self.cluster)
+
+    def _counts_acceptors(self):
+        counts = {
+            len(self.w.acceptors[self.cluster, slot, self.f.ballot, value]) for slot, value in _held(self.f)
+        }
+        return counts == {self.f.number}
+
+    def too_few(self):
+        return self._is_open() and self._counts_acceptors()
+
+    def scattered(self):
+        ((slot, value),) = _held(self.f)
+        held = [self.w.log(node).get(slot) for node in self.w.members(self.cluster)]
+        return self._is_open() and self.f.number == sum(entry.value == value for entry in held if entry)
+
+    def _choices(self):
+        return {(self.cluster, *each) for each in _held(self.f)}
+
+    def _is_chosen(self):
+        return self._choices() <= self.w.chosen()
+
+    def _is_newly_chosen(self):
+        return self._is_chosen() and self._choices().isdisjoint(self.w.was_chosen)
+
+    def chosen_in(self):
+        is_known = any(
+            self.w.knows(node, *each) for node in self.w.up(self.cluster) for each in _held(self.f)
+        )
+        return self._is_newly_chosen() and not is_known
+
+    def chosen(self):
+        return self.chosen_in() and self._counts_acceptors()
+
+    def chosen_before(self):
+        return self._choices() <= self.w.was_chosen
+
+    def chosen_twice(self):
+        return self._is_newly_chosen() and (self.cluster, self.f.slots[0], self.f.old) in self.w.chosen()
+
+    def gap(self):
+        return list(self.f.slots) == self.w.gaps(self.cluster)
+
+    def counts(self):
+        (slot,), leader = self.f.slots, self.replica.leader
+        heard = {
+            each.source
+            for each in self.w.ever_got
+            if each[1:] == (self.node, paxos.Accepted(leader.ballot, slot))
+        }
+        own = self.w.acceptors[self.cluster, slot, leader.ballot, self.w.log(self.node)[slot].value] & {
+            self.node
+        }
+        return self.f.number == len(heard | own) < self.f.total == len(self.w.members(self.cluster)) // 2 + 1
+
+    def _knows(self):
+        return all(self.w.knows(self.node, *each) for each in _held(self.f))
+
+    def applies(self):
+        return self._is_chosen() and self._knows() and self.replica.applied >= self.f.slots[-1]
+
+    def learns(self):
+        knew = self.w.logs_before[self.node]
+        return self.applies() and not any(slot in knew and knew[slot].chosen for slot in self.f.slots)
+
+    def presumes(self):
+        return self._knows() and self._choices().isdisjoint(self.w.chosen())
+
+    def logs(self):
+        return self.applies() and len(self.w.members(self.cluster)) == 1
+
+    def cannot_apply(self):
+        return (
+            self._is_chosen()
+            and self._knows()
+            and self.replica.applied + 1 == self.f.number < self.f.slots[0]
+        )
+
+    def serves(self):
+        return self.replica.leads
+
+    def announces(self):
+        return self.f.slots[0] in [each.watermark for each in self.w.says(self.node, paxos.Commit)]
+
+    def fetches(self):
+        return paxos.Fetch(self.f.slots[0], self.f.slots[-1]) in self.w.says(self.node, paxos.Fetch)
+
+    def supplies(self):
+        supplied = [each.entries for each in self.w.says(self.node, paxos.Chosen)]
+        return self.f.slots in [tuple(entry.slot for entry in each) for each in supplied]
+
+    def fills_log(self):
+        return self.replica.acceptor.log.watermark >= self.f.slots[0]
+
+    # --- transactions ---
+
+    def _goes_to_its_clusters(self, kind):
+        return all(
+            {to for to, _ in self.w.rows(self.node, kind, tx)} == set(self.f.clusters) for tx in self.f.txs
+        )
+
+    def asks_votes(self):
+        return self.proposes() and self._goes_to_its_clusters(txn.TxPrepare)
+
+    def asks_too(self):
+        return self._goes_to_its_clusters(txn.TxPrepare)
+
+    def informs(self):
+        return self._goes_to_its_clusters(txn.TxDecision)
+
+    def round_before_vote(self):
+        return self.proposes() and _entries(self.f, entries.PartPrepare)
+
+    def logs_decision(self):
+        return self.proposes() and _entries(self.f, entries.PartDecide)
+
+    def _votes(self):
+        """By each cluster that was asked: whether the coordinator has had a yes (True) or a no from it."""
+        number, asked = _tx(self.tx).number, self.w.state(self.cluster).cross.prepared[_tx(self.tx)]
+        votes = {cluster: set() for cluster in asked.homes if cluster != self.cluster}
+        for each in self.w.ever_got:
+            if each.target == self.node and type(each.message) is txn.TxVote:
+                rows = [
+                    row
+                    for row in each.message.rows
+                    if (row.number, row.attempt_slot) == (number, asked.attempt_slot)
+                ]
+                votes.get(each.message.participant, set()).update(not row.status for row in rows)
+        return votes.values()
+
+    def all_ready(self):
+        return self.proposes() and all(True in votes for votes in self._votes())
+
+    def one_no(self):
+        return self.proposes() and any(False in votes for votes in self._votes())
+
+    def vote_overdue(self):
+        return self.proposes() and not all(self._votes())
+
+    def waited_too_long(self):
+        return self.proposes() and _entries(self.f, entries.Abort)[0].reason == client.Status.LOCK_TIMEOUT
+
+    def _holders(self, locks=None):
+        locks = self.w.state(self.cluster).cross.locks if locks is None else locks
+        return {self.w.holder(name, locks) for name in self.f.accounts}
+
+    def locks(self):
+        ends_at_once = any(
+            each.txs == self.f.txs and each.kind.startswith(("commits", "aborts")) for each in self.caption
+        )
+        return self._holders() == {self.tx} or ends_at_once
+
+    def commits(self):
+        return self.w.stored_status(self.tx) == 0 and self.w.outcomes_claimed.setdefault(self.tx, True)
+
+    def aborts(self):
+        is_stored = client.reason_name(self.w.stored_status(self.tx)) == self.f.word
+        return is_stored and not self.w.outcomes_claimed.setdefault(self.tx, False)
+
+    def commits_part(self):
+        batches = [decode_batch(entry.value) for entry in self.w.log(self.node).values() if entry.chosen]
+        decided = [each for batch in batches for each in batch.entries if type(each) is entries.PartDecide]
+        decisions = [(row.number, row.commit) for each in decided for row in each.rows]
+        return (_tx(self.tx).number, self.f.kind == "commits_part") in decisions
+
+    aborts_part = commits_part
+
+    def unlocks(self):
+        return (
+            self._holders(self.w.locks_before[self.cluster]) == {self.tx} and self.tx not in self._holders()
+        )
+
+    undoes = unlocks
+
+    def abort_follows(self):
+        return any(not row.commit for _, row in self.w.rows(self.node, txn.TxDecision, self.tx))
+
+    def waits_for_lock(self):
+        waiter = self.replica.waiting.waiters[_tx(self.tx)]
+        account = self.w.bank.shape.account_named(self.f.accounts[0])
+        claim = self.replica.waiting.claims.get(account)
+        holder = self.replica.machine.state.cross.locks.get(account) or claim.tx
+        return account in waiter.accounts and holder == _tx(self.f.word)
+
+    def older_waits(self):
+        return self.waits_for_lock() and self.replica.waiting.waiters[_tx(self.tx)].holds
+
+    def _statuses(self):
+        return [row.status for tx in self.f.txs for _, row in self.w.rows(self.node, txn.TxVote, tx)]
+
+    def _is_prepared(self):
+        return all(_tx(tx) in self.replica.machine.state.cross.prepared for tx in self.f.txs)
+
+    def votes_yes(self):
+        has_ended = self._fact("aborts_part", "commits_part") is not None
+        return 0 in self._statuses() and (self._is_prepared() or has_ended)
+
+    def gives_way(self):
+        return client.Status.LOCK_CONFLICT in self._statuses()
+
+    def votes_no(self):
+        return self.f.word in [client.reason_name(status) for status in self._statuses() if status]
+
+    def votes_again(self):
+        return set(self._statuses()) == {0} and self._is_prepared()
+
+    def votes_unlogged(self):
+        return set(self._statuses()) == {0} and not self._is_prepared()
+
+    def asks_again(self):
+        return self._goes_to_its_clusters(txn.TxPrepare) and all(
+            self.replica.coordinator.is_open(_tx(tx)) for tx in self.f.txs
+        )
+
+    def takes_up(self):
+        return self.asks_again() and self._is_prepared()
+
+    def tells(self):
+        told = {row.commit for tx in self.f.txs for _, row in self.w.rows(self.node, txn.TxDecision, tx)}
+        return self._goes_to_its_clusters(txn.TxDecision) and (self.f.word == "commit") in told
+
+    def inquires(self):
+        return all(self.w.rows(self.node, txn.TxResolve, tx) for tx in self.f.txs)
+
+    def in_doubt(self):
+        return self.inquires() and self._is_prepared()
+
+    def undecided(self):
+        return all(self.w.rows(self.node, txn.TxPending, tx) for tx in self.f.txs)
+
+    def late_vote(self):
+        voters = [each.participant for each in self.w.hears(self.node, txn.TxVote)]
+        was_locked = _tx(self.tx) in self.w.locks_before[self.w.home(self.node)].values()
+        return self.cluster in voters and self.w.stored_status(self.tx) and not was_locked
+
+    def resends(self):
+        kinds = (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback)
+        return any(self.w.says(self.node, kind) for kind in kinds if MESSAGES[kind].noun == self.f.word)
+
+    carries_on = resends
+
+    def move_proposes(self, word):
+        kinds = [type(entry) for entry in decode_batch(self.f.values[0]).entries]
+        return self.proposes() and word in [ENTRIES[kind].word for kind in kinds]
+
+    def move_batch(self, state):
+        applied = [fields for node, kind, fields in self.w.events if self.w.home(node) == self.cluster]
+        return any(state in (fields.get("batches") or {}).values() for fields in applied)
+
+    # --- requests ---
+
+    def asks_index(self):
+        return self.w.says(self.node, paxos.IndexQuery) and not self.w.leads(self.node)
+
+    def asks_confirmation(self):
+        return any(each.ask for each in self.w.says(self.node, paxos.Heartbeat))
+
+    def confirms(self):
+        return all(
+            self.w.says(node, paxos.HeartbeatAck)[-1].ballot == self.w.replica(node).acceptor.promised
+            for node in self.f.nodes
+        )
+
+    def gives_index(self):
+        return self.f.slots[0] in [each.index for each in self.w.says(self.node, paxos.IndexReply)]
+
+    def _replies(self, *kinds):
+        return [reply for node, reply in self.w.replies if node == self.node and type(reply) in kinds]
+
+    def remembers(self):
+        is_committed = self.w.stored_status(self.tx) == 0
+        return self._replies(client.Replies) and is_committed == (self.f.word == "committed")
+
+    def answers(self):
+        results = [result for reply in self._replies(client.ReadReplies) for result in reply.results]
+        return (_tx(self.tx).number, self.f.number) in [(each.request, each.values[1]) for each in results]
+
+    def stale(self):
+        request, seen = self.w.request(self.tx), []
+        for reply in self.w.ever_replied:
+            for index, other in enumerate(self.w.bank.client.concerned(reply)):
+                if type(reply) in (client.Replies, client.ReadReplies):
+                    values = reply.outcomes[index].legs if other.item else reply.results[index].values
+                    seen += zip(other.accounts, values[::2], strict=False)
+        return any(
+            account == request.accounts[0] and version > request.result.values[0] for account, version in seen
+        )
+
+    def _is_refused(self, reason):
+        refusals = self._replies(client.Refused, client.ReadRefused)
+        return any(each.reason == reason and self.f.other in (0, each.leader) for each in refusals)
+
+    def frozen(self):
+        return self._is_refused(client.Refusal.MIGRATING)
+
+    def wrong_owner(self):
+        owned = self.replica.machine.state.accounts
+        return (
+            self._is_refused(client.Refusal.WRONG_OWNER)
+            and set(self.w.request(self.tx).accounts) - owned.keys()
+        )
+
+    def refers(self):
+        return self._is_refused(client.Refusal.NOT_LEADER) and not self.w.leads(self.node)
+
+    def knows_no_leader(self):
+        return self.refers() and not self.replica.acceptor.leader
+
+    # --- endings ---
+
+    def blocked(self):
+        return self._fact("stays_locked", "unanswered")
+
+    too_few_up = minority_up
+
+    def cluster_down(self):
+        return not self.w.up(self.cluster)
+
+    def _voters(self):
+        return [node for node in self.w.up(self.cluster) if not self.w.replica(node).acceptor.learner]
+
+    def too_few_voters(self):
+        return not self.w.is_majority(self.cluster, self._voters())
+
+    def too_few_disks(self):
+        return not self.w.is_majority(self.cluster, set(self._voters()) - self.w.bank.stuck)
+
+    def split(self):
+        able = set(self._voters()) - self.w.bank.stuck
+        reached = [[other for other in able if self.w.bank.reaches(node, other)] for node in able]
+        return not any(self.w.is_majority(self.cluster, nodes) for nodes in reached)
+
+    def undelivered(self):
+        bank = self.w.bank
+        is_lost = any(not bank.reaches(*each[:2]) for each in self.w.sent)
+        return is_lost or any(trip.is_held for trip in self.network.trips)
+
+    def no_progress(self):
+        return {each for each in self.w.chosen() - self.w.was_chosen if each[0] == self.cluster} == set()
+
+    def stays_locked(self):
+        return (
+            self._holders() == {self.tx}
+            and not self.w.state(self.cluster).cross.prepared[_tx(self.tx)].coordinates
+        )
+
+    def unanswered(self):
+        return all(self.w.request(tx).is_open for tx in self.f.txs)
+
+    def committed(self):
+        is_true = self.f.kind == "committed"
+        return all(
+            (self.w.request(tx).outcome.status == 0) == is_true == self.w.outcomes_claimed.get(tx, is_true)
+            for tx in self.f.txs
+        )
+
+    aborted = committed
+
+    def lag(self):
+        return all(
+            self.w.replica(node).applied < max(self.w.chosen_slots(self.w.home(node)))
+            for node in self.f.nodes
+        )
+
+    def _agree_on(self, view):
+        clusters = self.w.bank.topology.clusters
+        return all(len({view(node) for node in self.w.up(cluster.id)}) == 1 for cluster in clusters)
+
+    def same_log(self):
+        return self._agree_on(
+            lambda node: tuple((slot, each.value) for slot, each in self.w.log(node).items())
+        )
+
+    def same_applied(self):
+        return self._agree_on(lambda node: self.w.replica(node).applied)
+
+    # --- damage ---
+
+    def overwrites(self):
+        offers = [
+            each.message
+            for each in self.network.trips
+            if (each.source, each.target) == (self.f.other, self.node)
+        ]
+        offered = [
+            each.value
+            for offer in offers
+            for each in getattr(offer, "entries", [offer])
+            if hasattr(each, "value")
+        ]
+        return self.w.knows(self.node, self.f.slots[0], self.f.old) and self.f.values[0] in offered
+
+    def disagree(self):
+        return self.w.knows(self.f.other, *_held(self.f)[0]) and self.f.old != self.f.values[0]
+
+    def was_told(self):
+        return self.w.request(self.tx).outcome.status == 0
+
+    def ran_twice(self):
+        account = self.w.bank.shape.account_named(self.f.accounts[0])
+        return self.f.total == 2 * self.f.number == -2 * self.w.request(self.tx).changes[account]
+
+    def _has_committed(self, name):
+        home = self.w.bank.topology.initial_owner(self.w.bank.shape.account_named(name)).id
+        done = [(node, fields) for node, kind, fields in self.w.ever_events if kind == "tx.apply"]
+        return any(
+            (self.w.home(node), fields["tx"], fields["outcome"]) == (home, str(_tx(self.tx)), "committed")
+            for node, fields in done
+        )
+
+    def money_lost(self):
+        return list(map(self._has_committed, self.f.accounts)) == [True, False]
+
+    def money_created(self):
+        return list(map(self._has_committed, self.f.accounts)) == [False, True]
+
+    def stale_read(self):
+        newest = max(ballot for cluster, _, ballot, _ in self.w.acceptors if cluster == self.cluster)
+        return self.answers() and self.replica.leader.ballot < newest
+
+    def violation(self):
+        return self.w.bank.watchman is not None
+
+
+def witnessed(run):
+    """The beats of a run, each of which is checked."""
+    witness = Witness(run.bank)
+    for beat in run.beats():
+        check_beat(witness, beat, run.facts)
+        yield beat
+
+
+def check_beat(witness, beat, facts):
+    """The caption has these facts and nothing else. They are true, and so are the marks of what is chosen."""
+    assert beat.caption == " ".join(fact.sentence for fact in facts)
+    for fact in facts:
+        assert Claims(witness, beat.move, facts, fact).hold(), f"This is false: {fact.sentence}"
+    for cluster in beat.scene["clusters"]:
+        chosen = witness.chosen_slots(cluster["id"]) & set(cluster["slots"])
+        assert cluster["chosen"].keys() == chosen, "The picture has another meaning of chosen."
+        assert cluster["gaps"] == witness.gaps(cluster["id"])
+    named = {
+        (slot, value)
+        for fact in facts
+        if fact.kind in ("chosen", "chosen_in", "chosen_twice")
+        for slot, value in _held(fact)
+    }
+    for cluster, slot, value in witness.chosen() - witness.was_chosen:
+        is_known = any(witness.knows(node, slot, value) for node in witness.up(cluster))
+        is_secret = is_worth_naming(value) and not is_known and len(witness.members(cluster)) > 1
+        assert (slot, value) in named or not is_secret, f"Slot {slot} is chosen without a word."
+    witness.next_beat()
