@@ -21,6 +21,8 @@ BANKS = (
     "1:2.1.3:21-100.5-7_3:9.8:70-9",
 )
 MOVES = 14
+AHEAD = 100
+"""A client tries for ever if its account is stuck between two clusters, and each try is a beat."""
 RIVALS = (
     "isolate 1,pay 1 1-2 5,stand 2,2,isolate 2,restart 2,connect 1,connect 2,stand 3",
     "isolate 1,pay 1 1-2 5,stand 2,2,isolate 2,connect 1,stand 3",
@@ -94,8 +96,8 @@ def random_request(seed):
     rng = random.Random(seed)
     if seed % 5 == 0:
         bank, opening = rng.choice(["1x3", "1x5"]), rng.choice(RIVALS).split(",")
-        return Request(bank, random_moves(bank, rng, opening))
-    return Request(bank := rng.choice(BANKS), random_moves(bank, rng))
+        return Request(bank, random_moves(bank, rng, opening), ahead=AHEAD)
+    return Request(bank := rng.choice(BANKS), random_moves(bank, rng), ahead=AHEAD)
 
 
 def can_move(bank, name, destination):

@@ -107,7 +107,8 @@ def test_random_moves_keep_the_invariants_and_are_drawn_and_told_as_they_are(hun
             beats.append(beat)
         # A link writes each beat out, where the request may have said "until".
         linked = tuple(beat.move or "1" for beat in beats[1:])
-        assert play(Request(request.bank, linked, first=len(beats) - 1)).beats == beats[-1:], request
+        last = len(beats) - 1
+        assert play(Request(request.bank, linked, first=last, last=last)).beats == beats[-1:], request
         ends.add(beats[-1].end)
     assert {"blocked", "at rest", "A commits"} <= ends
 
