@@ -8,7 +8,6 @@ bank's balances.
 from __future__ import annotations
 
 import asyncio
-import shlex
 from functools import cache
 from typing import Any, Final
 
@@ -20,6 +19,7 @@ from bankweb.benchmarks.models import Benchmark, records
 from bankweb.orchestration.experiments import BENCHMARK, Experiment
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes
+from bankweb.shell_words import shell_word
 from consensus import project
 from consensus.benchmark import machine
 from consensus.benchmark.parameters import BANK, PARAMETERS
@@ -113,7 +113,7 @@ def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:
 
 
 def shell_command(parameters: dict[str, Any], bank: str) -> str:
-    return f"{project.command('bench')} {shlex.join(bench_arguments(parameters, bank))}"
+    return " ".join([project.command("bench"), *map(shell_word, bench_arguments(parameters, bank))])
 
 
 @cache

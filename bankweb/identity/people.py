@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
-import shlex
 from pathlib import Path
 from typing import Any, Final
 
@@ -29,6 +27,7 @@ from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
 from bankweb.identity.roles import RIGHTS, Role, role_of
 from bankweb.identity.sign_in import people
+from bankweb.shell_words import shell_word
 
 ACTIONS_SHOWN: Final = 20
 ROLE_LABELS: Final = {
@@ -124,18 +123,9 @@ async def change_person(request: HttpRequest, person: int) -> HttpResponse:
 
 def _request_with_the_banks_token(request: HttpRequest) -> str:
     """A shell line that reads the token where the site has it from, so that no page shows it."""
-    file = _shell_word(Path(settings.BANK_DATA) / "token")
+    file = shell_word(Path(settings.BANK_DATA) / "token")
     token = "$PAXOS_BANK_TOKEN" if os.environ.get("PAXOS_BANK_TOKEN") else f"$(cat {file})"
     return f'curl -H "Authorization: Token {token}" {request.build_absolute_uri("/api/nodes/")}'
-
-
-def _shell_word(path: Path) -> str:
-    """A page cannot hold a name that is not UTF-8, so the shell has to make its bytes."""
-    try:
-        return shlex.quote(os.fsencode(path).decode())
-    except UnicodeDecodeError:
-        escaped = re.sub(rb"[^\w/.]", lambda byte: b"\\%03o" % byte[0][0], os.fsencode(path))
-        return f"\"$(printf '{escaped.decode()}')\""
 
 
 def _rows() -> list[tuple[Any, str]]:

@@ -22,6 +22,7 @@ from django.db import connection
 from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
+from bankweb.rest.problems import encodable
 from consensus.protocol.types import NodeId
 
 CHECK: Final = "disks have room"
@@ -86,14 +87,14 @@ def _find_troubles() -> Iterator[Trouble]:
                 f"Free {needed_bytes / 2**20:.0f} MiB or more there; the bank then continues by itself."
             )
             stops_site = _SITE_ID in ids_on_disk and is_full and connection.vendor == "sqlite"
-            yield Trouble(affected_names, text, stops_site)
+            yield Trouble(affected_names, encodable(text), stops_site)
             continue
         for node in exited_nodes:
             if connections().is_up(node):
                 continue  # there is room again
             failure = processes.disk_failure(node)
             text = f"Node {node} cannot write to {folder_by_process[node]}: {failure}."
-            yield Trouble(f"node {node}", text)
+            yield Trouble(f"node {node}", encodable(text))
 
 
 def _free_bytes(folder: Path) -> int:

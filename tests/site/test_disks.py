@@ -138,3 +138,22 @@ async def test_node_without_a_local_supervisor_reports_the_lost_connection(
 ) -> None:
     await workers[5].close()
     assert (await site.get("/api/nodes/5/")).json["reason"] == "its control connection ended"
+
+
+async def test_messages_name_a_folder_whose_name_is_not_utf8(
+    site: Site, workers: Workers, free_space: dict[str, int], settings: Any, tmp_path: Path
+) -> None:
+    from bankweb.orchestration import disks
+
+    settings.BANK_DATA = tmp_path / "\udcdcbung"
+    settings.BANK_DATA.mkdir()
+    assert "\\udcdcbung" in (await site.post("/api/nodes/1/kill/")).json["detail"]
+    free_space["bytes"] = 0
+    assert [b"\\udcdcbung is full" in trouble.text.encode() for trouble in disks.troubles()] == [True]
+
+
+def test_printed_benchmark_names_a_folder_whose_name_is_not_utf8(small_topology: None, settings: Any) -> None:
+    from bankweb.benchmarks.service import SHOWN, shell_command
+
+    settings.BANK_DATA = Path("/\udcdcbung")
+    assert shell_command({}, SHOWN).encode().endswith(b"""--bank "$(printf '/\\334bung')\"""")
