@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from typing import Any
 
 from drf_spectacular.extensions import OpenApiAuthenticationExtension
 from rest_framework.authentication import BaseAuthentication
@@ -26,7 +26,7 @@ class BankAuthentication(BaseAuthentication):
 
 class BankAuthenticationScheme(OpenApiAuthenticationExtension):
     target_class = BankAuthentication
-    name: ClassVar = ["token", "bearer"]
+    name = ["token", "bearer"]  # noqa: RUF012  (the base class declares it)
 
     def get_security_requirement(self, auto_schema: Any) -> list[dict[str, list[str]]]:
         """Either scheme is enough."""
