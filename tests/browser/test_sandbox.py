@@ -117,7 +117,7 @@ def test_five_scenes_of_every_lecture_take_a_few_clicks_each(visit: Visit) -> No
     again()
     node(page, 1, "Send it a transfer")
     node(page, 1, "Kill")
-    assert "reporting A in slot 2" in captions_to_the_end(page)
+    assert "reports A in slot 2" in captions_to_the_end(page)
     again()
     send(page)
     node(page, 1, "Kill")
