@@ -76,6 +76,8 @@ def test_the_shortcuts_work_with_a_russian_layout(visit):
     page = visit().page
     page.goto(STORY)
     settled(page)
+    press("ю", "Period")
+    expect(page).to_have_url(re.compile("at=3"))
     press("з", "KeyP")
     expect(page.locator("html")).to_have_attribute("data-presenting", "")
     press("п", "KeyG")

@@ -96,3 +96,11 @@ test("a whole run keeps every beat and every message on its slide, on several li
     assert.deepEqual([marks.length, withClass(marks, "instant").length, withClass(marks, "pill").length], [lines, length, length]);
   }
 });
+
+test("a Promise in the diagram says who reports which value, from which ballot", () => {
+  const promise = (from, cargo) => ({ id: from, from, to: 3, type: "promise", label: "Promise (3, n3)", cargo });
+  const messages = [promise(1, [{ text: "NEW-VIEW in slot 2 (2, n1)" }]), promise(2, [{ tx: "A", text: "pay 5 in slot 2 (1, n2)" }]), promise(4, [])];
+  assert.deepEqual(exchangeOfBeats([beat(messages)], 0).arrows.map(({ label }) => label), [
+    "Promise: n1 has NEW-VIEW (2, n1)", "Promise: n2 has A (1, n2)", "Promise (3, n3)",
+  ]);
+});

@@ -72,10 +72,11 @@ export function partOf(exchange, first, end) {
   return { ...exchange, columns, arrows, requests, first, clusters: columns.at(-1).clusters };
 }
 
-/** A Promise names the transactions that it reports. */
-function labelOf({ type, label, cargo = [] }) {
-  const reported = type === "promise" ? cargo.map(({ tx }) => tx).filter(Boolean) : [];
-  return reported.length > 0 ? `${label}: ${reported.join(", ")}` : label;
+/** Promises cross each other's lanes, so one that reports values says whose they are. */
+function labelOf({ type, from, label, cargo = [] }) {
+  if (type !== "promise" || cargo.length === 0) return label;
+  const briefly = ({ tx, text }) => (tx ? text.replace(/.* in slot \d+/, tx) : text.replace(/ in slot \d+/, ""));
+  return `Promise: n${from} has ${cargo.map(briefly).join(", ")}`;
 }
 
 const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });

@@ -12,6 +12,8 @@ const SMALLEST = { width: 940, height: 430 };
 const PHONE_WIDTH = 700;
 /** A phone's picture is scaled down towards this width, as far as its letters allow. */
 const NARROWEST = { width: 440, scale: 0.85 };
+/** A ring and its logs need this height on a phone. A lower picture is scaled down, at most this far. */
+const LOWEST = { height: 500, scale: 0.58 };
 const GAP = 14;
 const OPEN_WIDTH_MIN = 228;
 const STRIP = 64;
@@ -39,6 +41,10 @@ export function scaleOf(width, height, windowWidth = 0) {
   const byWidth = Math.max(width / LAPTOP.width, Math.min(width / BESIDE_WORDS_WIDTH, windowWidth / LAPTOP.window));
   return Math.max(least, Math.min(byWidth, height / LAPTOP.height));
 }
+
+/** The `scale` of a picture of rings, lowered if a small phone has too little height for them. */
+export const ringScaleOf = (scale, width, height) =>
+  width / scale < PHONE_WIDTH ? Math.min(scale, Math.max(LOWEST.scale, height / LOWEST.height)) : scale;
 
 /** A phone has no room for the clusters that take no part in what is followed. */
 export function withinReach(scene, width) {

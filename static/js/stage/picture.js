@@ -5,7 +5,7 @@
 
 import { attribute, findAll, svg } from "../base/dom.js";
 import { drawingOf } from "./drawing.js";
-import { scaleOf } from "./layout.js";
+import { ringScaleOf, scaleOf } from "./layout.js";
 import { markOf, patch } from "./patch.js";
 import { Tip } from "./tip.js";
 import { pointOn } from "./ways.js";
@@ -102,12 +102,18 @@ export class Picture {
     return { width, height, marks: this.drawing(this.scene, width, height, { opened: this.opened, picks }) };
   }
 
+  #scaleFor({ width, height }) {
+    const scale = scaleOf(width, height, innerWidth);
+    const hasRings = this.drawing === drawingOf && this.scene.clusters && !this.scene.isMiniature;
+    return hasRings ? ringScaleOf(scale, width, height) : scale;
+  }
+
   #draw(travels) {
     clearTimeout(this.arrival);
     this.arrival = 0;
     if (!this.scene || !this.size?.width || !this.size.height) return;
     if (!this.svg.isConnected) this.root.prepend(this.svg);
-    const scale = scaleOf(this.size.width, this.size.height, innerWidth);
+    const scale = this.#scaleFor(this.size);
     const { width, height, marks } = this.describe(this.size.width / scale, this.size.height / scale);
     attribute(this.svg, "viewBox", `0 0 ${width} ${height}`);
     if (scale !== this.scale) this.root.style.setProperty("--unit", `${scale}px`);

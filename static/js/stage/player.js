@@ -4,6 +4,7 @@
  */
 
 import { attribute, find, findAll, iconAddress, make, show, text } from "../base/dom.js";
+import { shortcutOf } from "../base/keys.js";
 import { count } from "../base/format.js";
 
 /** A beat lasts as long as its sentence takes to read, within these bounds. */
@@ -169,22 +170,16 @@ export class BeatPlayer extends EventTarget {
 
   #onKey(event) {
     const within = (selector) => event.target instanceof Element && event.target.closest(selector);
-    if (
-      !this.isOpen ||
-      !this.hasKeys ||
-      event.ctrlKey ||
-      event.metaKey ||
-      event.altKey ||
-      within("input:not([type=range]), select, textarea, dialog, [role=menu]")
-    )
+    if (!this.isOpen || !this.hasKeys || within("input:not([type=range]), select, textarea, dialog, [role=menu]"))
       return;
     const keys = { ",": "back", ".": "forward", " ": !within("button, summary, a") && "play" };
     // A presenter's remote control sends these.
     if ("presenting" in document.documentElement.dataset)
       Object.assign(keys, { PageUp: "back", PageDown: "forward", ArrowLeft: "back", ArrowRight: "forward" });
-    if (!keys[event.key]) return;
+    const action = keys[shortcutOf(event)];
+    if (!action) return;
     event.preventDefault();
     event.stopPropagation();
-    this.actions[keys[event.key]]();
+    this.actions[action]();
   }
 }

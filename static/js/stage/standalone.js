@@ -1,6 +1,7 @@
 /** The script of a file that save.js has made. */
 
 import { find, make, text } from "../base/dom.js";
+import { shortcutOf } from "../base/keys.js";
 import { clockOf } from "./player.js";
 import { Stage } from "./stage.js";
 
@@ -11,8 +12,9 @@ export function start(root, beats, drawing = undefined) {
   const clock = make("span", { class: "stage-clock" });
   find(".stage-bar", root).append(clock);
   stage.player.addEventListener("beat", () => text(clock, clockOf(stage.player) ?? ""));
-  addEventListener("keydown", ({ key }) => {
-    if (key.toLowerCase() === "p" || key === "Escape")
+  addEventListener("keydown", (event) => {
+    const key = shortcutOf(event);
+    if (key === "p" || key === "Escape")
       document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
   });
   stage.play(beats, { plays: false });

@@ -406,7 +406,7 @@ function arrowsOf(arrows, { lanes, left, right, isByHand }, pick) {
  * A pill rests between two lanes: near the node that asks, or between two clusters. A copy shares the first one's, and
  * one without room is a dot.
  */
-function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left, right }) {
+function restOf({ way, label, tx, start, from, to, look, cargo = [] }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
   const all = [...lanes.values()];
   const shareAt = (y) =>
@@ -417,7 +417,7 @@ function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left,
     .slice(1)
     .map(({ y, hue }, index) => ({ share: shareAt((y + all[index].y) / 2), isInside: hue === all[index].hue }))
     .filter(({ share }) => share > 0 && share < 1)
-    .sort((a, b) => a.isInside - b.isInside || (a.share - b.share) * (look === "reply" ? -1 : 1))
+    .sort((a, b) => a.isInside - b.isInside || (a.share - b.share) * (look === "reply" && cargo.length === 0 ? -1 : 1))
     .map(({ share }) => share);
   // Between clusters, the lower one's name is at the left.
   const edge = left + (look === "twopc" ? 8 : -28);
@@ -438,7 +438,12 @@ function restOf({ way, label, tx, start, from, to, look }, taken, { lanes, left,
   const area =
     !isCopy &&
     [...places, ...[0.3, 0.15, 0.7].map((share) => areaAt(share, 0))].find((one) => overlap(one, taken) === 0);
-  if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: pointOn(way, 0.78) };
+  if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: dotPlaceOf(way, taken) };
   taken.push({ ...area, label, start, from, to });
   return { width, hasBadge: Boolean(tx), place: area };
+}
+
+function dotPlaceOf(way, taken) {
+  const places = [0.78, 0.5, 0.25, 0.1].map((share) => pointOn(way, share));
+  return places.find((place) => overlap({ ...place, width: DOT, height: DOT }, taken) === 0) ?? places[0];
 }

@@ -171,9 +171,9 @@ const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/, …$/, "") : 
 function secondLineOf({ state, txs, ballotNote, note = ballotNote, more, isUnwritten }, width) {
   if (isUnwritten) return "not on disk";
   if (more > 0 && !note) return `and ${count(more)} more`;
-  const word = state === "chosen" ? "known" : state;
-  const both = note ? `${word} ${note}` : word;
-  return txs?.length > 0 && widthOf(both, 13) < width ? both : note;
+  const names = state === "chosen" ? ["known as chosen", "known"] : [state];
+  const both = names.map((name) => (note ? `${name} ${note}` : name)).find((text) => widthOf(text, 13) < width);
+  return (txs?.length > 0 && both) || note;
 }
 
 /** The letters of its transactions, then what it does. Its ballot, or what it has overwritten, is below that or behind it. */

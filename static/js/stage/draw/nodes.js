@@ -24,6 +24,7 @@ function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
   const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
   // A small node's colour says that it leads or stands, so its note can say what it counts.
   const [, word] = votes && r < ROOMY ? gaugeOf(node, cluster.nodes.length) : [];
+  if (word === "heard" && text === "leader") return `leader, heard ${votes.length}`;
   return word
     ? text.replace(
         /^(timed out, |forced, )?(leader|candidate)/,
