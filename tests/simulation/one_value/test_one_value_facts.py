@@ -64,7 +64,9 @@ def is_true(fact, node, old, new, world, witness):
         "open": lambda: not new.chosen,
         "chosen": lambda: (old.chosen, new.chosen, fact.number) == (set(), {fact.value}, len(voters)),
         "chosen again": lambda: fact.value in old.chosen and len(voters) >= world.quorum,
-        "chosen too": lambda: old.chosen and new.chosen - old.chosen == {fact.value},
+        "chosen too": lambda: (
+            old.chosen and (new.chosen - old.chosen, len(voters)) == ({fact.value}, fact.number)
+        ),
         "unknown": lambda: not any(new.knows.values()),
         "counts": lambda: new.knows[node] == fact.value in new.chosen,
         "counts late": lambda: new.knows[node] == fact.value in old.chosen,

@@ -22,7 +22,7 @@ SENTENCES: Final = {
     "tie": "Their ballots are equal. {who} proposes {value}, and accepts it.",
     "lowest": "{who} takes the lowest ballot’s value, {value}, and accepts it.",
     "deaf": "{who} ignores that, proposes {value}, and accepts it.",
-    "refuses": "{who} refuse{s} the {message}, having promised {ballot}.",
+    "refuses": "{who} refuse{s} {other}’s {message}, having promised {ballot}.",
     "accepts": "{who} accept{s} {value} in {ballot}.",
     "breaks": "{who} had promised {ballot}.",
     "short": "That makes {count} of {size} in this ballot.",
@@ -30,7 +30,7 @@ SENTENCES: Final = {
     "open": "Nothing is chosen yet.",
     "chosen": "{value} is chosen: {count} of {size} have accepted it in one ballot.",
     "chosen again": "{value} is chosen again.",
-    "chosen too": "{value} is chosen too. Two values are chosen: consensus is broken.",
+    "chosen too": "{value} is chosen too, by {count} of {size}. Consensus is broken.",
     "unknown": "No node knows that.",
     "counts": "{who} learns that from the answers.",
     "counts late": "Now {who} knows that {value} is chosen.",
@@ -43,17 +43,16 @@ SENTENCES: Final = {
     "lost answer": "The {answer} of {who} {is_} lost.",
     "lost": "The {message} from {other} to {who} is lost.",
     "absent": "No such {message} from {other} to {who} is under way.",
-    "unreachable": "{who} is down, so nothing reaches it.",
+    "unreachable": "{who} {is_} down, and get{s} nothing.",
     "crashes": "{who} crashes.",
     "forgets promise": "It forgets its promise {ballot}.",
     "forgets vote": "It forgets that it accepted {value}.",
     "forgets choice": "It no longer knows that {value} is chosen.",
-    "keeps promise": "Its disk has the promise {ballot}.",
-    "keeps vote": "Its disk has {value} from {ballot}.",
+    "keeps promise": "Its promise {ballot} is on disk.",
+    "keeps vote": "Its acceptance of {value} in {ballot} is on disk.",
     "restarts": "{who} restarts.",
     "relabels": "It now claims to have accepted {value} in {ballot}.",
 }
-_EACH_ALONE: Final = ("hears", "unreachable")
 
 
 class Fact(NamedTuple):
@@ -89,7 +88,7 @@ def facts_since(world: World, first: int) -> list[Fact]:
     """The facts of the events from the index ``first`` on. Those that differ only in their nodes are one."""
     merged: dict[tuple[Fact, NodeId], list[NodeId]] = {}
     for fact in _Beat(world, first).facts():
-        key = (fact._replace(nodes=()), fact.nodes[0] if fact.kind in _EACH_ALONE else 0)
+        key = (fact._replace(nodes=()), fact.nodes[0] if fact.kind == "hears" else 0)
         merged.setdefault(key, []).extend(fact.nodes)
     return [fact._replace(nodes=tuple(sorted(set(nodes)))) for (fact, _), nodes in merged.items()]
 
@@ -104,9 +103,9 @@ class _Beat:
 
     def facts(self) -> Iterator[Fact]:
         yield from self._arrivals()
-        yield from self._answers()
         yield from self._first_phase()
         yield from self._second_phase()
+        yield from self._missing()
         for event in self.all("ignore"):
             # Nobody misses an acceptance once the proposer knows.
             if event.message in ANSWERS and (event.message == "Promise" or not self.all("learn")):
@@ -126,17 +125,17 @@ class _Beat:
             if event.promised > event.ballot:
                 yield Fact("breaks", (event.node,), event.promised)
         for event in self.all("refuse"):
-            yield Fact("refuses", (event.node,), event.promised, message=event.message)
+            yield Fact("refuses", (event.node,), event.promised, message=event.message, other=event.sender)
         for event in self.all("absent"):
             if event.node in self.world.down:
                 yield Fact("unreachable", (event.node,))
             else:
                 yield Fact("absent", (event.node,), message=event.message, other=event.sender)
-
-    def _answers(self) -> Iterator[Fact]:
         for event in self.all("hear"):
             if event.cause is not None and event.cause < self.first:
                 yield Fact("hears", (event.sender,), message=event.message, other=event.node)
+
+    def _missing(self) -> Iterator[Fact]:
         for event in self.all("lose"):
             if event.message in ANSWERS:
                 yield Fact("lost answer", (event.sender,))
@@ -157,9 +156,11 @@ class _Beat:
                 )
         if not self.all("propose"):
             yield from _reports(self.all("want", "promise"))
-            for ballot in {event.ballot for event in self.all("promise", "hear") if event.message != "Nack"}:
-                if world.members[ballot.node].asks_in == ballot:
-                    yield Fact("needs", (ballot.node,), ballot, number=len(world.promises(ballot)))
+            ballots = {event.ballot for event in self.all("promise", "hear") if event.message != "Nack"}
+            hasty = {event.sender for event in self.all("absent") if event.message == "Accept"}
+            for node, member in world.members.items():
+                if (ballot := member.asks_in) and (ballot in ballots or node in hasty):
+                    yield Fact("needs", (node,), ballot, number=len(world.promises(ballot)))
 
     def _reason(self, promises: list[Event]) -> str:
         """Why a proposer takes its value."""
