@@ -79,21 +79,38 @@ def searched(size, made):
         # No node has Y, and no majority is empty. Only the promises under way keep Y possible.
         (3, "prepare 1 X 2,prepare 3 Y 2 late,prepare 2 Z 1", "XY"),
         (3, "prepare 1 X 2,prepare 3 Y 2 lost,prepare 2 Z 1", "X"),
+        # No node has X any more, but n1 can still accept it.
+        (5, "prepare 1 Z 3.4,prepare 2 X 3.4,prepare 5 Y 3.4,accept 5 2", "XYZ"),
+        (5, "prepare 1 Z 3.4,prepare 2 X 3.4,prepare 5 Y 3.4,accept 5 2,drop 2-1 Accept", "YZ"),
     ],
 )
 def test_messages_under_way_count(size, made, possible):
     assert "".join(may_be_chosen(after(size, made.split(",")), "XYZ")) == possible
 
 
+def rivalry(rng, size):
+    """Proposers that reach a bare majority, which leaves more undecided than other random moves do."""
+    made = []
+    for node, value in zip(rng.sample(range(1, size + 1), 3), "XYZ", strict=True):
+        others = [str(other) for other in range(1, size + 1) if other != node]
+        made.append(
+            f"prepare {node} {value} {'.'.join(rng.sample(others, size // 2))}{rng.choice(['', ' late'])}"
+        )
+        if rng.random() < 0.3:
+            made.append(f"accept {node} {rng.choice(others)}")
+    return made
+
+
 @pytest.mark.parametrize(
     ("size", "runs"),
-    [(3, 80), *(pytest.param(*each, marks=pytest.mark.deep) for each in [(3, 2_000), (4, 200), (5, 60)])],
+    [(3, 50), *(pytest.param(*each, marks=pytest.mark.deep) for each in [(3, 1_000), (4, 100), (5, 40)])],
 )
 def test_a_search_finds_the_same_values(size, runs):
     counts = set()
     for seed in range(runs):
-        rng, made = random.Random(seed), []
-        for _ in range(rng.randint(3, 8)):
+        rng = random.Random(seed)
+        made = rivalry(rng, size) if seed % 2 else []
+        for _ in range(rng.randint(0, 2) if made else rng.randint(3, 8)):
             made.append(random_move(rng, after(size, made)))
         possible = may_be_chosen(after(size, made), "XYZ")
         assert possible == searched(size, made), made
