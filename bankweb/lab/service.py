@@ -23,6 +23,7 @@ from bankweb.orchestration.experiments import SCENARIO as SCENARIO_EXPERIMENT
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes
+from bankweb.shell_words import shell_word
 from consensus import project
 from consensus.scenarios.runner import RESULT_PREFIX
 from consensus.scenarios.scenario import scenarios
@@ -255,7 +256,7 @@ def is_step_by_step(row: Verdict) -> bool:
 def _scenario_argument(row: Verdict) -> str:
     """The argument of the command: a scenario's name, or the path of a lesson (an uploaded scenario)."""
     name = str(row.parameters["scenario"])
-    return name if name in scenarios() else project.shell_path(lessons.path_of(name))
+    return name if name in scenarios() else str(lessons.path_of(name))
 
 
 def runs_on_live_bank(row: Verdict) -> bool:
@@ -291,7 +292,8 @@ def shell_line(row: Verdict) -> str:
     if row.kind == SCENARIO:
         site_options = ' --site "$SITE" --token "$TOKEN"' if runs_on_live_bank(row) else ""
         by_step_option = " --steps" if is_step_by_step(row) and not site_options else ""
-        return f"{project.command('scenario')} {_scenario_argument(row)}{site_options}{by_step_option}"
+        scenario = shell_word(_scenario_argument(row))
+        return f"{project.command('scenario')} {scenario}{site_options}{by_step_option}"
     if row.kind == REPORT:
         return reports.shell_line(row.parameters)
     command = " ".join([project.command("simulate"), *_simulate_options(row.parameters)])

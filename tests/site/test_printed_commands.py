@@ -29,8 +29,10 @@ def test_partition(name, word):
 
 def test_lesson(settings, tmp_path):
     settings.BANK_DATA = tmp_path / NAME
-    row = SimpleNamespace(kind=service.SCENARIO, parameters={"scenario": "mine"})
-    assert str(tmp_path / NAME / "lessons" / "mine.yaml") in words(service.shell_line(row))
+    row = SimpleNamespace(kind=service.SCENARIO, parameters={"scenario": "mine", "bank": service.SHOWN})
+    path = str(tmp_path / NAME / "lessons" / "mine.yaml")
+    assert path in words(service.shell_line(row))
+    assert path in service.Lab().options(row), "the site's own process gets it without quotes"
 
 
 def test_certificates():
