@@ -228,6 +228,28 @@ def test_a_leaders_ring_counts_who_confirms_it_for_a_read():
     assert [votes for votes in rings if votes] == [[1], [1], [1, 2]]
 
 
+def test_a_leaders_ring_shows_the_majority_for_a_slot_behind_a_gap():
+    moves = "pay 1 1-2 5,drop 1-2 Accept,drop 1-3 Accept,pay 1 3-4 3,1,deliver 2-1 Accepted"
+    beat = beats_of("1x3", moves, ahead=0)[-1]
+    (cluster,) = beat.scene["clusters"]
+    assert (cluster["gaps"], cluster["slot"], nodes_of(beat)[1]["votes"]) == ([2], 3, [1, 2])
+
+
+def test_two_chosen_values_are_red_before_any_node_knows_of_them():
+    moves = ["pay 1 1-2 5", *SOLUTIONS["highest-ballot"][:-1], "deliver 3-1 Accept"]
+    beat = beats_of("1x3", ",".join(moves), rule="highest-ballot", ahead=0)[-1]
+    assert (beat.end, log_of(beat, 1)[1]) == ("", ("conflict", "transfer A"))
+
+
+def test_without_its_rule_a_read_still_goes_to_the_owner_and_waits_for_a_decision():
+    beats = beats_of("2x1", "pay 1 1-6 5,2,hold 1-2 TxDecision,read 1 6,read 2 6", rule="read-confirmed")
+    assert [card.get("outcome") for card in beats[-1].scene["requests"]] == [
+        "committed",
+        "blocked",
+        "blocked",
+    ]
+
+
 def test_held_message_waits_with_its_repetitions_until_it_is_delivered():
     held = "kill 3,pay 1 1-2 5,hold 1-2 Accept"
     assert beats_of("1x3", held)[-1].end == "blocked"

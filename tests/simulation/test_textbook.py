@@ -101,6 +101,9 @@ CASES = {
         "chosen_twice c1 n3’s NEW-VIEW 2",
         "broken",
     ),
+    "an acceptor that breaks its promise lets a second value through": Case(
+        solved("promise", PAY, 5), "breaks_promise n3; chosen c1 A 2", "broken"
+    ),
     "a promise on disk outlasts a restart": Case(
         link(
             "1x3",
@@ -140,7 +143,7 @@ CASES = {
         link("2x1", f"{ACROSS},2,drop 1-2 TxDecision,kill 1,2,restart 1", 7), "stays_locked c2 A", "A commits"
     ),
     "a participant that gives up after its yes loses money": Case(
-        solved("decision-is-awaited", ACROSS, 4), "money_lost A", "broken"
+        solved("decision-is-awaited", ACROSS, 4), "has_aborted c2 A; money_lost A", "broken"
     ),
     "two participants vote differently": Case(
         link("3x1", "pay 2 6-7 8,pay 1 1.6-11 5,deliver 1-3 TxPrepare", 4),

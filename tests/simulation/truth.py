@@ -504,6 +504,10 @@ class Claims:
     def accepts(self):
         return self._writes_and_answers() == {(True, True)}
 
+    def breaks_promise(self):
+        lowest = min(each.ballot for each in self.w.accepts(self.node).values())
+        return self.w.bank.watchman is not None and lowest < self.f.ballot == self.replica.acceptor.promised
+
     def cannot_write(self):
         return self._writes_and_answers() == {(False, False)}
 
@@ -935,6 +939,13 @@ class Claims:
             (self.w.home(node), fields["tx"], fields["outcome"]) == (home, str(_tx(self.tx)), "committed")
             for node, fields in done
         )
+
+    def has_aborted(self):
+        done = [
+            (self.w.home(node), fields) for node, kind, fields in self.w.ever_events if kind == "tx.apply"
+        ]
+        ends = [(home, fields["tx"], fields["outcome"]) for home, fields in done]
+        return (self.cluster, str(_tx(self.tx)), "aborted") in ends
 
     def money_lost(self):
         return list(map(self._has_committed, self.f.accounts)) == [True, False]

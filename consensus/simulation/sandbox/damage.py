@@ -115,7 +115,11 @@ class Watchman:
             harm = "lost" if states[0] == "committed" else "created"
             names = tuple(self._shape.names[account] for account in sides)
             half = fact(f"money_{harm}", txs=(request.letter,), accounts=names, number=request.amount)
-            raise DamageError(Damage([half], letter=request.letter, harm=f"{request.amount} {harm}"))
+            aborted = [
+                self._home(side) for side, state in zip(sides, states, strict=True) if state == "aborted"
+            ]
+            facts = [*(fact("has_aborted", clusters=(each,), txs=half.txs) for each in aborted), half]
+            raise DamageError(Damage(facts, letter=request.letter, harm=f"{request.amount} {harm}"))
 
     def _home(self, account: AccountId) -> ClusterId:
         """Accounts do not move while a rule is off."""

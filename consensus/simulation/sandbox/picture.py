@@ -78,11 +78,30 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None, is_blocked: b
     }
     if focus is not None and focus.slot and focus.node in cluster.members:
         mark["slot"] = focus.slot
-    elif (leader := bank.leader_of(cluster)) is not None and (slot := _counted_slot(leader)):
+    elif slot := _slot_in_hand(moment, cluster):
         mark["slot"] = slot
+    if bank.watchman is not None:
+        _mark_double_choices(bank, cluster, mark)
     has_majority = len(replicas) >= majority(len(cluster.members))
-    mark["note"] = ", ".join(filter(None, [_role(bank, cluster), "" if has_majority else "no majority"]))
+    trouble = "" if has_majority else "no majority" if replicas else "down"
+    mark["note"] = ", ".join(filter(None, [_role(bank, cluster), trouble]))
     return mark if has_majority else mark | {"tone": "bad"}
+
+
+def _slot_in_hand(moment: Moment, cluster: Cluster) -> Slot:
+    leader = moment.bank.leader_of(cluster)
+    return 0 if leader is None else _won_behind_a_gap(moment, leader.ctx.me) or _counted_slot(leader)
+
+
+def _mark_double_choices(bank: Bank, cluster: Cluster, mark: Mark) -> None:
+    """Two chosen values are damage before any node knows of them."""
+    for slot in mark["slots"]:
+        if len(values := bank.acceptances[cluster.id].values_chosen(slot)) > 1:
+            held = {
+                node: replica.acceptor.log.get(slot) for node, replica in bank.replicas_of(cluster).items()
+            }
+            rivals = {node: entry for node, entry in held.items() if entry and entry.value in values}
+            scene.mark_conflict(mark, slot, rivals)
 
 
 def _role(bank: Bank, cluster: Cluster) -> str:
@@ -147,6 +166,16 @@ def _counted_slot(leader: Replica) -> Slot:
     return slot if entry is not None and is_worth_naming(entry.value) else 0
 
 
+def _won_behind_a_gap(moment: Moment, node: NodeId) -> Slot:
+    """A slot for which the leader has just counted a majority, and which it cannot apply yet; or 0."""
+    log = moment.bank.replica(node).acceptor.log
+    for receiver, accepted in moment.received(paxos.Accepted):
+        entry = log.get(accepted.slot)
+        if receiver == node and accepted.slot > log.watermark and entry is not None and entry.chosen:
+            return int(accepted.slot)
+    return 0
+
+
 def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
     """A node forgets its count once it has a majority. The beat in which that happens still shows it."""
     for _, fields in moment.events("paxos.leader", node):
@@ -157,6 +186,8 @@ def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
     for _, fields in moment.events("paxos.chosen", node)[-1:]:
         if acceptors := moment.bank.acceptors.get((node, fields["s"])):
             return {"votes": sorted(acceptors)}
+    if acceptors := moment.bank.acceptors.get((node, _won_behind_a_gap(moment, node))):
+        return {"votes": sorted(acceptors)}
     return {} if _counted_slot(moment.bank.replica(node)) else _confirmations(moment, node)
 
 

@@ -136,7 +136,13 @@ def reads_without_a_round(patch: Patch) -> None:
     def on_read(
         self: Reads, state: BankState, connection: int, message: Any, leads: bool, leader: int, watermark: int
     ) -> None:
-        linearizable_reads = [item for item in message.items if item.level == Level.LINEARIZABLE]
+        linearizable_reads = [
+            item
+            for item in message.items
+            if item.level == Level.LINEARIZABLE
+            and not self._refusal_reason(state, item)
+            and not self._in_doubt(state, item)
+        ]
         if leads and linearizable_reads:
             self._reply(connection, [evaluate(state, item) for item in linearizable_reads], state)
         else:

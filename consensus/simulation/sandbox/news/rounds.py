@@ -28,7 +28,8 @@ def proposals(moment: Moment) -> Iterator[News]:
         value, slot = fields["batch"], fields["s"]
         is_own = fields["b"][1] == node and node not in elected
         if is_own and not is_housekeeping(value) and moment.size(node) > 1:
-            facts = [transactions.proposal(moment, node, slot, value)]
+            is_presumed = moment.bank.replica(node).applied >= slot  # without a rule; that is the news then
+            facts = [] if is_presumed else [transactions.proposal(moment, node, slot, value)]
             yield News(facts, node, ("proposes", node, slot, value), _steps(value, "proposed"), slot)
 
 
@@ -51,11 +52,12 @@ def acceptances(moment: Moment) -> Iterator[News]:
         values = {fields["s"]: fields["batch"] for _, fields in notable}
         node, slot, ballot = notable[0][0], min(values), Ballot(*notable[0][1]["b"])
         facts = _who_accepts_what(moment, group, is_stalled)
+        facts += _broken_promise(moment, node, ballot)
         if not is_stalled:
             facts += _standing(moment, node, ballot, values)
         steps = tuple(step for value in values.values() for step in _steps(value, "accepted"))
         key = ("accepts", frozenset(dict(notable)), value_words(*values.values()), is_stalled, slot, ballot)
-        yield News(facts, node, key, steps, slot)
+        yield News(facts, node, key, steps, min(slot for each in facts for slot in each.slots))
 
 
 def _who_accepts_what(moment: Moment, accepted: list[tuple[NodeId, Fields]], is_stalled: bool) -> list[Fact]:
@@ -69,6 +71,13 @@ def _who_accepts_what(moment: Moment, accepted: list[tuple[NodeId, Fields]], is_
         kind = "accepts" if not is_stalled else "answers_unwritten" if node in answering else "cannot_write"
         alike.setdefault(fact(kind, **held(values)), []).append(node)
     return [each._replace(nodes=tuple(sorted(nodes))) for each, nodes in alike.items()]
+
+
+def _broken_promise(moment: Moment, node: NodeId, ballot: Ballot) -> list[Fact]:
+    """Only if that rule is switched off."""
+    promised = moment.bank.replica(node).acceptor.promised
+    had_promised = promised > ballot and not moment.events("paxos.ballot", node)
+    return [fact("breaks_promise", node, ballot=promised)] if had_promised else []
 
 
 def _standing(moment: Moment, node: NodeId, ballot: Ballot, values: dict[Slot, bytes]) -> list[Fact]:
@@ -198,7 +207,7 @@ def learning(moment: Moment) -> Iterator[News]:
         if moment.bank.replica(node).leader.view_slot in applied:
             facts.append(fact("serves", node))
         steps = tuple(step for value in values.values() for step in _steps(value, "chosen"))
-        yield News(facts, node, ("applies", node, max(values)), steps, min(values))
+        yield News(facts, node, ("applies", node, max(values)), steps, min(named))
 
 
 def _how_it_knows(moment: Moment, node: NodeId, values: dict[Slot, bytes]) -> Fact:
