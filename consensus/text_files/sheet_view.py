@@ -101,7 +101,7 @@ def _area(cells: Any) -> Area:
 def _style(sheet: Any, style_id: int) -> tuple[str, bool]:
     from openpyxl.cell.read_only import ReadOnlyCell
 
-    cell = ReadOnlyCell(sheet, 0, 0, None, style_id=style_id or 0)
+    cell: Any = ReadOnlyCell(sheet, 0, 0, None, style_id=style_id or 0)
     try:
         code, font, fill = cell.number_format, cell.font, cell.fill
     except IndexError:  # a style that the workbook lacks; spreadsheets show such a cell plainly
