@@ -11,6 +11,8 @@ from consensus.simulation.sandbox.one_value.world import World
 from tests.simulation.one_value.runs import random_move
 
 NEW = "a new value"
+SEARCHED_MAX = 6
+"""Further messages are lost, because each one doubles the search."""
 
 
 def after(size, made):
@@ -33,22 +35,24 @@ def chosen_by_one_more_ballot(size, made):
     return found
 
 
+def effective(world):
+    """The messages that can still lead to an acceptance, by their names in a move."""
+    return {
+        f"{each.sender}-{each.receiver} {each.kind} {each.ballot.round}": each
+        for each in world.flights
+        if (each.kind == "Accept" and each.ballot >= world.members[each.receiver].acceptor.promised)
+        or (each.kind in ("Prepare", "Promise") and world.members[each.ballot.node].asks_in == each.ballot)
+    }
+
+
 def searched(size, made):
-    """Answers that can only end an attempt or tell of it, and Prepares of ended ones, are left out."""
     start = [*made, *(f"restart {node}" for node in after(size, made).down)]
     found, seen, tried, waiting = set(), set(), set(), [start]
     while waiting:
         path = waiting.pop()
         world = after(size, path)
         members = world.members.values()
-        names = {
-            f"{each.sender}-{each.receiver} {each.kind} {each.ballot.round}": each
-            for each in world.flights
-            if (each.kind == "Accept" and each.ballot >= world.members[each.receiver].acceptor.promised)
-            or (
-                each.kind in ("Prepare", "Promise") and world.members[each.ballot.node].asks_in == each.ballot
-            )
-        }
+        names = effective(world)
         votes = tuple(member.vote for member in members)
         state = (
             votes,
@@ -112,6 +116,8 @@ def test_a_search_finds_the_same_values(size, runs):
         made = rivalry(rng, size) if seed % 2 else []
         for _ in range(rng.randint(0, 2) if made else rng.randint(3, 8)):
             made.append(random_move(rng, after(size, made)))
+        names = list(effective(after(size, made)))
+        made += [f"drop {name}" for name in rng.sample(names, max(0, len(names) - SEARCHED_MAX))]
         possible = may_be_chosen(after(size, made), "XYZ")
         assert possible == searched(size, made), made
         counts.add(len(possible))
