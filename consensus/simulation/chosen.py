@@ -19,6 +19,8 @@ class Choice(NamedTuple):
     ballot: Ballot
     value: bytes
     by: set[NodeId]
+    rival: Choice | None = None
+    """Another value that was chosen for the slot later, which takes a safety rule switched off."""
 
 
 class Acceptances:
@@ -34,10 +36,14 @@ class Acceptances:
         """Note an acceptance that is on the node's disk. Returns whether it has made the slot chosen."""
         nodes = self._nodes[slot, ballot, value]
         nodes.add(node)
-        if slot in self.chosen or len(nodes) < self._majority:
+        if len(nodes) < self._majority:
             return False
-        self.chosen[slot] = Choice(ballot, value, nodes)
-        return True
+        choice, first = Choice(ballot, value, nodes), self.chosen.get(slot)
+        if first is None:
+            self.chosen[slot] = choice
+        elif first.value != value and first.rival is None:
+            self.chosen[slot] = first._replace(rival=choice)
+        return first is None
 
     def by(self, slot: Slot, ballot: Ballot, value: bytes) -> set[NodeId]:
         return self._nodes[slot, ballot, value]

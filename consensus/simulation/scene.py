@@ -115,11 +115,12 @@ def _cell(entry: LogEntry) -> Mark:
 
 def chosen_marks(chosen: Mapping[Slot, Choice], slots: list[Slot]) -> dict[Slot, Mark]:
     """A cluster's ``chosen``: the truth about these slots, whatever its nodes know."""
-    return {
-        slot: {"ballot": choice.ballot, "by": sorted(choice.by), "deeds": deed_marks(choice.value)}
-        for slot in slots
-        if (choice := chosen.get(slot)) is not None
-    }
+    return {slot: _choice(chosen[slot]) for slot in slots if slot in chosen}
+
+
+def _choice(choice: Choice) -> Mark:
+    mark = {"ballot": choice.ballot, "by": sorted(choice.by), "deeds": deed_marks(choice.value)}
+    return mark | {"rival": _choice(choice.rival)} if choice.rival else mark
 
 
 def role_of(replica: Replica) -> str:

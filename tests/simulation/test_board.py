@@ -10,6 +10,7 @@ import pytest
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.entries import Batch, Item, Transact
 from consensus.protocol.types import Ballot
+from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.run import config_of
 from consensus.simulation.stepping import words
 from consensus.simulation.stepping.failed_run import FailedRun, play_run
@@ -169,6 +170,14 @@ def test_a_slot_is_marked_chosen_before_any_node_knows_it():
     assert states == ["accepted", "accepted", None]
     assert "slot 2 is chosen" in view.board.caption
     assert "is chosen" not in play(["deliver 1-2 Accept", "deliver 1-3 Accept"], "").board.caption
+
+
+def test_only_one_ballot_adds_up_and_a_second_value_is_a_rival():
+    history = Acceptances([1, 2, 3])
+    notes = [(1, 1, b"x"), (2, 2, b"x"), (3, 2, b"x"), (1, 3, b"x"), (2, 3, b"x"), (1, 4, b"y"), (3, 4, b"y")]
+    made_chosen = [history.note(node, 7, Ballot(number, 1), value) for node, number, value in notes]
+    assert made_chosen == [False, False, True, False, False, False, False]
+    assert history.chosen == {7: Choice(Ballot(2, 1), b"x", {2, 3}, Choice(Ballot(4, 1), b"y", {1, 3}))}
 
 
 def test_an_acceptance_that_is_lost_before_the_disk_write_chooses_nothing():

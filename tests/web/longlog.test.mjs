@@ -66,6 +66,8 @@ test("the current slot is open until a majority has accepted it, and each cell s
   assert.equal(drawnSlot(["accepted", "accepted"], 150)[0], "slot 7: open");
   assert.equal(drawnSlot(["accepted", "accepted"], 150, { chosen: { 7: { ballot: [2, 1], by: [1, 2] } } })[0], "slot 7: chosen");
   assert.equal(drawnSlot(["accepted", "accepted"], 150, { chosen: {}, unsure: [7] })[0], "slot 7");
+  const twice = { 7: { ballot: [1, 1], by: [1, 2], rival: { ballot: [2, 2], by: [1, 2] } } };
+  assert.equal(drawnSlot(["accepted", "accepted"], 150, { chosen: twice })[0], "slot 7: two chosen");
   assert.equal(drawnSlot(["accepted"], 150, { chosen: {}, gaps: [7] })[0], "slot 7: gap");
   assert.equal(drawnSlot(["chosen"], 150, { chosen: {} })[0], "slot 7", "a node that breaks a rule does not make it so");
   assert.deepEqual(drawnSlot(["chosen", "accepted"], 150), [

@@ -392,3 +392,11 @@ test("a transfer that meets another's lock hangs below the account, and each wea
   assert.deepEqual([scene.requests.map(({ tx }) => tx), holder, waiters], [["A", "B"], "B", [{ tx: "A", does: "waits" }]]);
   assert.deepEqual(scene.clusters[0].nodes[0].cells[1].txs, ["B"]);
 });
+
+test("each of two clusters that are asked at once gets the words, and the far arc clears the near one", () => {
+  const asks = (to) => ({ id: `m${to}`, from: 1, to, label: "can commit?", look: "twopc" });
+  const scene = { ...restScene(bank(3)), hasBand: true, messages: [asks(4), asks(7)] };
+  const [near, far] = all(marksOf(scene, layOut(scene, 1240, 540), new Set())).filter(({ trip }) => trip);
+  for (const { children } of [near, far]) assert.ok(children.some(({ key }) => key === "label"));
+  assert.ok(far.trip.place.y < near.trip.place.y - 27);
+});

@@ -7,6 +7,8 @@ import { group } from "./marks.js";
 
 /** The room above the lanes, for the cards of the requests. */
 const BAND = 66;
+/** Many lanes are drawn smaller, down to this. */
+const SCALE_MIN = 0.72;
 const LINES_MAX = 4;
 const LINE_GAP = 10;
 
@@ -18,8 +20,11 @@ export const playerDrawing =
     if (!player.isOpen) return [];
     // The scene may be marked, to point at a move.
     const beats = player.beats.with(player.index, { ...player.beats[player.index], scene });
-    const room = { width, height, top: BAND, hasClient: hasClient(beats), opens: false };
-    return diagramOf(exchangeOfBeats(beats, player.index), room, pickerOf(picks));
+    const exchange = exchangeOfBeats(beats, player.index);
+    const lanes = { hasClient: hasClient(beats), opens: false };
+    const scale = Math.max(SCALE_MIN, Math.min(1, (height - BAND) / sizeOf({ ...exchange, first: 0 }, lanes).height));
+    const room = { ...lanes, width: width / scale, height: height / scale, top: BAND / scale };
+    return [group("diagram", { x: 0, y: 0, scale }, {}, diagramOf(exchange, room, pickerOf(picks)))];
   };
 
 /** A long run goes on over several lines, as many as leave its letters largest. */

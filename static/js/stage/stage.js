@@ -30,8 +30,9 @@
  * @property {number[]} slots the columns of the logs; those up to `last` are preferred. Without any, there are no logs
  * @property {number[]} [own] the slots that matter; the others recede
  * @property {number} [slot] the slot in hand, which is framed; in red and with these words if there is a `mark`
- * @property {Record<number, {ballot?: number[], by: number[]}>} [chosen] the slots that a majority has accepted in one
- *   ballot, whatever the nodes know. The others are open, unless they are among the `unsure` or the `gaps`
+ * @property {Record<number, {ballot?: number[], by: number[], rival?: object}>} [chosen] the slots that a majority has accepted in one
+ *   ballot, whatever the nodes know. A `rival` is a second value that was chosen. The others are open,
+ *   unless they are among the `unsure` or the `gaps`
  * @property {Account[]} [accounts]
  * @property {number} [cardRoom] keeps room for so many accounts, so that the nodes stay put; `hasCardRow` for a row
  * @property {string} [note] below the name; red with `tone: "bad"`

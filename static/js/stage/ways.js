@@ -5,6 +5,9 @@ import { overlap } from "./layout.js";
 /** A way from a request keeps this far from a cluster's left edge, where its name and an account are. */
 const CORNER_WIDTH = 170;
 const NAME_WIDTH = 118;
+const DETOUR = 70;
+/** An arc over an open cluster is this much higher than one between neighbours. */
+const OVERPASS = 40;
 
 const between = (a, b, share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share });
 const straight = (a, b) => [a, between(a, b, 1 / 3), between(a, b, 2 / 3), b];
@@ -26,9 +29,20 @@ export function wayOf(layout, from, to, tx = undefined) {
   const end = layout.nodes.get(to);
   if (from === "client") return wayFromCard(layout.requests.get(tx), end, layout);
   const start = layout.nodes.get(from);
-  return start.panel === end.panel || layout.isPhone
-    ? straight(rim(start, end), rim(end, start))
-    : arcOf(start, end, layout);
+  if (start.panel !== end.panel && !layout.isPhone) return arcOf(start, end, layout);
+  return start.panel !== end.panel && panelsBetween(start, end, layout, "y").length > 0
+    ? detourOf(start, end)
+    : straight(rim(start, end), rim(end, start));
+}
+
+const panelsBetween = ({ panel: a }, { panel: b }, { panels }, axis) =>
+  [...panels.values()].filter((panel) => (panel[axis] - a[axis]) * (panel[axis] - b[axis]) < 0);
+
+/** On a phone, a way passes the nodes of a folded cluster at their left. */
+function detourOf(start, end) {
+  const x = Math.min(start.x, end.x) - DETOUR;
+  const [first, second] = [start, end].map(({ y, panel }) => ({ x, y: panel.isOpen ? y - DETOUR : y }));
+  return [rim(start, first), first, second, rim(end, second)];
 }
 
 /** Where a way from the card at `x` would best enter the cluster. It passes the words above the top node at a side. */
@@ -60,7 +74,8 @@ function arcOf(start, end, layout) {
     }));
     return [rim(start, first), first, second, rim(end, second)];
   };
-  const high = arc(layout.apex, [0.22, 0.78]);
+  const isOverpass = layout.top > 0 && panelsBetween(start, end, layout, "x").some(({ isOpen }) => isOpen);
+  const high = isOverpass ? arc(layout.apex - OVERPASS, [0.14, 0.9]) : arc(layout.apex, [0.22, 0.78]);
   if (!layout.avoids || (start.isTop && end.isTop)) return high;
   // From a node that is lower in its ring, a flatter or steeper arc may be the one that passes the cards and the other nodes.
   const flatter = [0.3, 0.5, 0.65, 0.8, 1, 1.2].map((share) =>

@@ -2,24 +2,10 @@
 
 import { count } from "../../base/format.js";
 import { overlap } from "../layout.js";
-import {
-  badge,
-  box,
-  bracketOf,
-  classes,
-  flag,
-  group,
-  hueOf,
-  mark,
-  nameOf,
-  round,
-  tintOf,
-  widthOf,
-  words,
-} from "../marks.js";
+import { box, classes, flag, group, hueOf, mark, nameOf, round, tintOf, widthOf, words } from "../marks.js";
 import { pointOn } from "../ways.js";
 import { adderOf, requestOf } from "./cards.js";
-import { laneOf } from "./lane.js";
+import { CELL_HEIGHT, changeOf, choicesOf, historyOf, remarksOf } from "./histories.js";
 import { pillOf, trailOf } from "./messages.js";
 import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 
@@ -41,9 +27,6 @@ const DOT = 13;
 const RIM = 17;
 /** A pill stands back this far from its arrow's head. */
 const HEAD_ROOM = 13;
-const CELL_HEIGHT = 22;
-const CELLS_MAX = 3;
-const CELL_BADGE = 17;
 /** How far from its receiver's lane a bent arrow runs. */
 const BEND = 34;
 const SHARES = Array.from({ length: 41 }, (_, index) => index / 40);
@@ -232,122 +215,6 @@ function instantOf({ label, number, ms, title, pauseMs }, column, { x, first, co
   );
 }
 
-const nodeAt = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
-
-function historyOf({ id, node, hue, y, pitch }, { columns, first, left, right, x, isByHand }, pick) {
-  if (!node)
-    return mark(
-      "g",
-      id,
-      { class: "lane" },
-      words("name", left - 26, y + 5, "client", "ended strong", 16),
-      mark("path", "line", { d: `M${left - 16} ${y}H${right}` }),
-    );
-  const stretches = columns
-    .slice(first)
-    .map((column, index, all) => ({
-      key: first + index,
-      from: index === 0 ? left - 30 : x(first + index),
-      to: index === all.length - 1 ? right : x(first + index + 1),
-      state: nodeAt(column, id).state,
-      role: nodeAt(column, id).role,
-    }));
-  const picks = isByHand ? { "data-node": id, ...pick("node", id, `${nameOf(node)}, ${node.note || node.role}`) } : {};
-  const changes = columns.map(
-    (_, column) => column >= Math.max(1, first) && changeOf(id, columns, column, { x: x(column), y }),
-  );
-  return laneOf(
-    { id, y, hue, r: Math.min(21, pitch / 2 - 2), nodeX: left - 52, node, stretches, picks },
-    mark("g", "changes", {}, changes),
-  );
-}
-
-/** The slots that matter: those of what is followed, or else all but housekeeping. */
-const slotsOf = ({ own, slots = [], nodes }) =>
-  own ?? slots.filter((slot) => nodes.some(({ cells }) => cells?.[slot] && !cells[slot].isMinor));
-
-/** Whether a cell is new, has become known, or has been accepted again in another ballot. */
-function isNews(now, was) {
-  if (!now || now.state === "unknown") return false;
-  return now.state !== was?.state || (now.state === "accepted" && `${now.ballot}` !== `${was.ballot}`);
-}
-
-/** The cells of a node that are new in a column, side by side. Neighbouring slots that look alike share a box. */
-function newCellsOf(id, columns, column) {
-  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
-  // A node that is down shows its disk, which is no news.
-  if (node.state === "down" || before.state === "down") return [];
-  const cluster = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
-  const runs = [];
-  for (const slot of slotsOf(cluster).filter((number) => isNews(node.cells?.[number], before.cells?.[number]))) {
-    const { state, label, hue, txs: [tx] = [] } = node.cells[slot];
-    const run = runs.at(-1);
-    if (run?.last === slot - 1 && run.state === state && run.tx === tx) Object.assign(run, { last: slot, label: "" });
-    else runs.push({ first: slot, last: slot, state, label, hue, tx });
-  }
-  return runs.slice(-CELLS_MAX).map((run) => {
-    const text = run.first < run.last ? `${run.first}–${run.last}` : String(run.first);
-    return { ...run, text, width: widthOf(text, 13) + 12 + (run.tx ? CELL_BADGE : 0) };
-  });
-}
-
-const widthOfAll = (cells) => cells.reduce((sum, { width }) => sum + width + 2, 0);
-
-function cellOf({ state, label, text, tx, width, hue }, id, x) {
-  const title = [`n${id}, slot ${text} ${state === "chosen" ? "known to be chosen" : state}`, label];
-  return group(
-    text,
-    { x, y: 0 },
-    { class: "cell", "data-cell": state, "data-hue": hue, title: title.filter(Boolean).join(": ") },
-    box("box", 0, -CELL_HEIGHT / 2, width, CELL_HEIGHT, 5),
-    tx && badge("tx", { x: 11, y: 0 }, tx, 8.5),
-    words("slot", (width + (tx ? CELL_BADGE : 0)) / 2, 4.6, text, "centred", 13),
-  );
-}
-
-/** What became of a node in a column: a fault, or cells of the slots that matter. */
-function changeOf(id, columns, column, place) {
-  const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
-  if (node.state !== before.state && node.state !== "up")
-    return group(column, place, {}, words("fault", 0, -9, node.state, "centred halo is-bad", 15));
-  const cells = newCellsOf(id, columns, column);
-  if (cells.length === 0) return null;
-  const { nodes } = columns[column].clusters.find((cluster) => cluster.nodes.includes(node));
-  // The room between two lanes belongs to the messages.
-  const outside = node === nodes[0] ? -16 : node === nodes.at(-1) && 24;
-  const word = cells[0].state === "chosen" ? "knows" : `slot ${cells[0].text}`;
-  return group(
-    column,
-    place,
-    {},
-    cells.map((cell, index) => cellOf(cell, id, widthOfAll(cells.slice(0, index)) - widthOfAll(cells) / 2 + 1)),
-    node.role === "leader" && outside && words("word", 4, outside, word, "strong halo", FONT),
-  );
-}
-
-/** In each cluster, a bracket joins the lanes of the majority that has made a slot chosen in this column. */
-function choicesOf(column, { columns, lanes, x }) {
-  return columns[column].clusters.map((cluster, index) => {
-    const before = columns[column - 1].clusters[index];
-    const slot = slotsOf(cluster).findLast((number) => cluster.chosen?.[number] && !before.chosen?.[number]);
-    const by = cluster.chosen?.[slot]?.by.filter((id) => lanes.has(id)) ?? [];
-    if (by.length < 2) return null;
-    const widths = by.map((id) => widthOfAll(newCellsOf(id, columns, column)));
-    const heights = by.map((id) => lanes.get(id).y);
-    const left = x(column) + Math.max(...widths) / 2 + 1;
-    // The answers leave towards the leader, so the word stands at the other end.
-    const leader = cluster.chosen[slot].ballot?.[1];
-    const y = lanes.get(leader)?.y > (heights[0] + heights.at(-1)) / 2 ? heights[0] - 7 : heights.at(-1) + 15;
-    return mark(
-      "g",
-      `${cluster.id} ${column}`,
-      { class: "choice", "data-hue": lanes.get(by[0]).hue },
-      bracketOf("bracket", left, heights, ""),
-      words("word", left + 12, y, "chosen", "strong halo is-good", FONT),
-    );
-  });
-}
-
 /** An arrow that left before the first column begins where its sender's lane does. */
 function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
   const [a, b] = [
@@ -375,8 +242,9 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
 }
 
-function arrowsOf(arrows, { lanes, left, right, isByHand }, pick) {
-  const taken = [];
+function arrowsOf(arrows, grid, pick) {
+  const { lanes, left, right, isByHand } = grid;
+  const taken = remarksOf(grid);
   const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
     const { id, from, to, tx, look, lost, isFlying, label, remark, meaning, hue, cargo = [] } = arrow;

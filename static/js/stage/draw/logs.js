@@ -56,8 +56,9 @@ const firstSlotOf = ({ firstOf }, slot) => firstOf?.[slot] ?? slot;
 
 const hasCell = ({ nodes }, slot, state) => nodes.some(({ cells }) => cells?.[slot]?.state === state);
 
-/** "chosen", "gap" or "open"; "" if the scene cannot tell. A node that has broken a rule can be wrong about it. */
+/** "chosen", "two chosen", "gap" or "open"; "" if the scene cannot tell. A node that has broken a rule can be wrong about it. */
 function progressOf(cluster, slot) {
+  if (cluster.chosen?.[slot]?.rival) return "two chosen";
   if (hasCell(cluster, slot, "conflict") || cluster.unsure?.includes(slot)) return "";
   if (cluster.chosen ? cluster.chosen[slot] : hasCell(cluster, slot, "chosen")) return "chosen";
   if (hasCell(cluster, slot, "chosen")) return "";
@@ -65,9 +66,11 @@ function progressOf(cluster, slot) {
   return hasCell(cluster, slot, "accepted") ? "open" : "";
 }
 
+const rowsOf = (choice, nodes) => nodes.flatMap(({ id }, row) => (choice?.by.includes(id) ? [row] : []));
+
 /** The rows of those who have made a slot chosen, as long as the cells of some do not show it. */
 function unawareMajorityOf({ chosen, nodes, own }, slot) {
-  const rows = nodes.flatMap(({ id }, row) => (chosen?.[slot]?.by.includes(id) ? [row] : []));
+  const rows = rowsOf(chosen?.[slot], nodes);
   const isUnaware = ({ cells }) => cells?.[slot]?.state !== "chosen" && !cells?.[slot]?.isMinor;
   return own?.includes(slot) !== false && rows.some((row) => isUnaware(nodes[row])) ? rows : [];
 }
@@ -79,11 +82,12 @@ function headingOf(first, slot, progress, fits) {
 }
 
 function slotTitleOf(cluster, slot, progress, holdings) {
-  const { ballot, by } = cluster.chosen?.[slot] ?? {};
-  const how =
-    ballot && by.length > 0
-      ? `chosen in ballot ${ballotText(ballot)} by ${by.map((id) => `n${id}`).join(", ")}`
-      : progress;
+  const { rival, ...first } = cluster.chosen?.[slot] ?? {};
+  const choices = [first, rival].filter((choice) => choice?.ballot);
+  const ways = choices.map(
+    ({ ballot, by }) => `chosen in ballot ${ballotText(ballot)} by ${by.map((id) => `n${id}`).join(", ")}`,
+  );
+  const how = ways.join(", and another value ") || progress;
   const what = progress === "gap" ? "a gap: a later slot is chosen, and must wait for this one" : how;
   return `Slot ${slot}: ${[what, holdings].filter(Boolean).join("; ")}`;
 }
@@ -102,8 +106,12 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
   const majority = unawareMajorityOf(cluster, slot);
   const isTold = isCurrent || majority.length > 0 || progress === "gap";
   const heading = headingOf(first, slot, isTold ? progress : "", (text) => widthOf(text, font) < column);
-  const size = { width: column - gap - (majority.length > 0 ? BRACKET_WIDTH : 0), height: row - gap, font };
-  const heights = majority.map((line) => (line + 0.5) * row);
+  const size = {
+    width: column - gap - (majority.length > 0 ? BRACKET_WIDTH : 0),
+    height: row - gap,
+    font,
+    isAlone: cluster.nodes.length === 1,
+  };
   return group(
     slot,
     { x: x + index * column, y },
@@ -120,8 +128,22 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
     words("number", column / 2, -7, heading, `centred ${isTold ? "strong progress" : "note"}`, font),
     first > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
     cluster.nodes.map((node, line) => cellOf(node, node.cells?.[slot], { x: gap / 2, y: line * row + gap / 2 }, size)),
-    heights.length > 0 && bracketOf("bracket", gap / 2 + size.width - 1, heights, ""),
+    bracketsOf(cluster, slot, majority, { left: gap / 2, right: gap / 2 + size.width, row }),
   );
+}
+
+/** The majority of a second value has its bracket at the left. */
+function bracketsOf({ chosen, nodes }, slot, majority, { left, right, row }) {
+  const bracket = (x, rows) =>
+    rows.length > 0 &&
+    bracketOf(
+      "bracket",
+      x - 1,
+      rows.map((line) => (line + 0.5) * row),
+      "",
+    );
+  const rival = bracket(-left, rowsOf(chosen?.[slot]?.rival, nodes));
+  return [bracket(right, majority), rival && mark("g", "rival", { transform: "scale(-1 1)" }, rival)];
 }
 
 /** What the nodes hold in a slot, with those together that hold the same; empty if none holds anything. */
@@ -167,23 +189,23 @@ function titleOf({ state, label, title, txs = [], ballotNote, more, replaced, is
 
 const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/, …$/, "") : label) || "…";
 
-/** The second line of a tall cell: its ballot, and for a followed transaction its state. */
-function secondLineOf({ state, txs, ballotNote, note = ballotNote, more, isUnwritten }, width) {
+/** The second line of a tall cell: its ballot, and for a transaction its state. A lone node knows whatever it accepts. */
+function secondLineOf({ state, txs, ballotNote, note = ballotNote, more, isUnwritten }, width, isAlone) {
   if (isUnwritten) return "not on disk";
   if (more > 0 && !note) return `and ${count(more)} more`;
   const names = state === "chosen" ? ["known as chosen", "known"] : [state];
   const both = names.map((name) => (note ? `${name} ${note}` : name)).find((text) => widthOf(text, 13) < width);
-  return (txs?.length > 0 && both) || note;
+  return (txs?.length > 0 && !isAlone && both) || note;
 }
 
 /** The letters of its transactions, then what it does. Its ballot, or what it has overwritten, is below that or behind it. */
-function contentOf(cell, { width, height, font }) {
+function contentOf(cell, { width, height, font, isAlone }) {
   const { txs = [], replaced } = cell;
   const isTall = height > ONE_LINE_MAX;
   const r = Math.min(font * 0.66, height / 2 - 1.5);
   const letters = txs.slice(0, BADGES_MAX);
   const left = letters.length > 0 ? 4 + letters.length * (2 * r + 2) : 0;
-  const second = isTall && (replaced || secondLineOf(cell, width));
+  const second = isTall && (replaced || secondLineOf(cell, width, isAlone));
   const middle = height / 2 - (second ? 9 : 0);
   const { ballot, ballotX, right } = isTall ? { right: width } : tailOf(cell, left, width);
   const label = labelOf(cell, isTall);

@@ -6,13 +6,17 @@ import { ballotText } from "../notation.js";
 /** A node of this radius has room for three lines. */
 const ROOMY = 33;
 const TIMER_RUNS = 0.75;
+const TALLIES = { promised: "promises", accepted: "heard", confirm: "confirm" };
+
+const countsOf = ({ counts, role }) => counts ?? (role === "candidate" ? "promised" : "accepted");
 
 /**
  * What the ring around a node measures, as a figure and a word; empty if that is of no interest. It counts what the node
  * has heard, and more nodes may have promised or accepted than that.
  */
-function gaugeOf({ votes, counts, timer, timerMs }, size) {
-  if (votes && size > 1) return [`${votes.length} of ${size}`, counts === "confirm" ? counts : "heard"];
+function gaugeOf(node, size) {
+  const { votes, timer, timerMs } = node;
+  if (votes && size > 1) return [`${votes.length} of ${size}`, TALLIES[countsOf(node)]];
   if (timerMs === undefined || timer >= TIMER_RUNS) return [];
   return timerMs > 0 ? [`${timerMs} ms`, "left"] : ["election", "timeout"];
 }
@@ -24,13 +28,9 @@ function noteText(node, { r, isTop, isHigh, panel, cluster }, layout) {
   const text = panel.width < 620 || isHigh ? whole.replace(", ballot", "") : whole;
   // A small node's colour says that it leads or stands, so its note can say what it counts.
   const [, word] = votes && r < ROOMY ? gaugeOf(node, cluster.nodes.length) : [];
-  if (word === "heard" && text === "leader") return `leader, heard ${votes.length}`;
-  return word
-    ? text.replace(
-        /^(timed out, |forced, )?(leader|candidate)/,
-        word === "heard" ? `heard ${votes.length}` : `${votes.length} ${word}`,
-      )
-    : text;
+  if (!word || word === "heard") return text;
+  const counted = `${votes.length} ${votes.length === 1 ? word.replace(/s$/, "") : word}`;
+  return text.replace(/^(timed out, |forced, )?(leader|candidate)/, counted);
 }
 
 /** The words beside a node, and the box that they take; null if there are none. */
@@ -59,14 +59,12 @@ export function noteOf(node, layout) {
 export const nodesOf = (cluster, panel, context) =>
   cluster.nodes.map((node) => nodeOf(node, cluster.nodes.length, panel, context));
 
-const countsOf = ({ counts, role }) => counts ?? (role === "candidate" ? "promised" : "accepted");
-
 function titleOf(node, gauge) {
   const hasBallot = node.ballot?.[0] > 0 && !node.note?.includes("(");
   const facts = [
     nameOf(node),
     node.note || node.role,
-    gauge[1] === "heard" ? `has heard that ${gauge[0]} have ${countsOf(node)}` : gauge.join(" "),
+    gauge[1] === "heard" ? `has heard that ${gauge[0]} have accepted` : gauge.join(" "),
     hasBallot && `ballot ${ballotText(node.ballot)}`,
   ];
   const ring = typeof node.timer === "number" ? ". The ring is its election timer, which each heartbeat winds up." : "";

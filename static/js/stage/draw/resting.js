@@ -175,8 +175,9 @@ function placeStack(stack, { taken, written, layout, isByHand }) {
   const raised = first.way.map(({ x, y }) => ({ x, y: y - rise }));
   const wanted = first.isLocal ? 0.5 : shareInLane(first.way, layout);
   const { x, y: middle, share, covered, isBeside, isFree } = freePlace(raised, wanted, size, { taken, layout });
-  const wordsOf = ({ home, label, cargo, tx, lost, isLocal }) =>
-    JSON.stringify([home.cluster.id, label, cargo, tx, isLocal && lost]);
+  // Each cluster that is asked gets the words once.
+  const wordsOf = ({ home, to, label, cargo, tx, lost, isLocal }) =>
+    JSON.stringify([home.cluster.id, layout.nodes.get(to)?.cluster.id, label, cargo, tx, isLocal && lost]);
   const isCopy = stack.every((message) => written.has(wordsOf(message)) && !message.isHeld);
   const isInTheWay = covered > COVERED_MAX || isBeside;
   if (!isFree || isSpare(first, isCopy, isInTheWay, layout) || (isInTheWay && hasLeftEarlier(stack, isByHand))) {
