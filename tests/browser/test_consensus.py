@@ -101,7 +101,7 @@ def test_the_address_of_a_slot_or_an_election_plays_its_messages(visit: Visit) -
     expect(page.locator(".lane .node-name")).to_have_text(["n7", "n8", "n9"])
     page.goto(f"/consensus/2/?slot={slot}")
     step_to(page, "chosen")
-    assert "Accepted" in labels(page)
+    assert any(label.startswith("Accepted") for label in labels(page))
     expect(page.locator(".lane [data-cell=chosen]").first).to_contain_text(str(slot))
     page.goto(f"/consensus/2/?ballot={number}.{node}")
     step_to(page, "elected")

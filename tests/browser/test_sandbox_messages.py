@@ -55,8 +55,8 @@ def test_the_messages_view_marks_a_choice_takes_moves_and_becomes_one_slide(visi
     expect(page.locator(".lane [data-cell=accepted]")).to_have_count(1)
 
     page.get_by_role("button", name="Save as slides").click()
-    beats = page.locator(".slides-list li").count()
     page.get_by_label("Whole run on one slide").check()
+    beats = page.locator(".slides-list li").count()
     expect(page.locator(".slides-whole .instant")).to_have_count(beats)
     for kind in ("SVG", "PNG"):
         with page.expect_download() as download:

@@ -56,7 +56,7 @@ export class Picture {
 
   /** @param {boolean} travels whether messages travel from the last scene to this one */
   show(scene, travels = false) {
-    if (scene !== this.scene) this.tip.hide();
+    if (travels) this.tip.hide();
     this.scene = scene;
     clearTimeout(this.arrival);
     this.arrival = 0;
@@ -121,6 +121,7 @@ export class Picture {
     const hadFocus = this.svg.contains(document.activeElement);
     this.#replaceMarks(marks, travels);
     this.#keepCursor(hadFocus);
+    this.tip.refresh();
   }
 
   #replaceMarks(marks, travels) {

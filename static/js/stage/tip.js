@@ -16,6 +16,7 @@ export class Tip {
 
   show(thing) {
     const { element, root } = this;
+    this.thing = thing;
     element.textContent = thing.querySelector(":scope > title").textContent;
     root.append(element);
     const [room, box] = [root, thing].map((each) => each.getBoundingClientRect());
@@ -23,6 +24,14 @@ export class Tip {
     const top = box.top - height - GAP_PX > room.top ? box.top - height - GAP_PX : box.bottom + GAP_PX;
     const left = Math.max(room.left, Math.min(room.right - width, box.left + (box.width - width) / 2));
     element.style.translate = `${left - room.left}px ${top - room.top}px`;
+  }
+
+  /** After a new drawing, the tip stays only on a thing that still has the focus. */
+  refresh() {
+    const { element, thing } = this;
+    if (element.isConnected && thing === document.activeElement && thing.querySelector(":scope > title"))
+      this.show(thing);
+    else this.hide();
   }
 
   hide() {
