@@ -10,7 +10,11 @@ from playwright.sync_api import expect
 from tests.browser.stage import open_view, send_transfer, settled
 
 HUES_JS = """(canvas) => {
-  const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width || 1, canvas.height || 1);
+  if (!canvas.width || !canvas.height) return 0;
+  // Chromium warns about a canvas that is read twice.
+  const copy = new OffscreenCanvas(canvas.width, canvas.height).getContext("2d");
+  copy.drawImage(canvas, 0, 0);
+  const { data } = copy.getImageData(0, 0, canvas.width, canvas.height);
   const hues = new Set();
   for (let at = 0; at < data.length; at += 4) {
     const rgb = [...data.subarray(at, at + 3)];
