@@ -127,7 +127,7 @@ def who_makes_room_depends_on_the_process(patch: Patch) -> None:
 FOUND_BY_MOVES: dict[Mutation, range] = {
     flips_before_it_is_installed: range(1, 6),
     former_owners_end_it: range(1, 25),
-    who_makes_room_depends_on_the_process: range(19, 31),
+    who_makes_room_depends_on_the_process: range(57, 69),
 }
 """Mutations that are detected by simulations with migrations, each with the seeds to try."""
 RARE: tuple[Mutation, ...] = (
