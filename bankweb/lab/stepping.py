@@ -189,7 +189,7 @@ class SandboxPlayer(Player):
         if self._control is None:
             control, theirs = socket.socketpair()
             with theirs:
-                self._process = subprocess.Popen(self._command, stdin=theirs, cwd=settings.BASE_DIR)
+                self._process = subprocess.Popen(self._command, stdin=theirs.fileno(), cwd=settings.BASE_DIR)
             self._control = control
         return self._control
 
