@@ -31,14 +31,13 @@ class Witness:
     def __init__(self, bank):
         self.bank = bank
         self.acceptors = defaultdict(set)
+        self.chosen = frozenset()
+        """Each as (cluster, slot, value)."""
         self.ever_sent, self.ever_got, self.ever_replied, self.ever_events = [], [], [], []
         self.outcomes_claimed = {}
         for node in bank.nodes.values():
-            log = node.replica.acceptor.log
-            for slot in range(1, log.last + 1):
-                self.acceptors[self.home(node.id), slot, log.get(slot).ballot, log.get(slot).value].add(
-                    node.id
-                )
+            for slot, entry in self.log(node.id).items():  # the opening of the bank
+                self._accept(node.id, slot, entry.ballot, entry.value)
             self._tap(node)
         self.next_beat()
 
@@ -66,14 +65,14 @@ class Witness:
             position, records = finish_write()
             for record in records:
                 if type(record) is AcceptedValue:
-                    self.acceptors[self.home(node.id), record.slot, record.ballot, record.value].add(node.id)
+                    self._accept(node.id, record.slot, record.ballot, record.value)
             return position, records
 
         node.step, node.disk.finish_write = tapped_step, tapped_write
 
     def next_beat(self):
         self.sent, self.got, self.replies, self.written, self.events = [], [], [], [], []
-        self.was_chosen = self.chosen()
+        self.was_chosen = self.chosen
         self.logs_before = {node: self.log(node) for node in self.bank.nodes}
         self.led = {node: self.replica(node).leader.ballot for node in self.bank.nodes if self.leads(node)}
         self.was_up = {node for node in self.bank.nodes if self.replica(node)}
@@ -82,16 +81,14 @@ class Witness:
 
     # --- Paxos ---
 
-    def chosen(self):
-        """Each as (cluster, slot, value)."""
-        return {
-            (cluster, slot, value)
-            for (cluster, slot, _, value), nodes in self.acceptors.items()
-            if 2 * len(nodes) > len(self.members(cluster))
-        }
+    def _accept(self, node, slot, ballot, value):
+        cluster = self.home(node)
+        self.acceptors[cluster, slot, ballot, value].add(node)
+        if self.is_majority(cluster, self.acceptors[cluster, slot, ballot, value]):
+            self.chosen |= {(cluster, slot, value)}
 
     def chosen_slots(self, cluster):
-        return {slot for its, slot, _ in self.chosen() if its == cluster}
+        return {slot for its, slot, _ in self.chosen if its == cluster}
 
     def gaps(self, cluster):
         slots = self.chosen_slots(cluster)
@@ -550,7 +547,7 @@ class Claims:
         return {(self.cluster, *each) for each in _held(self.f)}
 
     def _is_chosen(self):
-        return self._choices() <= self.w.chosen()
+        return self._choices() <= self.w.chosen
 
     def _is_newly_chosen(self):
         return self._is_chosen() and self._choices().isdisjoint(self.w.was_chosen)
@@ -568,7 +565,7 @@ class Claims:
         return self._choices() <= self.w.was_chosen
 
     def chosen_twice(self):
-        return self._is_newly_chosen() and (self.cluster, self.f.slots[0], self.f.old) in self.w.chosen()
+        return self._is_newly_chosen() and (self.cluster, self.f.slots[0], self.f.old) in self.w.chosen
 
     def gap(self):
         return list(self.f.slots) == self.w.gaps(self.cluster)
@@ -596,7 +593,7 @@ class Claims:
         return self.applies() and not any(slot in knew and knew[slot].chosen for slot in self.f.slots)
 
     def presumes(self):
-        return self._knows() and self._choices().isdisjoint(self.w.chosen())
+        return self._knows() and self._choices().isdisjoint(self.w.chosen)
 
     def logs(self):
         return self.applies() and len(self.w.members(self.cluster)) == 1
@@ -868,7 +865,7 @@ class Claims:
         return is_lost or any(trip.is_held for trip in self.network.trips)
 
     def no_progress(self):
-        return {each for each in self.w.chosen() - self.w.was_chosen if each[0] == self.cluster} == set()
+        return {each for each in self.w.chosen - self.w.was_chosen if each[0] == self.cluster} == set()
 
     def stays_locked(self):
         return (
@@ -984,7 +981,7 @@ def check_beat(witness, beat, facts):
         if fact.kind in ("chosen", "chosen_in", "chosen_twice")
         for slot, value in _held(fact)
     }
-    for cluster, slot, value in witness.chosen() - witness.was_chosen:
+    for cluster, slot, value in witness.chosen - witness.was_chosen:
         is_known = any(witness.knows(node, slot, value) for node in witness.up(cluster))
         is_secret = is_worth_naming(value) and not is_known and len(witness.members(cluster)) > 1
         assert (slot, value) in named or not is_secret, f"Slot {slot} is chosen without a word."
