@@ -47,7 +47,7 @@ def _words() -> dict[str, tuple[str, Any]]:
     entries = vocabulary.ENTRIES_BY_WORD.values()
     messages: dict[str, Any] = {}
     for words in (*vocabulary.MESSAGES.values(), *vocabulary.READ_MESSAGES.values()):
-        row = {"label": words.label, "meaning": words.meaning}
+        row: dict[str, Any] = {"label": words.label, "meaning": words.meaning}
         row |= {"verdicts": words.verdicts} if words.verdicts else {}
         row |= {"isReply": True} if words.is_reply else {}
         messages[f"{words.type} answer" if words.type in messages else words.type] = row

@@ -127,7 +127,7 @@ _ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], _Summary]]] = {
     paxos.StateChunk: _summarize_chunk,
 }
 _SUMMARIZERS: Final = {**_SLOT_SUMMARIZERS, **_ELECTION_SUMMARIZERS}
-_NAMES: Final = {**TRACED_NAMES, AcceptHead: TRACED_NAMES[paxos.Accept]}
+_NAMES: Final[dict[type[Message], str]] = {**TRACED_NAMES, AcceptHead: TRACED_NAMES[paxos.Accept]}
 SLOT_KINDS: Final = frozenset(_SLOT_SUMMARIZERS)
 ELECTION_KINDS: Final = frozenset(_ELECTION_SUMMARIZERS)
 # A tag is the number that identifies the class of an encoded message.

@@ -27,7 +27,7 @@ ACCOUNTS_MAX: Final = 8
 WAITING_MAX: Final = 64
 """Reads whose client has gone are never answered, so the oldest are forgotten."""
 _LEVEL: Final = 1
-_NAMES: Final = {
+_NAMES: Final[dict[type[Message], str]] = {
     **{kind: words.type for kind, words in READ_MESSAGES.items()},
     **{kind: MESSAGES[kind].type for kind in (paxos.IndexQuery, paxos.IndexReply)},
 }
