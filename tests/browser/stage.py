@@ -88,6 +88,15 @@ def settled(page: Page) -> None:
     page.locator("#stage[data-following=sandbox]:not([data-growing], [aria-busy])").wait_for()
 
 
+def draw_every_card(page: Page) -> int:
+    """Scroll through Learn, and return the number of its stories."""
+    cards = page.locator("[data-story]").all()
+    for card in cards:
+        card.scroll_into_view_if_needed()
+        expect(card.locator("svg")).to_have_count(1)
+    return len(cards)
+
+
 def choose(page: Page, thing: str, offer: str) -> None:
     """Make a move in the sandbox, by a click on a thing and one in its menu."""
     before = page.url

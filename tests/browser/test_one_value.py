@@ -128,6 +128,9 @@ def test_every_rule_size_and_mode_can_be_chosen_and_a_long_run_shown_whole(visit
     expect(page.locator("[data-event=want]")).to_have_count(8)
     page.get_by_role("button", name="Show the latest part").click()
     expect(page.locator("[data-event=want]")).not_to_have_count(8)
+    page.set_viewport_size({"width": 390, "height": 664})
+    for part in ("[data-node='5']", ".one-row[data-row='5']", ".one-bracket"):
+        expect(page.locator(part)).to_be_in_viewport(ratio=1)
 
 
 def test_messages_are_lost_and_nodes_crash_on_a_branch_that_the_link_keeps(visit: Visit) -> None:

@@ -20,7 +20,7 @@ from playwright.sync_api import expect
 from consensus.simulation.sandbox.play import play_json
 from consensus.simulation.sandbox.stories import one_value_stories, puzzles, stories
 from consensus.simulation.stepping.rules import SOLUTIONS
-from tests.browser.stage import play_to_the_end, settled
+from tests.browser.stage import draw_every_card, play_to_the_end, settled
 from tests.simulation.sandbox_moves import BANKS, random_moves
 
 ROOT = Path(__file__).parents[2]
@@ -98,16 +98,19 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.on("pageerror", lambda error: problems.append(error))
     page.goto(".")
     base = page.url
-    expect(page.locator("[data-story] svg")).to_have_count(len(one_value_stories()) + len(stories()) + 1)
-    page.locator("[data-story=one-round]").click()
+    expect(page.locator("[data-story] svg").first).to_be_visible()
+    page.locator("[data-story]").first.click()
     settled(page)
     page.keyboard.press(".")
-    expect(page.locator("[data-message]").first).to_be_visible()
+    expect(page.locator("[data-event]").first).to_be_visible()
     files = [served / PATH / url.removeprefix(base) for url in set(requested) if "/engine-" not in url]
     sizes = [(file / "index.html" if file.is_dir() else file).stat().st_size for file in files]
     assert sum(sizes) < FIRST_STORY_BYTES_MAX
 
-    page.keyboard.press(",")
+    page.goto(".")
+    assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + 1
+    page.locator("[data-story=one-round]").click()
+    settled(page)
     page.locator("[data-node='1']").click()
     page.get_by_role("menuitem", name="Kill").click()
     expect(page.locator("[data-node='1'][data-state=down]")).to_be_visible(timeout=ENGINE_MS)

@@ -18,7 +18,7 @@ from consensus.simulation.sandbox.stories import one_value_stories, stories
 from consensus.simulation.stepping.rules import RULES, SOLUTIONS
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.stage import choose, play_to_the_end, settled, start_transfer, step_to
+from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled, start_transfer, step_to
 from tests.browser.test_verdicts import insert_verdict
 
 ROOT = Path(__file__).parents[2]
@@ -230,7 +230,7 @@ def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
 
 def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/")
-    expect(page.locator("[data-story] svg")).to_have_count(len(one_value_stories()) + len(stories()))
+    assert draw_every_card(page) == len(one_value_stories()) + len(stories())
     page.locator("[data-story=leader-dies]").click()
     page.get_by_role("button", name="The next in line").click()
     expect(page.locator("[data-choice=right]")).to_contain_text("times out first")

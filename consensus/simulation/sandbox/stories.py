@@ -62,7 +62,7 @@ class Chapter(NamedTuple):
 CHAPTERS: Final = {
     "one-value": Chapter("One value", "How nodes agree, although messages get lost and nodes crash."),
     "log": Chapter("A log", "A leader gets one value after another chosen: the transfers of a bank."),
-    "clusters": Chapter("Two clusters", "Two-phase commit changes accounts in two or more, or in none."),
+    "clusters": Chapter("Two clusters", "Two-phase commit: a transfer happens in every cluster, or in none."),
     "moving": Chapter("Moving accounts", "Accounts that pay each other belong in one cluster."),
 }
 

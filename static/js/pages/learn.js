@@ -26,13 +26,15 @@ function showProgress() {
   );
 }
 
-async function draw(engine, { name, bank, one, rule, moves, card }) {
-  const { beats } = await engine({ bank, one, rule, moves, first: card, last: card });
+async function draw(engine, card) {
+  const { bank, one, rule, moves, card: beat } = card.dataset;
+  const [first, last] = [Number(beat), Number(beat)];
+  const { beats } = await engine({ bank, one, rule, moves: moves.split(",").filter(Boolean), first, last });
   const [{ scene }] = beats;
   const [width, height] = one ? [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT] : [WIDTH, HEIGHT];
   const picture = svg("svg", { viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });
   patch(picture, one ? oneValueCardOf(scene, width, height) : drawingOf(miniatureOf(scene), width, height));
-  find(`[data-story="${name}"] .stage-picture`).append(picture);
+  find(".stage-picture", card).append(picture);
   // Pills may stack above the clusters.
   const top = Math.min(0, picture.getBBox().y);
   attribute(picture, "viewBox", `0 ${top} ${width} ${height - top}`);
@@ -42,7 +44,12 @@ async function draw(engine, { name, bank, one, rule, moves, card }) {
 addEventListener("pageshow", showProgress);
 showProgress();
 const engine = engineAt(find("[data-engine]").dataset.engine);
-const { stories } = JSON.parse(find("#shelf").textContent);
-Promise.all(stories.map((story) => draw(engine, story))).catch((error) =>
-  toast(`The pictures cannot be drawn: ${error.message}`, "warn"),
-);
+// A card is drawn when it comes into sight, so that the first story does not wait for all the others.
+const observer = new IntersectionObserver((entries) => {
+  const cards = entries.filter(({ isIntersecting }) => isIntersecting).map(({ target }) => target);
+  for (const card of cards) observer.unobserve(card);
+  Promise.all(cards.map((card) => draw(engine, card))).catch((error) =>
+    toast(`The pictures cannot be drawn: ${error.message}`, "warn"),
+  );
+});
+for (const card of findAll("[data-story]")) observer.observe(card);

@@ -18,7 +18,7 @@ import { pickerOf } from "../../stage/drawing.js";
 import { box, group, mark, words } from "../../stage/marks.js";
 import { arrowsOf, bracketsOf, eventsOf, headingsOf } from "./history.js";
 import { offersOf } from "./offers.js";
-import { TABLE, stateText, tableBelow, tableBeside, verdictOf } from "./present.js";
+import { PHONE_WIDTH, TABLE, stateText, tableBelow, tableBeside, verdictOf } from "./present.js";
 import { timesOf } from "./times.js";
 
 const VERDICT_HEIGHT = 58;
@@ -76,18 +76,27 @@ const zoomOf = (isWhole, top, pick) =>
     words("word", 24, 16.5, isWhole ? "end ›" : "‹ all", "centred strong", 14),
   );
 
+/** On a phone the table stands below the lanes, if that leaves them enough height. */
+function roomOf({ nodes, off }, width, height) {
+  const top = VERDICT_HEIGHT;
+  if (width >= PHONE_WIDTH)
+    return { top, bottom: height, left: 78, right: width - TABLE.width - 16, least: SCALE.least };
+  const room = { top: off.length > 0 ? top : 38, left: 60, least: SCALE.leastOnPhone };
+  const bottom = height - TABLE.height - 6;
+  if (bottom - room.top - HEADINGS_HEIGHT < nodes.length * PITCH * room.least)
+    return { ...room, bottom: height, right: width - TABLE.narrow - 12 };
+  return { ...room, bottom, right: width - 6, isTableBelow: true };
+}
+
 /** The whole run is shown if the viewer has `opened` it, or if nothing can be clicked, as on a slide. */
 export function oneValueOf(scene, width, height, { opened = null, picks = new Set() } = {}) {
-  const isPhone = width < 600;
-  const top = isPhone && scene.off.length === 0 ? 38 : VERDICT_HEIGHT;
-  const bottom = isPhone ? height - TABLE.height - 6 : height;
-  const [left, right] = isPhone ? [60, width - 6] : [78, width - TABLE.width - 16];
+  const { isTableBelow, ...room } = roomOf(scene, width, height);
+  const { top, bottom, right } = room;
   const isWhole = opened !== null || !picks.has("cluster");
-  const least = isPhone ? SCALE.leastOnPhone : SCALE.least;
-  const { marks, y, isCut } = lanesOf(scene, { top, bottom, left, right, least: isWhole ? 0 : least }, picks);
-  const table = isPhone
+  const { marks, y, isCut } = lanesOf(scene, { ...room, least: isWhole ? 0 : room.least }, picks);
+  const table = isTableBelow
     ? tableBelow(scene, { top: bottom + 6, width })
-    : tableBeside(scene, { x: right + 8, top: top + 8, bottom: bottom - 8 }, y);
+    : tableBeside(scene, { x: right + 8, top: top + 8, bottom: bottom - 8, isNarrow: width < PHONE_WIDTH }, y);
   return [
     mark(
       "g",

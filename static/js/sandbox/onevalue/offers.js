@@ -77,7 +77,8 @@ export function offersOf(grid) {
     const place = placeOf(flight, grid, taken);
     if (place.x < left) continue;
     taken.push(place);
-    offers.push(offerOf(flight, place, grid));
+    // An element that changed its place in the document would fade in again.
+    offers[scene.flights.indexOf(flight)] = offerOf(flight, place, grid);
     if (!flight.isNext && !isAnswer(flight.kind)) continue;
     const way = wayOf(flight.cause, { x: place.x - place.r, y: place.y }, grid);
     const look = { "data-look": "ask", "data-flying": "", "data-tint": tintOfValue(valueOf(flight, scene)) };

@@ -4,7 +4,8 @@ import { box, classes, group, mark, shortened, widthOf, words } from "../../stag
 import { ballotText } from "../../stage/notation.js";
 import { NARROW, WIDE, discOf, promiseOf, voteOf, voteText } from "./shapes.js";
 
-export const TABLE = { width: 256, height: 132 };
+export const PHONE_WIDTH = 600;
+export const TABLE = { width: 256, narrow: 142, height: 132 };
 /** Without Prepare nobody promises, but a node still refuses ballots below its highest. */
 const headingsOf = (prepares) => [prepares ? "promised" : "ballot", "accepted", "knows"];
 
@@ -33,13 +34,14 @@ function entriesOf(node, form, placeOf) {
   );
 }
 
-/** Each row continues its node's lane. */
-export function tableBeside({ nodes, prepares }, { x, top, bottom }, y) {
-  const xs = [x + 48, x + 146, x + 226];
+/** Each row continues its node's lane. A narrow table has smaller shapes, so that it also fits a low picture. */
+export function tableBeside({ nodes, prepares }, { x, top, bottom, isNarrow }, y) {
+  const xs = (isNarrow ? [28, 80, 122] : [48, 146, 226]).map((offset) => x + offset);
+  const [width, form, scale, font] = isNarrow ? [TABLE.narrow, NARROW, 0.84, 10.5] : [TABLE.width, WIDE, 1, 14];
   return [
-    box("sheet", x, top, TABLE.width, bottom - top, 9, "one-sheet"),
-    ...headingsOf(prepares).map((heading, index) => words(heading, xs[index], top + 18, heading, "centred note", 14)),
-    ...nodes.map((node) => entriesOf(node, WIDE, (index) => ({ x: xs[index], y: y(node.id) }))),
+    box("sheet", x, top, width, bottom - top, 9, "one-sheet"),
+    ...headingsOf(prepares).map((heading, index) => words(heading, xs[index], top + 18, heading, "centred note", font)),
+    ...nodes.map((node) => entriesOf(node, form, (index) => ({ x: xs[index], y: y(node.id), scale }))),
   ];
 }
 
@@ -59,7 +61,7 @@ export function tableBelow({ nodes, prepares }, { top, width }) {
 
 /** With a rule off, nothing is promised about what may still be chosen, so the rule stands there. */
 export function verdictOf({ chosen, possible, off }, width) {
-  const isPhone = width < 600;
+  const isPhone = width < PHONE_WIDTH;
   const [font, r, y] = isPhone ? [17, 12, 17] : [22, 15, 27];
   const listed = (key, x, label, values, look) => {
     const start = x + widthOf(label, font) * 0.9 + r + 12;
