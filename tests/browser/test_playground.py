@@ -143,10 +143,10 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.get_by_role("button", name="Run the real bank").click()
     expect(page.locator("#menu").get_by_text("make run")).to_be_visible()
 
-    page.get_by_role("link", name="Map").click()
+    page.get_by_role("link", name="Map", exact=True).click()
     page.get_by_role("button", name="Result").click()
     expect(page.locator("[data-caption]")).to_contain_text("% across clusters")
-    page.get_by_role("link", name="Partitioner").click()
+    page.get_by_role("link", name="Partitioner", exact=True).click()
     page.get_by_role("button", name="Result").click()
     expect(page.locator("[data-caption]")).to_contain_text("Grouping the accounts first reached")
     page.get_by_role("button", name="Try it yourself").click()
