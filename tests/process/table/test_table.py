@@ -314,8 +314,9 @@ async def test_the_answers_explain_the_balances(tmp_path: Path, change: Change) 
 
 
 async def all_payers_move(table: Table) -> None:
-    target = table.random.choice(table.world.bank.topology.clusters[1:]).id
-    await table.world.gather((each[0] for payer in table.payers for each in payer.transfers), target)
+    senders = [each[0] for payer in table.payers for each in payer.transfers]
+    for half, target in enumerate(table.random.sample((2, 3), 2)):
+        await table.world.gather(senders[half::2], target)
 
 
 async def all_payers_move_to_a_new_cluster(table: Table) -> None:
@@ -339,8 +340,21 @@ async def restore_back_and_forth(table: Table) -> None:
     await table.world.restore()
 
 
+async def site_dies_before_it_hears(table: Table) -> None:
+    """Unlike in :func:`killed_site`, no deadline can pass first, after which a site would ask by itself."""
+    await table.world.restart_site(is_patient=True)
+    await table.world.ready()
+    await killed_site(table)
+
+
 KINDS: tuple[tuple[Change, ...], ...] = (
-    (killed_site, site_ends_beside_a_dead_cluster, site_stops_beside_a_dead_cluster, dead_cluster),
+    (
+        site_dies_before_it_hears,
+        killed_site,
+        site_ends_beside_a_dead_cluster,
+        site_stops_beside_a_dead_cluster,
+        dead_cluster,
+    ),
     (all_payers_move, all_payers_move_to_a_new_cluster),
     (
         restore_of_the_present,
@@ -357,13 +371,20 @@ SEED = os.environ.get("TABLE_SEED") or str(secrets.randbelow(10**8))
 
 async def run_sequence(table: Table, changes: list[Change]) -> None:
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(40))
+    # Logs of very different lengths, so that a slot of one is far from the end of each other.
+    for cluster, rounds in ((1, 50), (2, 200)):
+        pair = (table.world.new_account(cluster), table.world.new_account(cluster))
+        for each in (pair, pair[::-1]) * rounds:
+            await asyncio.to_thread(table.world.by_folder.transfer, *each, 1)
     await table.world.back_up()
     await table.pay("before")
     for change in changes:
         await change(table)
         await table.answered()
         await table.world.ready()
-        if table.random.random() < 0.5:
+        if (
+            change not in KINDS[0] and table.random.random() < 0.5
+        ):  # lost answers stay lost for the next change
             await table.settle()
     await table.check()
 
@@ -390,8 +411,8 @@ async def test_the_answers_explain_the_balances_after_a_sequence(
 @pytest.mark.parametrize(
     "changes",
     [
-        [killed_site, all_payers_move, restore_of_the_present],
-        [killed_site, restore_back_and_forth],
+        [site_dies_before_it_hears, all_payers_move, restore_of_the_present],
+        [site_dies_before_it_hears, restore_back_and_forth],
     ],
     ids=["a slot of another cluster", "a slot of another incarnation"],
 )

@@ -9,6 +9,7 @@ import shutil
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -45,15 +46,19 @@ async def eventually(check: Callable[[], Awaitable[Any]]) -> Any:
         await asyncio.sleep(0.1)
 
 
+def write_patient(topology: Topology, path: Path) -> Path:
+    timings = replace(topology.timings, twopc_ms=50_000, client_deadline_ms=60_000)
+    path.write_text(topology_file.dump(replace(topology, timings=timings)), encoding="utf-8")
+    return path
+
+
 class PatientBank(LocalBank):
     """Its nodes wait long for a vote. Its clients keep their usual deadline."""
 
     def _default_node_command(
         self, node: Node, topology_path: Path, data_dir: Path, bootstrap: bool
     ) -> list[str]:
-        timings = replace(self.topology.timings, twopc_ms=50_000, client_deadline_ms=60_000)
-        path = data_dir.with_name(f"topology-of-{node.id}.yaml")
-        path.write_text(topology_file.dump(replace(self.topology, timings=timings)), encoding="utf-8")
+        path = write_patient(self.topology, data_dir.with_name(f"topology-of-{node.id}.yaml"))
         return super()._default_node_command(node, path, data_dir, bootstrap)
 
 
@@ -159,10 +164,15 @@ class World:
         await move_accounts(self.bank, next(self._parts), source, target, set(accounts))
 
     async def gather(self, accounts: Iterable[int], target: int) -> None:
-        """Move ``accounts`` to ``target`` from wherever they are."""
+        """Move ``accounts`` to ``target`` from wherever they are, and let the site look at each.
+
+        It would otherwise ask their former cluster, which still has the outcomes.
+        """
         wanted, rows = set(accounts), await eventually(self.accounts)
         for source in sorted({row["cluster"] for row in rows} - {target}):
             await self.move(wanted & {row["id"] for row in rows if row["cluster"] == source}, source, target)
+        for account in wanted:
+            await eventually(partial(self.get, f"accounts/{account}/"))
 
     def kill_cluster(self, cluster: int) -> None:
         for node in self.bank.topology.cluster_by_id[cluster].members:
@@ -172,11 +182,15 @@ class World:
         for node in self.bank.topology.cluster_by_id[cluster].members:
             self.bank.restart(node)
 
-    async def restart_site(self, *, kills: bool = True) -> None:
+    async def restart_site(self, *, kills: bool = True, is_patient: bool = False) -> None:
         if kills:
             self.site._child.kill()
         else:
             await self.site.stop()
+        path = self.bank.folder.topology_path
+        if is_patient:
+            path = write_patient(self.bank.topology, path.with_name("topology-of-the-site.yaml"))
+        self.site._child.env = {**self.site._child.env, "PAXOS_BANK_TOPOLOGY": str(path)}
         await self.site.start()
 
     def _adopt(self, topology: Topology) -> None:
