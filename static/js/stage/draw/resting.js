@@ -169,7 +169,9 @@ const hasLeftEarlier = (stack, isByHand) => !isByHand && stack.every(({ isOld, i
 function placeStack(stack, { taken, written, layout, isByHand }) {
   const [first] = stack;
   const widths = stack.flatMap(({ width, cargo, font }) => [width, ...cargo.map((value) => cargoWidth(value, font))]);
-  const size = { width: Math.max(...widths) + 6, height: total(stack) };
+  // Between clusters, one that has left earlier is ahead.
+  const leads = stack.map(({ isOld, heading }) => (stack.length > 1 && isOld ? heading * LEAD : 0));
+  const size = { width: Math.max(...widths) + 6 + 2 * Math.max(...leads.map(Math.abs)), height: total(stack) };
   // What hangs on a single pill is above the link, and so is a stack on an arc.
   const rise = stack.length === 1 || first.heading ? (size.height - PILL_HEIGHT - 3) / 2 : 0;
   const raised = first.way.map(({ x, y }) => ({ x, y: y - rise }));
@@ -186,10 +188,8 @@ function placeStack(stack, { taken, written, layout, isByHand }) {
   }
   for (const [index, message] of stack.entries()) {
     message.share = message.from === first.from ? share : 1 - share;
-    // Between clusters, one that has left earlier is ahead.
-    const lead = stack.length > 1 && message.isOld ? message.heading * LEAD : 0;
     const y = middle - size.height / 2 + total(stack.slice(0, index + 1)) - (PILL_HEIGHT + 3) / 2;
-    message.place = { x: x + lead, y };
+    message.place = { x: x + leads[index], y };
     written.add(wordsOf(message));
   }
   taken.push({ x, y: middle, ...size, isPill: true });
