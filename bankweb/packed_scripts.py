@@ -1,4 +1,4 @@
-"""Scripts as browsers get them: gzipped, and our own without comments and indentation.
+"""Scripts as browsers get them: gzipped, and our own without comments and needless spaces or punctuation.
 
 Every line keeps its number, so that an error in the browser's console leads to the source.
 """
@@ -12,10 +12,29 @@ from typing import Final
 
 _LINE_START: Final = re.compile(rb"^[ \t]*(?:/\*.*?\*/|//[^\n]*)?", re.MULTILINE | re.DOTALL)
 """This would also match within a template literal of several lines. A test checks that it changes none."""
+_TOKEN: Final = re.compile(
+    rb"""
+    (?P<kept> "(?:[^"\\\n]|\\.)*" | '(?:[^'\\\n]|\\.)*'  # a string
+      | `[^\n]*`                  # up to a line's last backtick, since template literals nest
+      | (?<=[\w)\]])[ ]/[ ]       # a division
+      | [`/][^\n]*                # what may be a regular expression
+      | [+-][ ](?=[+-]) )
+    | [ ]//[ ][^\n]*              # a comment at the end of a line
+    | (?<=[-+*%=<>!&|?:;,(){}\[\]])[ ] | [ ](?=[-+*%=<>!&|?:;,(){}\[\]"`])
+    """,
+    re.VERBOSE,
+)
+"""What must stay as it is, or else a space beside punctuation. The same test checks this."""
+_OPTIONAL_LINE_END: Final = re.compile(
+    rb",(?=\n+[)}\]])|;(?=\n+(?:\}|(?:const|let|if|for|return|function|export|import)\b))"
+)
+"""A trailing comma, or a semicolon that JavaScript inserts by itself before a brace or a statement."""
 
 
 @lru_cache(maxsize=512)
 def packed(source: bytes, *, is_ours: bool) -> bytes:
     if is_ours:
         source = _LINE_START.sub(lambda match: b"\n" * match[0].count(b"\n"), source)
-    return gzip.compress(source, 6, mtime=0)
+        source = _TOKEN.sub(lambda match: match["kept"] or b"", source)
+        source = _OPTIONAL_LINE_END.sub(b"", source)
+    return gzip.compress(source, 9, mtime=0)

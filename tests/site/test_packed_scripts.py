@@ -37,7 +37,7 @@ async def test_a_browser_gets_a_packed_script_and_can_revalidate_it(site: Site) 
     answer = await site.get("/static/js/main.js", headers=GZIP)
     assert (answer.headers["content-encoding"], answer.headers["vary"]) == ("gzip", "Accept-Encoding")
     assert int(answer.headers["content-length"]) == len(answer.body)
-    assert gzip.decompress(answer.body).lstrip().startswith(b"import ")
+    assert gzip.decompress(answer.body).lstrip().startswith(b"import{")
     again = await site.get("/static/js/main.js", headers={**GZIP, "if-none-match": answer.headers["etag"]})
     assert (again.status, again.body) == (304, b"")
 

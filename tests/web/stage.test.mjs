@@ -9,6 +9,7 @@ import { Awaited } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 import { layOut, overlap } from "../../static/js/stage/layout.js";
 import { marksOf } from "../../static/js/stage/drawing.js";
+import { reenactmentOf } from "../../static/js/stage/reenactment.js";
 import { instantScene, restScene } from "../../static/js/stage/scene.js";
 import { Store } from "../../static/js/feed/store.js";
 import { load, names } from "./fixtures.mjs";
@@ -373,11 +374,11 @@ for (const name of names) {
 }
 
 test("a beat is re-enacted with its leader, its balances and its step, or says what it lacks", () => {
-  const accepted = play(ROUND).find(({ kind }) => kind === "accept").whatIf;
+  const accepted = play(ROUND).find(({ kind }) => kind === "accept").foldWith(reenactmentOf);
   assert.match(accepted.bank, /^1:1\.2\.3:7-\d+\.12-\d+$/);
   assert.deepEqual(accepted.moves, ["pay 1 7-12 2", "until 1 transfer proposed", "until 1 transfer accepted"]);
   const thin = play(ROUND.map((event) => ({ ...event, before: undefined })));
-  assert.match(thin.at(-1).whatIf.lacks, /balances/);
+  assert.match(thin.at(-1).foldWith(reenactmentOf).lacks, /balances/);
 });
 
 test("a transfer that meets another's lock hangs below the account, and each wears its letter", () => {

@@ -26,8 +26,10 @@ async function offerToSave({ root, player }) {
 
 async function whatIf({ root, player }) {
   player.play(false);
-  const { whatIf: { bank, moves, about, lacks } = { lacks: "it shows no transfer, election or batch" } } =
-    player.beats[player.index];
+  const beat = player.beats[player.index];
+  if (!beat.foldWith) throw new Error("it shows no transfer, election or batch");
+  const { reenactmentOf } = await import("bank/stage/reenactment.js");
+  const { bank, moves, about, lacks } = beat.foldWith(reenactmentOf);
   if (lacks) throw new Error(lacks);
   const { linkText } = await import("bank/sandbox/link.js");
   location.assign(`${find("[data-sandbox]", root).dataset.sandbox}${linkText({ bank, moves, reenacts: about })}`);

@@ -3,7 +3,6 @@
 import { captionOf } from "./captions.js";
 import { MINOR } from "./nodemoves.js";
 import { phaseOf } from "./phases.js";
-import { reenactmentOf } from "./reenactment.js";
 import { Run } from "./run.js";
 import { storyScene } from "./storyscene.js";
 import { select } from "./subject.js";
@@ -17,12 +16,15 @@ const BEATS_MAX = 120;
  * @param {object} subject see subject.js
  * @returns {{beats: object[], isOver: boolean, isWhole?: boolean, mayGoOn?: boolean}} as in `select`. A beat has a `scene`, a
  *   `caption`, a `phase`, a `note` about what was not recorded, the `ms` since the first beat, and `cut`: the `q` of each node's last event.
+ *   Its `foldWith(fold)` goes through the run again, and returns `fold(moment, the result for the beat before)`.
  */
 export function beatsOf(state, trace, subject) {
   const events = inTimeOrder(trace.filter(({ inc }) => !inc || !state.inc || inc === state.inc));
   const story = select(state, events, subject);
   if (!story) return { beats: [], isOver: false };
   const told = new Teller(new Run(state, events, story)).tell();
+  for (const [index, beat] of told.entries())
+    beat.foldWith = (other) => new Teller(new Run(state, events, story), other).tell()[index].folded;
   // Between the many rounds of two clusters, the followers' cells fill without a beat of their own.
   const beats = told.filter(
     ({ kind }, index) => story.clusters.length <= 1 || kind !== "learn" || index === told.length - 1,
@@ -43,8 +45,8 @@ class Teller {
   /** Those who learn in the beat at this position, if it has nothing else. */
   learners = null;
 
-  constructor(run) {
-    this.run = run;
+  constructor(run, fold) {
+    Object.assign(this, { run, fold });
   }
 
   tell() {
@@ -61,7 +63,7 @@ class Teller {
   }
 
   #add(kind, heads, events) {
-    this.beats.push(beatOf(this.run, { kind, heads, events }, this.beats.at(-1)));
+    this.beats.push(beatOf(this.run, { kind, heads, events }, this.beats.at(-1), this.fold));
   }
 
   #tellSilence({ kind, head }) {
@@ -132,7 +134,7 @@ function noteOn({ heads, events }, run) {
     : "";
 }
 
-function beatOf(run, what, previous) {
+function beatOf(run, what, previous, fold) {
   const { story, world, state, flying, done, cluster, now } = run;
   const [head] = what.heads;
   // The beat of silence stands shortly before the timer runs out.
@@ -147,6 +149,6 @@ function beatOf(run, what, previous) {
     ts,
     ms: (ts - story.from) / 1_000,
     cut: { ...run.cut },
-    whatIf: reenactmentOf(moment, previous?.whatIf),
+    folded: fold?.(moment, previous?.folded),
   };
 }

@@ -4,7 +4,7 @@ import { find, findAll, make } from "../base/dom.js";
 import { inlineFonts } from "../base/screenshot.js";
 
 const STYLES = ["tokens", "base", "stage"];
-const IMPORT = /from "(\.{1,2}\/[^"]+)"/g;
+const IMPORT = /from ?"(\.{1,2}\/[^"]+)"/g;
 
 async function fetchText(url) {
   const response = await fetch(url);
@@ -64,14 +64,12 @@ export async function save(root, beats, entry = "./standalone.js", ownStyles = [
   ].join("\n");
   const json = (value) => JSON.stringify(value).replaceAll("<", "\\u003c");
   const parser = await inlineModule(new URL("../base/json.js", import.meta.url), imports);
-  const played = beats.map((beat) => ({
-    ...beat,
-    whatIf: undefined,
-    scene: beat.scene && { ...beat.scene, canAdd: false },
-  }));
-  const html = `<!DOCTYPE html><html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
-${make("title", {}, `${title} · Paxos Bank`).outerHTML}<style>${css}</style><script type="importmap">${json({ imports })}</script></head>
-<body data-icons="">${await markupOf(root)}<script type="module">import { start } from "${main}"; import { parseJson } from "${parser}";
-start(document.querySelector("#stage"), parseJson(${json(JSON.stringify(played))}));</script></body></html>`;
+  const played = beats.map((beat) => ({ ...beat, scene: beat.scene && { ...beat.scene, canAdd: false } }));
+  const html = [
+    '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">',
+    `${make("title", {}, `${title} · Paxos Bank`).outerHTML}<style>${css}</style><script type="importmap">${json({ imports })}</script></head>`,
+    `<body data-icons="">${await markupOf(root)}<script type="module">import { start } from "${main}"; import { parseJson } from "${parser}";`,
+    `start(document.querySelector("#stage"), parseJson(${json(JSON.stringify(played))}));</script></body></html>`,
+  ].join("\n");
   download(new Blob([html], { type: "text/html" }), `${fileNameOf(title)}.html`);
 }
