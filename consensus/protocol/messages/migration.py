@@ -148,14 +148,3 @@ STEP_NAMES: dict[int, str] = {
 MigrationMessage = (
     MoveReserve | MoveInstall | MoveFlip | MoveActivate | MoveReply | MoveRollback | MoveResolve | MapNews
 )
-
-TRACE_NAMES: dict[type[Message], str] = {
-    MoveReserve: "move.reserve",
-    MoveInstall: "move.install",
-    MoveFlip: "move.flip",
-    MoveActivate: "move.activate",
-    MoveReply: "move.reply",
-    MoveRollback: "move.rollback",
-    MoveResolve: "move.resolve",
-    MapNews: "map.news",
-}

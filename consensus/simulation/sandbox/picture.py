@@ -255,7 +255,7 @@ def _is_quiet(bank: Bank, trip: Trip, news: list[News], first_trip: int) -> bool
         )
         return value is not None and not is_worth_naming(value)
     homes = bank.topology.cluster_by_node
-    if type(message) in migration.TRACE_NAMES and homes[trip.source] is homes[trip.target]:
+    if isinstance(message, migration.MigrationMessage) and homes[trip.source] is homes[trip.target]:
         return True  # a follower forwards its copy to the leader
     if isinstance(message, migration.MoveReply):
         return message.step == migration.Step.RESERVED
