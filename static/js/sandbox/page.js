@@ -10,7 +10,7 @@ import { toast } from "../shell/toasts.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { linkText, parseLink } from "./link.js";
-import { oneValueOf } from "./onevalue/drawing.js";
+import { oneValueOf } from "./onevalue/lanes.js";
 import { noteSeen } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
 import { SetupForms } from "./setup.js";
@@ -272,7 +272,7 @@ export class SandboxPage {
     // The last slide has the whole run.
     const options = {
       drawing: oneValueOf,
-      entry: "../sandbox/onevalue/standalone.js",
+      entry: "../sandbox/onevalue/savedrun.js",
       styles: ["onevalue"],
       ticked: [last],
     };

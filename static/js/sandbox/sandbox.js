@@ -6,8 +6,8 @@ import { Branches, movesOf, pathOf } from "./branches.js";
 import { dressed } from "./dress.js";
 import { Menu, TransferForm } from "./menu.js";
 import { offersOn, pointedAt } from "./offers.js";
-import { oneValueOf } from "./onevalue/drawing.js";
-import { menuOf } from "./onevalue/offers.js";
+import { oneValueOf } from "./onevalue/lanes.js";
+import { menuOf } from "./onevalue/choices.js";
 import { TimeLine } from "./timeline.js";
 
 /** What follows a move is asked for after this long, so that it does not hold up a second move. */

@@ -17,7 +17,7 @@ import { laneOf } from "../../stage/draw/lane.js";
 import { pickerOf } from "../../stage/drawing.js";
 import { box, group, mark, words } from "../../stage/marks.js";
 import { arrowsOf, bracketsOf, eventsOf, headingsOf } from "./history.js";
-import { offersOf } from "./offers.js";
+import { offersOf } from "./choices.js";
 import { PHONE_WIDTH, TABLE, stateText, tableBelow, tableBeside, verdictOf } from "./present.js";
 import { timesOf } from "./times.js";
 
