@@ -7,6 +7,8 @@ start processes.
 
 from __future__ import annotations
 
+import os
+import re
 import shlex
 from pathlib import Path
 from typing import Final
@@ -43,6 +45,16 @@ def command(words: str = "") -> str:
     return f"{program} {words}".rstrip()
 
 
+def shell_word(word: str | Path) -> str:
+    """Text cannot hold a path that is not UTF-8, so the shell has to make the bytes of such a word."""
+    data = os.fsencode(word)
+    try:
+        return shlex.quote(data.decode())
+    except UnicodeDecodeError:
+        escaped = re.sub(rb"[^\w/.]", lambda byte: b"\\%03o" % byte[0][0], data)
+        return f"\"$(printf '{escaped.decode()}')\""
+
+
 def shell_path(path: str | Path) -> str:
     """A path for a printed command. A shell takes it as one word, and a program never as an option."""
-    return shlex.quote(f"./{path}" if str(path).startswith("-") else str(path))
+    return shell_word(f"./{path}" if str(path).startswith("-") else path)

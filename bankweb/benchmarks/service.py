@@ -19,10 +19,10 @@ from bankweb.benchmarks.models import Benchmark, records
 from bankweb.orchestration.experiments import BENCHMARK, Experiment
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes
-from bankweb.shell_words import shell_word
 from consensus import project
 from consensus.benchmark import machine
 from consensus.benchmark.parameters import BANK, PARAMETERS
+from consensus.project import shell_word
 
 MEASUREMENTS_MAX: Final = 2_000
 """The number of earlier measurements that a run keeps when a new one is added."""

@@ -34,13 +34,13 @@ def watch() -> None:
 
 def _before_change(update_fields: frozenset[str] | None, **_: Any) -> None:
     """Catch a role that was lost unnoticed, under an earlier release or in the database itself."""
-    if update_fields != {"last_login"}:
+    if update_fields != frozenset({"last_login"}):
         _end_access_without_role()
 
 
 def _after_change(update_fields: frozenset[str] | None = None, **_: Any) -> None:
     """Wait for the commit: on the way from one role to another, a person has none for a moment."""
-    if update_fields != {"last_login"}:
+    if update_fields != frozenset({"last_login"}):
         transaction.on_commit(_end_access_and_announce)
 
 

@@ -27,7 +27,7 @@ from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
 from bankweb.identity.roles import RIGHTS, Role, role_of
 from bankweb.identity.sign_in import people
-from bankweb.shell_words import shell_word
+from consensus.project import shell_word
 
 ACTIONS_SHOWN: Final = 20
 ROLE_LABELS: Final = {

@@ -23,8 +23,8 @@ from bankweb.orchestration.experiments import SCENARIO as SCENARIO_EXPERIMENT
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes
-from bankweb.shell_words import shell_word
 from consensus import project
+from consensus.project import shell_word
 from consensus.scenarios.runner import RESULT_PREFIX
 from consensus.scenarios.scenario import scenarios
 from consensus.trace.events import TraceError
