@@ -254,8 +254,7 @@ async def test_scenario_on_the_live_bank_waits_for_exclusive_use(
     assert answer.status == 409
     assert "it needs 3 clusters of 3 nodes" in answer.json["detail"]
     # From here on, pretend that the scenario fits the topology of the live bank.
-    for module in ("requests", "scenario_panel"):
-        monkeypatch.setattr(f"bankweb.lab.{module}.misfit", lambda scenario, topology: "")
+    monkeypatch.setattr("bankweb.lab.requests.misfit", lambda scenario, topology: "")
     benchmark = Experiment(BENCHMARK, "Benchmark stress", "/benchmarks/4/")
     experiments().reserve_or_refuse(benchmark)
     await site.sign_in()
