@@ -35,6 +35,14 @@ class FormationError(Exception):
     """The bank was not formed; the message says why and what to do."""
 
 
+class NodesMissingError(FormationError):
+    """Some nodes have not answered. ``nodes`` names them in words."""
+
+    def __init__(self, nodes: str, details: str) -> None:
+        super().__init__(f"{nodes} {details}")
+        self.nodes = nodes
+
+
 async def form(topology: Topology, secret: str) -> bool:
     """Form the bank, or the clusters that were added to it. Returns False if they exist already.
 
@@ -76,7 +84,7 @@ async def form(topology: Topology, secret: str) -> bool:
         form_replies = await _ask_all(admin, topology, "form", form_args)
         # Fail only if no node has started; a node that missed the command joins the others later.
         if all(isinstance(reply, str) for reply in form_replies.values()):
-            _require_all_replied(topology, form_replies)
+            _require_all_replied(topology, form_replies, "the bank may or may not be formed")
     return True
 
 
@@ -129,13 +137,16 @@ async def _ask_all(
     return dict(zip(nodes, await asyncio.gather(*map(ask, nodes)), strict=True))
 
 
-def _require_all_replied(topology: Topology, replies: dict[NodeId, Any]) -> None:
+def _require_all_replied(
+    topology: Topology, replies: dict[NodeId, Any], result: str = "nothing was formed"
+) -> None:
     reason_by_node = {node: reply for node, reply in replies.items() if isinstance(reply, str)}
     if reason_by_node:
         node, reason = next(iter(reason_by_node.items()))
-        raise FormationError(
-            f"{_node_names(list(reason_by_node))} cannot take part, so nothing was formed. Node {node} on "
-            f"{topology.nodes[node].host}: {reason}. Start what is missing and repeat the command"
+        raise NodesMissingError(
+            _node_names(list(reason_by_node)),
+            f"cannot take part, so {result}. Node {node} on {topology.nodes[node].host}: {reason}. "
+            "Start what is missing and repeat the command",
         )
 
 
