@@ -1,5 +1,32 @@
-# The nodes of a bank with three clusters of three: a StatefulSet for each cluster. docs/howto/kubernetes.md
-# has the commands. Another cluster is a copy with the next number.
+# render.sh writes this file from the chart. docs/howto/kubernetes.md says how to deploy it.
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: cluster-1
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: paxos-bank, cluster: "1"}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: cluster-2
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: paxos-bank, cluster: "2"}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: cluster-3
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: paxos-bank, cluster: "3"}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,9 +54,18 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank, cluster: "1"}
+      # A process reads the topology when it starts, so a new number of clusters must restart it.
+      annotations: {paxos-bank/clusters: "3"}
     spec:
       terminationGracePeriodSeconds: 20
-      securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -39,16 +75,17 @@ spec:
       containers:
         - name: node
           image: localhost/paxos-bank:local
-          args: [node]
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+          args: [node]
           # Only whether the process answers: a node without a leader is in order, and others need it to elect one.
           startupProbe:
             exec: {command: [pod, alive]}
             failureThreshold: 60
             periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             exec: {command: [pod, alive]}
             periodSeconds: 20
@@ -56,11 +93,15 @@ spec:
           # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
-            periodSeconds: 20
-            timeoutSeconds: 10
+            periodSeconds: 5
+            successThreshold: 2
+            timeoutSeconds: 5
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
-            limits: {memory: 1Gi}
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 256Mi
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
@@ -77,15 +118,6 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 4Gi}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: cluster-1
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: paxos-bank, cluster: "1"}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -102,9 +134,18 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank, cluster: "2"}
+      # A process reads the topology when it starts, so a new number of clusters must restart it.
+      annotations: {paxos-bank/clusters: "3"}
     spec:
       terminationGracePeriodSeconds: 20
-      securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -114,16 +155,17 @@ spec:
       containers:
         - name: node
           image: localhost/paxos-bank:local
-          args: [node]
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+          args: [node]
           # Only whether the process answers: a node without a leader is in order, and others need it to elect one.
           startupProbe:
             exec: {command: [pod, alive]}
             failureThreshold: 60
             periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             exec: {command: [pod, alive]}
             periodSeconds: 20
@@ -131,11 +173,15 @@ spec:
           # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
-            periodSeconds: 20
-            timeoutSeconds: 10
+            periodSeconds: 5
+            successThreshold: 2
+            timeoutSeconds: 5
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
-            limits: {memory: 1Gi}
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 256Mi
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
@@ -152,15 +198,6 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 4Gi}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: cluster-2
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: paxos-bank, cluster: "2"}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -177,9 +214,18 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank, cluster: "3"}
+      # A process reads the topology when it starts, so a new number of clusters must restart it.
+      annotations: {paxos-bank/clusters: "3"}
     spec:
       terminationGracePeriodSeconds: 20
-      securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -189,16 +235,17 @@ spec:
       containers:
         - name: node
           image: localhost/paxos-bank:local
-          args: [node]
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+          args: [node]
           # Only whether the process answers: a node without a leader is in order, and others need it to elect one.
           startupProbe:
             exec: {command: [pod, alive]}
             failureThreshold: 60
             periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             exec: {command: [pod, alive]}
             periodSeconds: 20
@@ -206,11 +253,15 @@ spec:
           # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
-            periodSeconds: 20
-            timeoutSeconds: 10
+            periodSeconds: 5
+            successThreshold: 2
+            timeoutSeconds: 5
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
-            limits: {memory: 1Gi}
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 256Mi
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
@@ -227,12 +278,3 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 4Gi}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: cluster-3
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: paxos-bank, cluster: "3"}

@@ -1,4 +1,16 @@
-# The site: one pod, since it stores its users and recordings in a folder.
+# render.sh writes this file from the chart. docs/howto/kubernetes.md says how to deploy it.
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: site
+  # Like the volumes of the nodes, it outlives the installation.
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 4Gi}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,20 +20,12 @@ spec:
   ports:
     - {name: https, port: 8000}
 ---
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: site
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: {storage: 4Gi}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: site
 spec:
+  # One pod, since the site stores its users and recordings in a folder.
   replicas: 1
   strategy: {type: Recreate}
   selector:
@@ -29,16 +33,30 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank-site}
+      # A process reads the topology when it starts, so a new number of clusters must restart it.
+      annotations: {paxos-bank/clusters: "3"}
     spec:
-      securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: site
           image: localhost/paxos-bank:local
-          args: [site]
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+          args: [site]
+          env:
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}
+            - name: PAXOS_BANK_HOSTS
+              value: "localhost,127.0.0.1,[::1],site,site.$(NAMESPACE),site.$(NAMESPACE).svc,site.$(NAMESPACE).svc.cluster.local"
           ports:
             - {name: https, containerPort: 8000}
           # Not /api/health/ready/, which asks for leaders: people need the site most while there is none.
@@ -50,6 +68,7 @@ spec:
               httpHeaders: [{name: Host, value: localhost}]
             failureThreshold: 60
             periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: *request
             periodSeconds: 20
@@ -59,8 +78,11 @@ spec:
             periodSeconds: 20
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 250m, memory: 512Mi}
-            limits: {memory: 2Gi}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 250m
+              memory: 512Mi
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}

@@ -26,7 +26,7 @@ from consensus.net.secret import SECRET_VARIABLE as SECRET_VARIABLE  # programs 
 from consensus.net.secret import SecretMissingError, shared_secret
 from consensus.net.sockets import is_local
 from consensus.net.tls import CertificateError, ServerCertificate
-from consensus.node import logs
+from consensus.node import health_file, logs
 from consensus.node.runtime import EXIT_CONFIG, EXIT_DISK, Node
 from consensus.protocol import topology_file
 from consensus.protocol.types import Ballot, NodeId
@@ -65,8 +65,11 @@ def run(args: argparse.Namespace) -> int:
     import uvloop
 
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    health_path = getattr(args, "health_file", None)
     try:
-        return uvloop.run(_run_node(args.node, topology, Path(args.data), args.bootstrap, secret, sites))
+        return uvloop.run(
+            _run_node(args.node, topology, Path(args.data), args.bootstrap, secret, sites, health_path)
+        )
     except FolderInUse as error:
         return _report_failure(EXIT_OTHER, str(error))
     except FolderOutdated as error:
@@ -85,7 +88,13 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _run_node(
-    node_id: NodeId, topology: Topology, data_dir: Path, bootstrap: bool, secret: str, sites: list[Target]
+    node_id: NodeId,
+    topology: Topology,
+    data_dir: Path,
+    bootstrap: bool,
+    secret: str,
+    sites: list[Target],
+    health_path: Path | None = None,
 ) -> int:
     import asyncio
 
@@ -97,7 +106,13 @@ async def _run_node(
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signal_number, node.stop)
-        return await node.run()
+        if health_path is None:
+            return await node.run()
+        reporting = loop.create_task(health_file.keep(health_path, node.status))
+        try:
+            return await node.run()
+        finally:
+            reporting.cancel()
     finally:
         folder.close()
 
@@ -132,6 +147,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--bootstrap",
         action="store_true",
         help="start a new bank if the folder is empty; a topology with `init: true` ignores it",
+    )
+    parser.add_argument(
+        "--health-file",
+        type=Path,
+        metavar="FILE",
+        help="every second, write the Unix time into this file, and `ready` or why the node does not vote",
     )
     parser.add_argument("--log-level", default="INFO", choices=("DEBUG", "INFO", "WARNING", "ERROR"))
 

@@ -437,6 +437,11 @@ class Node:
             "exposed": self._exposed,
             "clusters": len(self.topology.clusters),
             "formed": not self.waits_for_formation,
+            "one_way": [
+                node
+                for node in self.replica.ctx.others
+                if node in self._peer_wires and node not in self._server.peers
+            ],
             "links": {str(to): msgspec.structs.asdict(fault) for to, fault in self.faults.links.items()},
         }
 

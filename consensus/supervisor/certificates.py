@@ -12,7 +12,7 @@ from __future__ import annotations
 import datetime
 import ipaddress
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -48,7 +48,13 @@ def hosts_of(topology: Topology) -> list[str]:
     return list(dict.fromkeys(node_hosts + site_hosts))
 
 
-def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAYS) -> list[Path]:
+def make(
+    hosts: Sequence[str],
+    topology: str,
+    output: Path,
+    days: int = HOST_DAYS,
+    aliases: Mapping[str, Sequence[str]] | None = None,
+) -> list[Path]:
     """Write a folder for each host and one for clients, and return their paths.
 
     If ``output`` already has an authority and a shared secret, they are reused. So a second call renews
@@ -58,6 +64,7 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
         hosts: the names or addresses under which the hosts are reached.
         topology: the content of the topology file.
         days: how long the certificates of the hosts are valid.
+        aliases: further names for the certificates of some hosts.
 
     Raises:
         OSError: a file cannot be read or written.
@@ -70,6 +77,7 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
             )
     authority_folder = output / AUTHORITY
     authority_folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_durably(authority_folder / ".gitignore", "*\n")
     ca_key, ca_certificate = _load_or_create_authority(authority_folder)
     secret_path = authority_folder / SECRET_FILE
     if not secret_path.exists():
@@ -78,13 +86,14 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
     for host in (*hosts, CLIENT):
         folder = output / host
         (folder / TLS_FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_durably(folder / ".gitignore", "*\n")
         write_durably(folder / TOPOLOGY_FILE, topology)
         write_durably(folder / SECRET_FILE, secret_path.read_text("utf-8"), mode=0o600)
         write_durably(folder / TLS_FOLDER / CA_FILE, _certificate_pem(ca_certificate))
         if host != CLIENT:
             host_key = ec.generate_private_key(ec.SECP256R1())
             host_certificate = _issue_host_certificate(
-                host, host_key.public_key(), ca_key, ca_certificate, days
+                [host, *(aliases or {}).get(host, ())], host_key.public_key(), ca_key, ca_certificate, days
             )
             write_durably(folder / TLS_FOLDER / KEY_FILE, _key_pem(host_key), mode=0o600)
             write_durably(folder / TLS_FOLDER / CERTIFICATE_FILE, _certificate_pem(host_certificate))
@@ -119,14 +128,14 @@ def _load_or_create_authority(folder: Path) -> tuple[ec.EllipticCurvePrivateKey,
 
 
 def _issue_host_certificate(
-    host: str,
+    names: Sequence[str],
     host_public_key: ec.EllipticCurvePublicKey,
     ca_key: ec.EllipticCurvePrivateKey,
     ca_certificate: x509.Certificate,
     days: int,
 ) -> x509.Certificate:
-    alternative_names = [_alternative_name(name) for name in dict.fromkeys((host, *_LOOPBACK_NAMES))]
-    subject = _common_name(host[:64])  # X.509 limits a common name to 64 characters
+    alternative_names = [_alternative_name(name) for name in dict.fromkeys((*names, *_LOOPBACK_NAMES))]
+    subject = _common_name(names[0][:64])  # X.509 limits a common name to 64 characters
     return (
         _certificate_builder(subject, ca_certificate.subject, host_public_key, ca_key, days)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)

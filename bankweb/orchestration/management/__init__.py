@@ -117,6 +117,11 @@ COMMANDS: Final = {
         "scenario_command",
         "Run a scenario on a private bank of real processes. Without a name, list the scenarios.",
     ),
+    "secret": Row(
+        "secret_command",
+        "Make or update the Kubernetes Secret of a bank, from the values of its Helm chart. Each run renews "
+        "the certificates.",
+    ),
     "testset": Row(
         "testset_command",
         "Run the test sets of a course CSV file on a private bank and print outcomes, balances and views.",

@@ -1,0 +1,27 @@
+{{/* What the specs of all pods share. It meets the Pod Security Standard "restricted". */}}
+{{- define "bank.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  seccompProfile: {type: RuntimeDefault}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "bank.container" -}}
+image: {{ .Values.image }}
+securityContext:
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "bank.topology" -}}
+# A process reads the topology when it starts, so a new number of clusters must restart it.
+annotations: {paxos-bank/clusters: "{{ .Values.clusters }}"}
+{{- end }}

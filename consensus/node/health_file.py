@@ -1,0 +1,37 @@
+"""Keeps a file that tells a probe whether the node runs and votes, so that the probe needs no client.
+
+The file has one line: the Unix time at which it was written, then ``ready`` or why the node is not.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+INTERVAL_S: Final = 1.0
+_log = logging.getLogger(__name__)
+
+
+def readiness(status: dict[str, Any]) -> str:
+    """``ready`` if the node counts towards a majority, with or without a leader; otherwise the reason."""
+    if not status["formed"] or status["role"] == "learner" or status["state"] != "up":
+        return f"the node does not vote: {status['note'] or status['state']}"
+    if status["one_way"]:  # for a while after a node has moved, DNS still gives its peers the old address
+        return f"these nodes do not reach it: {', '.join(map(str, status['one_way']))}"
+    return "ready"
+
+
+async def keep(path: Path, status: Callable[[], dict[str, Any]]) -> None:
+    """Runs on the event loop, so the file grows old if the loop hangs."""
+    new_path = path.with_name(f"{path.name}.new")
+    while True:
+        await asyncio.sleep(INTERVAL_S)  # first, so that a new process has dialled its peers
+        try:
+            new_path.write_text(f"{int(time.time())} {readiness(status())}\n", encoding="utf-8")
+            new_path.replace(path)
+        except OSError as error:
+            _log.error("--health-file: %s", error)
