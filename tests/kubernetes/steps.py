@@ -1,0 +1,219 @@
+"""What an operator does to a bank on Kubernetes, mostly with the commands of docs/howto/kubernetes.md."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import time
+from pathlib import Path
+
+import yaml
+
+from tests.kubernetes.bank import IMAGE, Bank, commands_of, until
+from tests.process.hosts import ROOT
+
+RELEASED_IMAGE = "localhost/paxos-bank:released"
+# Both banks must fit on workers that have two cores. The limits stay as they are shipped.
+VALUES = {"image": IMAGE, "node": {"resources": {"requests": {"cpu": "50m"}}}}
+ALERTS = re.findall(r"alert: (\w+)", (ROOT / "config" / "alerts.yaml").read_text("utf-8"))
+LOCK_DATABASE = """
+import sqlite3, time
+database = sqlite3.connect("/data/site.sqlite3", timeout=30)
+database.execute("BEGIN IMMEDIATE")
+print("locked", flush=True)
+time.sleep(40)
+"""
+
+
+def size_of(bank: Bank) -> int:
+    return 3 * json.loads((bank.folder / "values.yaml").read_text()).get("clusters", 3)
+
+
+def restrict(bank: Bank) -> None:
+    bank.run(f"kubectl label namespace {bank.namespace} pod-security.kubernetes.io/enforce=restricted")
+
+
+def install(bank: Bank) -> None:
+    bank.create_namespace()
+    bank.run("mkdir plain; sh config/kubernetes/render.sh plain")
+    bank.run("for part in nodes site; do diff plain/$part.yaml config/kubernetes; done")
+    restrict(bank)
+    (bank.folder / "values.yaml").write_text(json.dumps(VALUES))
+    bank.follow("Install")
+    print_token, forward = commands_of("Sign in").splitlines()
+    bank.token = bank.run(print_token).strip()
+    curl = (
+        f"curl -f --retry 20 --retry-all-errors --cacert hosts/authority/ca.crt --oauth2-bearer {bank.token}"
+    )
+    bank.run(f"{forward} >&2 & trap 'kill $!' EXIT; {curl} https://localhost:8000/api/nodes/")
+    bank.wait_until_whole(9)
+    bank.start_prometheus()
+    until(lambda: len(bank.query("bank_node_up == 1")) == 9, "Prometheus sees nine nodes")
+
+
+# --- under a checked load ------------------------------------------------------------------
+
+
+def leader(bank: Bank) -> None:
+    nodes = bank.rest("nodes/")["results"]
+    host = next(node["host"] for node in nodes if node["role"] == "leader")
+    bank.run(f"kubectl delete pod {host.partition('.')[0]}")
+    bank.wait_until_whole(size_of(bank))
+
+
+def drain(bank: Bank) -> None:
+    drain_worker, uncordon = commands_of("Drain a worker").splitlines()
+    bank.run(drain_worker)
+
+    def pending() -> list[str]:
+        pods = bank.pods().items()
+        return [
+            name for name, pod in pods if name.startswith("cluster") and pod["status"]["phase"] == "Pending"
+        ]
+
+    until(lambda: len(pending()) == 3, "a pod of each cluster has no worker")
+    refusal = bank.run("! kubectl drain worker-1 --delete-emptydir-data --dry-run=server --timeout=3s 2>&1")
+    assert "disruption budget" in refusal, refusal
+    bank.run(uncordon)
+    bank.wait_until_whole(size_of(bank))
+
+
+def volume(bank: Bank) -> None:
+    name_volume = "kubectl get pvc data-cluster-2-1 -o jsonpath={.spec.volumeName}"
+    lost_volume = bank.run(name_volume)
+    bank.follow("Replace a lost volume")
+    bank.wait_until_whole(size_of(bank))
+    assert bank.run(name_volume) != lost_volume
+
+
+def renew(bank: Bank) -> None:
+    """The new certificates last 20 days, so that their alert fires."""
+    pods = bank.node_pods()
+    bank.run(commands_of("Renew the certificates").replace("values.yaml", "values.yaml --days 20"))
+    nodes = yaml.safe_load((bank.folder / "hosts/client/nodes.yaml").read_text())["clusters"]
+    for host, port in [("site", 8000), *((n["host"], n["port"]) for each in nodes for n in each["nodes"])]:
+        new = (bank.folder / "hosts" / host / "tls" / "host.crt").read_text()
+        show = f"timeout 5 openssl s_client -connect {host}:{port} || true"
+        until(lambda new=new, show=show: new in bank.run(show), f"{host} shows its new certificate")
+    bank.wait_until_whole(size_of(bank))
+    assert bank.node_pods() == pods
+    bank.wait_for_alerts("BankCertificateExpires")
+
+
+def grow(bank: Bank) -> None:
+    (bank.folder / "values.yaml").write_text(json.dumps(VALUES | {"clusters": 4}))
+    bank.follow("Add a cluster")
+    bank.wait_until_whole(12)
+    assert "init" not in bank.run("kubectl get jobs")
+    refusal = bank.run("! helm upgrade bank config/kubernetes/chart --set clusters=3 2>&1")
+    assert "would be lost" in refusal, refusal
+    plan = bank.rest("redistributions/", {"wait_s": 60, "dry_run": False})
+    assert plan.get("status") in ("planning", "running", "done"), plan
+    route = f"redistributions/{plan['id']}/"
+    until(lambda: bank.rest(route)["status"] not in ("planning", "running"), "the accounts have moved")
+    assert bank.rest(route)["status"] == "done"
+    assert sum(account["cluster"] == 4 for account in bank.balances()) > 1_500
+
+
+def backup(bank: Bank) -> None:
+    bank.follow("Back up")
+
+
+UNDER_LOAD = (leader, drain, volume, renew, grow, backup)
+
+# --- without it ----------------------------------------------------------------------------
+
+
+def pay(bank: Bank) -> bool:
+    return (
+        bank.rest("transactions/", {"sender": 5, "receiver": 7005, "amount": 1}).get("outcome") == "committed"
+    )
+
+
+def restore(bank: Bank) -> tuple[float, float]:
+    """It would undo what a checked load has seen. Returns a span that contains the time without commits."""
+    if (bank.folder / "monday.zip").exists():  # from under the load: only its total is known
+        bank.follow("Restore")
+    balances = bank.balances()
+    bank.follow("Back up")
+    assert pay(bank) and bank.balances() != balances
+    began = time.monotonic()
+    bank.follow("Restore")
+    assert bank.balances() == balances
+    assert pay(bank)
+    return began, time.monotonic()
+
+
+def provoke(bank: Bank) -> None:
+    """Cause every alert of a running site. Some take five minutes, for which :func:`alerts` waits."""
+    nodes = bank.rest("nodes/")["results"]
+
+    def set_link(source: int, target: int, **fault: object) -> None:
+        answer = bank.rest("links/", {"from": source, "to": target, **fault})
+        assert "code" not in answer, answer
+
+    def members(cluster: int) -> list[int]:
+        """The leader comes last."""
+        return [n["id"] for n in sorted(nodes, key=lambda n: n["role"]) if n["cluster"] == cluster]
+
+    # A follower of cluster 3 misses many slots. Then it hears of them, but cannot ask for them.
+    straggler, *others = members(3)
+    for other in others:
+        set_link(straggler, other, cut=True)
+        set_link(other, straggler, cut=True)
+    bank.run(bank.python("tests.kubernetes.strain", "slots", 3))
+    for other in others:
+        set_link(other, straggler)
+    # The leader of cluster 2 gets its answers late, and more requests than it can then serve.
+    *followers, slow_leader = members(2)
+    for delay_ms in range(50, 501, 50):  # a sudden delay would look like a lost majority
+        for follower in followers:
+            set_link(follower, slow_leader, delay_ms=delay_ms)
+    flood = bank.start(bank.python("tests.kubernetes.strain", "queue", 2), "flood.log")
+    until(lambda: bank.query("bank_node_queue > 10000"), "a queue is long")
+    bank.run("kubectl scale statefulset cluster-1 --replicas 1")
+    # Another program locks the site's database, while a user acts.
+    lock = bank.start(f"kubectl exec deploy/site -- python -c {shlex.quote(LOCK_DATABASE)}", "lock.log")
+    until(lambda: "locked" in (bank.folder / "lock.log").read_text(), "the database is locked")
+    set_link(straggler, others[0], cut=True)
+    bank.wait_for_alerts("BankQueueGrows", "BankActionsNotLogged", "BankClusterWithoutLeader")
+    (bank.folder / "enough").touch()
+    assert flood.wait() == lock.wait() == 0
+
+
+def alerts(bank: Bank) -> None:
+    bank.wait_for_alerts("BankNodeDown", "BankNodeLags", "BankClusterOneFailureFromStopping")
+    bank.run("kubectl scale deploy site --replicas 0")
+    bank.wait_for_alerts("BankSiteDown", "BankUnobserved")
+    assert set(ALERTS) - bank.fired <= {"BankCertificateExpires"}, "which the step renew waits for"
+
+
+# --- a second bank, from release 0.4 ---------------------------------------------------------
+
+
+def install_released(bank: Bank, checkout: Path) -> None:
+    """Follow the guide of that release, with its program and its manifests."""
+    bank.create_namespace()
+    guide = (checkout / "docs" / "howto" / "kubernetes.md").read_text("utf-8")
+    _build, secret, start, *_ = re.findall(r"```sh\n(.*?)```", guide, re.DOTALL)
+    bank.run(secret, PYTHONPATH=str(checkout))
+    start, init, wait = re.split(r"(kubectl exec .*)", start.replace("config/", f"{checkout}/config/"))
+    apply, _, running = start.partition("done\n")
+    bank.run(f"{apply}done", image=RELEASED_IMAGE)
+    until(lambda: len(bank.pods()) == 10, "the pods exist")
+    bank.run(running)
+    until(lambda: "is formed" in bank.run(f"{init} || true"), "all nodes answer")  # as that guide advises
+    bank.run(wait)
+
+
+def upgrade(bank: Bank) -> None:
+    restrict(bank)
+    bank.run(re.sub(r".* pod init\n", "", commands_of("Without Helm")))
+    bank.wait_until_whole(9)
+    assert {pod["spec"]["containers"][0]["image"] for pod in bank.pods().values()} == {IMAGE}
+    pods = bank.node_pods()
+    (bank.folder / "values.yaml").write_text(f"image: {IMAGE}\n")
+    bank.follow("Hand a bank over to Helm")
+    bank.follow("Upgrade")
+    assert bank.node_pods() == pods
