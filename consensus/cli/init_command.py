@@ -74,7 +74,9 @@ async def _wait_for_leaders(topology: Topology, secret: str) -> None:
         try:
             # Each poll is brief, since old nodes may be restarting while a cluster is added.
             async with asyncio.timeout(LEADER_WAIT_S):
-                while topology.cluster_by_id.keys() - leaders_in(await admin.statuses()).keys():
+                while True:
+                    if leaders_in(await admin.statuses()).keys() >= topology.cluster_by_id.keys():
+                        return
                     await asyncio.sleep(POLL_S)
         except TimeoutError:
             raise TimeoutError(
