@@ -218,5 +218,6 @@ def rivals_in(slot: Slot, replicas: Mapping[NodeId, Replica | None]) -> dict[Nod
 def mark_conflict(cluster: Mark, slot: Slot, rivals: Mapping[NodeId, LogEntry]) -> None:
     for node in cluster["nodes"]:
         if node["id"] in rivals and slot in node["cells"]:
-            node["cells"][slot] = node["cells"][slot] | {"state": "conflict"}
+            conflict = {"state": "conflict", "isUnknown": not rivals[node["id"]].chosen}
+            node["cells"][slot] = node["cells"][slot] | conflict
     cluster.update(slot=slot, mark="one slot, two values" if rivals else "it breaks here")

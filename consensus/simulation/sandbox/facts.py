@@ -178,7 +178,7 @@ _ENDINGS: Final = {
     "blocked": "Blocked.",
     "too_few_up": "{clusters} has no majority: {number} of {total} {number:is/are} up.",
     "cluster_down": "{clusters} is down.",
-    "too_few_voters": "{clusters} has no majority that may vote: too many disks are lost.",
+    "too_few_voters": "In {clusters}, too few are up and may vote. A node that lost its disk must not.",
     "too_few_disks": "{clusters} has no majority whose disks work.",
     "split": "In {clusters}, no node reaches a majority that can vote.",
     "undelivered": "The messages that are needed do not get through.",

@@ -77,7 +77,12 @@ def _kill(bank: Bank, node: NodeId) -> list[Fact]:
         return [fact("dies", node), *([fact("minority_up", **left)] if size > 1 else [])]
     if has_unwritten:
         return [fact("dies_unwritten", node)]
-    return [fact("leader_dies", node)] if is_leader else [fact("dies", node), fact("majority_up", **left)]
+    if is_leader:
+        return [fact("leader_dies", node)]
+    # "Still a majority" would promise progress that other faults may prevent.
+    has_learner = any(each.acceptor.learner for each in bank.replicas_of(cluster).values())
+    is_hindered = bank.network.faults or bank.network.isolated or bank.stuck or has_learner
+    return [fact("dies", node), *([] if is_hindered else [fact("majority_up", **left)])]
 
 
 def _restart(bank: Bank, node: NodeId) -> list[Fact]:

@@ -82,7 +82,9 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None, is_blocked: b
         mark["slot"] = slot
     if bank.watchman is not None:
         _mark_double_choices(bank, cluster, mark)
-    has_majority = len(replicas) >= majority(len(cluster.members))
+    has_majority = sum(not each.acceptor.learner for each in replicas.values()) >= majority(
+        len(cluster.members)
+    )
     trouble = "" if has_majority else "no majority" if replicas else "down"
     mark["note"] = ", ".join(filter(None, [_role(bank, cluster), trouble]))
     return mark if has_majority else mark | {"tone": "bad"}

@@ -1,6 +1,6 @@
 # The stories of Learn, in the order of its path. Beats count from 0; one without a caption keeps the sandbox's own.
 - name: one-round
-  title: One round
+  title: One transfer
   about: A majority is enough.
   bank: 1x3
   moves: [pay 1 1-2 5, "5", kill 3, pay 1 1-2 3]
@@ -48,7 +48,7 @@
     5: n1 dies. A is still chosen, but neither of the others knows that.
     8: n3, whose slot 2 is empty, stands for election.
     9: "Any two majorities share a node, here n2. Its promise reports what it has accepted: A, in slot 2."
-    10: n3 cannot know whether A is chosen. So it must propose A again, in the same slot, before its own NEW-VIEW.
+    10: n3 has heard of one acceptance, and A may be chosen already. So it must propose A again, in the same slot, before its own NEW-VIEW.
     11: n2 accepts both in the new ballot. Slot 2 keeps the value that was chosen there.
     12: Now n3 knows that A is chosen. What the client was told stays true.
   questions:
@@ -70,7 +70,7 @@
     10: n2 leads. It must propose B again. For the gap it may propose anything, and takes a no-op, which changes nothing.
     11: n3 accepts. The no-op is chosen in slot 2, and the gap is closed.
     12: n2 learns that, and applies the slots in order. At last B pays.
-    13: Nobody was told that A had committed. Its client asks again, and A gets a new slot.
+    13: A was not chosen in slot 2, and its client has no answer. It asks again, and A gets a new slot.
   questions:
     6: {ask: "May it apply B now?", choices: ["Yes, B is chosen", "Not before slot 2"], answer: 1}
     9: {ask: "What will n2 propose there?", choices: ["A", "B", "A no-op"], answer: 2}
@@ -89,7 +89,7 @@
     8: n2 and n3 are a majority, so n3’s value is chosen in slot 2. Now A can never be chosen there.
     10: The network heals.
     11: n3’s next message to n1 carries the higher ballot.
-    15: Nobody was told that A had committed, so nothing is lost. The client asks again, and n3 proposes A for slot 3.
+    15: A was not chosen in slot 2, and its client has no answer, so nothing is lost. It asks again, and n3 proposes A for slot 3.
   questions:
     10: {ask: "What becomes of the A in n1’s slot 2?", choices: ["It commits", "It is overwritten"], answer: 1}
 
@@ -132,7 +132,7 @@
 
 - name: across-clusters
   title: Across two clusters
-  about: Every step is a Paxos round.
+  about: Every step is chosen by Paxos.
   bank: 2x3
   moves: [pay 1 1-6 5]
   card: 6
@@ -143,10 +143,10 @@
     3: n1 learns that the lock is chosen, and applies it. Account 1 is debited, but only for the time being.
     8: A majority has accepted the decision, so it is chosen. This is the commit point, though no node knows it yet.
     9: n1 learns it, and releases the lock. It tells the client, and cluster 2.
-    13: Two clusters and two phases take four Paxos rounds. A fifth only lets cluster 1 forget its decision.
+    13: Two clusters and two phases take four log entries. A fifth only lets cluster 1 forget its decision.
 
 - name: lock-conflict
-  title: Two transfers, one account
+  title: Two transfers cross
   about: Who waits, and who gives way?
   bank: 2x1
   moves: [pay 1 1-6 5, pay 2 6-1 3]
@@ -177,7 +177,7 @@
     3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
     4: The request arrives first. Cluster 2 knows of no abort, and its leader proposes a lock.
     6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
-    7: The abort arrives, and needs a round of its own.
+    7: The abort arrives, and needs a slot of its own.
     9: The undo record takes account 6 back to 10.
     11: Both accounts are as they were.
 
@@ -215,7 +215,7 @@
     8: {ask: "May cluster 2 abort?", choices: ["Yes, after a timeout", "Never on its own"], answer: 1}
 
 - name: coordinator-dies
-  title: The coordinator dies
+  title: The coordinator’s leader dies
   about: Its cluster remembers.
   bank: "1:1.2.3:1-10_2:4:6-10"
   moves: [pay 1 1-6 5, until 2 vote, kill 1]
@@ -256,7 +256,7 @@
     0: Account 1 often pays account 6. In one cluster, they would need no two-phase commit.
     9: A majority has accepted the flip, so it is chosen. This is the commit point, and the move can no longer be rolled back.
     10: n1 learns that, and cluster 1 gives the account up.
-    15: The client sends A to the new owner. Both accounts are here now, so one round is enough.
+    15: The client sends A to the new owner. Both accounts are here now, so one log entry is enough.
     18: At no time did the account have two owners, and the transfer that met the move ran once.
 
 - name: batch-rolled-back
@@ -268,7 +268,7 @@
   scenario: leader-dies-in-a-move
   captions:
     0: An account is about to move, and the network is about to fail halfway.
-    7: The link is cut, and the confirmation is lost. Both clusters now have the account’s data.
+    7: The link between the clusters is cut, and the confirmation is lost. Both clusters now have the account’s data.
     17: Account 1 is where it was, with its balance.
   questions:
     7: {ask: "Who owns it?", choices: ["Cluster 1", "Cluster 2", "Both"], answer: 0}

@@ -26,7 +26,11 @@ function deedOf({ move, scene }) {
   const [verb, first, second] = move.split(" ");
   if (["pay", "read", "peek"].includes(verb))
     return `${verb === "pay" ? "send" : "read"} ${scene.requests?.at(-1)?.tx ?? ""}`.trim();
-  if (verb === "move" || ["cut", "slow", "mend"].includes(verb)) return `${verb} ${first.replace("-", "–")}`;
+  const isLink = ["cut", "slow", "mend"].includes(verb);
+  const homeOf = (id) => scene.clusters?.find(({ nodes }) => nodes.some((node) => node.id === Number(id)))?.id;
+  const homes = new Set(isLink ? first.split("-").map(homeOf) : []);
+  if (homes.size > 1) return `${verb} clusters ${[...homes].join("–")}`;
+  if (verb === "move" || isLink) return `${verb} ${first.replace("-", "–")}`;
   if (/^\d+$/.test(first)) return `${NODE_DEEDS[verb] ?? verb} n${first}`;
   if (!/^\d+-\d+$/.test(first)) return move;
   const kind = second.replace(/^(Tx|Move)(.*)/, (_, __, word) =>

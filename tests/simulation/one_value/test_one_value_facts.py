@@ -89,7 +89,8 @@ def is_true(fact, node, old, new, world, witness):
         "forgets vote": lambda: (old.vote[node], new.vote[node]) == (vote, None),
         "forgets choice": lambda: (old.knows[node], new.knows[node]) == (fact.value, ""),
         "keeps promise": lambda: old.promised[node] == new.promised[node] == fact.ballot,
-        "keeps vote": lambda: old.vote[node] == vote and new.vote[node][1] == fact.value,
+        "keeps vote": lambda: old.vote[node] == new.vote[node] == vote,
+        "keeps value": lambda: old.vote[node] == vote and new.vote[node][1] == fact.value,
         "restarts": lambda: node not in new.down,
         "relabels": lambda: old.vote[node] != new.vote[node] == (old.promised[node], fact.value),
     }

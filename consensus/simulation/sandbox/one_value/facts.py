@@ -50,6 +50,7 @@ SENTENCES: Final = {
     "forgets choice": "It no longer knows that {value} is chosen.",
     "keeps promise": "Its promise {ballot} is on disk.",
     "keeps vote": "Its acceptance of {value} in {ballot} is on disk.",
+    "keeps value": "Its disk has {value}, but not the ballot in which it accepted that.",
     "restarts": "{who} restarts.",
     "relabels": "It now claims to have accepted {value} in {ballot}.",
 }
@@ -215,7 +216,8 @@ class _Beat:
                 is_kept = member.acceptor.promised == event.promised
                 yield Fact("keeps promise" if is_kept else "forgets promise", who, event.promised)
             if event.vote:
-                yield Fact("keeps vote" if member.vote else "forgets vote", who, *event.vote)
+                kept = "keeps value" if "accepted-ballot" in self.world.off else "keeps vote"
+                yield Fact(kept if member.vote else "forgets vote", who, *event.vote)
             if event.value:
                 yield Fact("forgets choice", who, value=event.value)
         for event in self.all("restart"):

@@ -66,7 +66,7 @@ class Step(NamedTuple):
             "flights": flights,
             "chosen": world.chosen,
             "possible": None if world.off else may_be_chosen(world, moves.VALUES),
-            "off": [rule.without for name, rule in rules.RULES.items() if name in world.off],
+            "off": [rule._asdict() for name, rule in rules.RULES.items() if name in world.off],
             "prepares": "prepare" not in world.off,
             "deed": self.deed,
         }

@@ -9,7 +9,7 @@
     0: Nodes must agree on one of the values that are proposed, and never change their mind. Any node may crash, and any message may be late or lost.
     1: "n1 wants X, so it is a proposer. It numbers its attempt with a ballot, (1, n1), and asks for promises: Prepare."
     2: Every node is an acceptor. n1 and n2 have promised to refuse lower ballots, and report no earlier value. They are a majority, so n1 proposes X, and accepts it.
-    3: n2 accepts X too. Its answer is still under way.
+    3: n2 accepts X too. The Accept has not told it who else has accepted, and its own answer is still under way.
     4: X was chosen the moment a majority had accepted it in one ballot. Only now, with n2’s answer, does n1 know that. Its box turns solid.
     5: Every node is also a learner. n1 tells the others what is chosen, even n3, which took no part.
   questions:
@@ -48,7 +48,7 @@
 
 - name: maybe-chosen
   title: The proposer crashes
-  about: X is not chosen yet.
+  about: Another finishes its work.
   one: "5"
   moves: [prepare 1 X 2.3, accept 1 3, kill 1, prepare 5 Y 4, deliver 5-3 Prepare, accept 5 3.4]
   card: 5
@@ -87,7 +87,7 @@
     0: Three proposers will take turns, and the third will be told of two values.
     1: n1 gets a majority of promises, and proposes X. Its Accepts are slow, so only n1 has X.
     2: n2 and n3 promise (2, n2), and report nothing. Now X cannot be chosen in (1, n1) any more. n2 proposes Y.
-    5: n1 reports X from (1, n1), and n3 itself has Y from (2, n2). n3 does not know that Y is chosen.
+    5: n1 reports X from (1, n1), and n3 itself has Y from (2, n2). Nobody has told n3 that Y is chosen.
     6: The highest ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y can have been chosen.
     7: n1 replaces X with Y, and Y is chosen again. Had n3 taken X, two values would be chosen now.
   questions:
@@ -122,4 +122,4 @@
     4: n2 is the only node that both majorities share, and it reports nothing. So n3 proposes Y.
     5: Y is chosen too. The accepted value and its ballot must be on disk before a node answers an Accept.
   questions:
-    3: {ask: "Will n3 hear of X?", choices: ["Yes", "No"], answer: 1}
+    3: {ask: "Will n2’s promise report X?", choices: ["Yes", "No"], answer: 1}

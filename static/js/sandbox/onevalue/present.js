@@ -59,6 +59,17 @@ export function tableBelow({ nodes, prepares }, { top, width }) {
   ];
 }
 
+function rulesOf(off, { x, y }, width, isPhone) {
+  const several = off.length > 1 && `${off.length} rules are off.`;
+  if (isPhone) return words("rule", 0, y + 30, shortened(several || off[0].without, width * 1.15, 14), "is-bad", 14);
+  const titles = `Switched off: ${off.map(({ title }) => title).join("; ")}`;
+  const instead = `Instead, ${off[0].without.replace(/^./, (first) => first.toLowerCase())}`;
+  return [
+    words("off", x, y - 6, shortened(titles, width / 2, 14), "is-bad", 14),
+    words("rule", x, y + 14, several || instead, "strong", 17),
+  ];
+}
+
 /** With a rule off, nothing is promised about what may still be chosen, so the rule stands there. */
 export function verdictOf({ chosen, possible, off }, width) {
   const isPhone = width < PHONE_WIDTH;
@@ -71,16 +82,12 @@ export function verdictOf({ chosen, possible, off }, width) {
     ];
   };
   const second = isPhone ? 168 : 216;
-  const rule = off.length > 1 ? `${off.length} rules are off.` : off[0];
-  const ruleLines = isPhone
-    ? [words("rule", 0, y + 30, shortened(rule ?? "", width * 1.15, 14), "is-bad", 14)]
-    : [words("off", second, y - 6, "Rule off", "is-bad", 14), words("rule", second, y + 14, rule, "strong", 17)];
   return mark(
     "g",
     "verdict",
     { class: classes("one-verdict", { "is-broken": chosen.length > 1 }) },
     listed("chosen", 2, "chosen:", chosen, chosen.length > 1 ? "is-bad" : "strong"),
     possible && chosen.length === 0 && listed("possible", second, "may still be:", possible, "note"),
-    rule && ruleLines,
+    off.length > 0 && rulesOf(off, { x: second, y }, width, isPhone),
   );
 }

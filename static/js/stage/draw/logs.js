@@ -75,6 +75,15 @@ function unawareMajorityOf({ chosen, nodes, own }, slot) {
   return own?.includes(slot) !== false && rows.some((row) => isUnaware(nodes[row])) ? rows : [];
 }
 
+/** A bracket joins cells of one ballot. Once a later ballot has overwritten some of `rows`, it takes a majority that is left. */
+function inOneBallot({ chosen, nodes }, slot, rows) {
+  const ballotAt = (row) => nodes[row].cells?.[slot]?.ballotNote;
+  if (chosen?.[slot]?.rival || new Set(rows.map(ballotAt).filter(Boolean)).size < 2) return rows;
+  const written = [...nodes.keys()].filter((row) => ballotAt(row) && !nodes[row].cells[slot].isUnwritten);
+  const groups = written.map((row) => written.filter((other) => ballotAt(other) === ballotAt(row)));
+  return groups.find((each) => 2 * each.length > nodes.length) ?? [];
+}
+
 function headingOf(first, slot, progress, fits) {
   if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
   const tail = progress && `: ${progress}`;
@@ -103,8 +112,9 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
   const isCurrent = slot === cluster.slot;
   const isOther = cluster.own?.includes(slot) === false && holdings !== "";
   const picks = holdings && pick("slot", `${cluster.id} ${slot}`, slotTitleOf(cluster, slot, progress, holdings));
-  const majority = unawareMajorityOf(cluster, slot);
-  const isTold = isCurrent || majority.length > 0 || progress === "gap";
+  const unaware = unawareMajorityOf(cluster, slot);
+  const majority = inOneBallot(cluster, slot, unaware);
+  const isTold = isCurrent || unaware.length > 0 || progress === "gap";
   const heading = headingOf(first, slot, isTold ? progress : "", (text) => widthOf(text, font) < column);
   const size = {
     width: column - gap - (majority.length > 0 ? BRACKET_WIDTH : 0),
@@ -157,12 +167,13 @@ function holdingsOf({ nodes }, slot) {
 }
 
 function cellOf(node, cell, place, size) {
-  const { state = "empty", hue, isSkipped, isMinor, isUnwritten } = cell ?? {};
+  const { state = "empty", hue, isSkipped, isMinor, isUnwritten, isUnknown } = cell ?? {};
   const states = {
     "is-off": node.state !== "up",
     "is-skipped": isSkipped,
     "is-minor": isMinor,
     "is-unwritten": isUnwritten,
+    "is-unknown": isUnknown,
   };
   return group(
     node.id,
@@ -187,11 +198,12 @@ function titleOf({ state, label, title, txs = [], ballotNote, more, replaced, is
   return [`${STATES[state] ?? state}: ${what}${meaning}`, ...remarks].filter(Boolean).join(", ");
 }
 
-const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/, …$/, "") : label) || "…";
+const labelOf = ({ label }, isTall) => (isTall ? label?.replace(/(, …| fails)$/, "") : label) || "…";
 
 /** The second line of a tall cell: its ballot, and for a transaction its state. A lone node knows whatever it accepts. */
-function secondLineOf({ state, txs, ballotNote, note = ballotNote, more, isUnwritten }, width, isAlone) {
+function secondLineOf({ state, label, txs, ballotNote, note = ballotNote, more, isUnwritten }, width, isAlone) {
   if (isUnwritten) return "not on disk";
+  if (label?.endsWith(" fails")) return "fails";
   if (more > 0 && !note) return `and ${count(more)} more`;
   const names = state === "chosen" ? ["known as chosen", "known"] : [state];
   const both = names.map((name) => (note ? `${name} ${note}` : name)).find((text) => widthOf(text, 13) < width);
