@@ -4,7 +4,7 @@ import { attribute, find, findAll, svg, text } from "../base/dom.js";
 import { toast } from "../shell/toasts.js";
 import { miniatureOf } from "../sandbox/dress.js";
 import { engineAt } from "../sandbox/engine.js";
-import { oneValueCardOf } from "../sandbox/onevalue/drawing.js";
+import { oneValueCardOf } from "../sandbox/onevalue/blackboard.js";
 import { seenNames } from "../sandbox/progress.js";
 import { drawingOf } from "../stage/drawing.js";
 import { patch } from "../stage/patch.js";

@@ -10,7 +10,7 @@ import { toast } from "../shell/toasts.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { linkText, parseLink } from "./link.js";
-import { oneValueOf } from "./onevalue/lanes.js";
+import { oneValueOf } from "./onevalue/blackboard.js";
 import { noteSeen } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
 import { SetupForms } from "./setup.js";

@@ -6,7 +6,7 @@ import { Branches, movesOf, pathOf } from "./branches.js";
 import { dressed } from "./dress.js";
 import { Menu, TransferForm } from "./menu.js";
 import { offersOn, pointedAt } from "./offers.js";
-import { oneValueOf } from "./onevalue/lanes.js";
+import { oneValueOf } from "./onevalue/blackboard.js";
 import { menuOf } from "./onevalue/choices.js";
 import { TimeLine } from "./timeline.js";
 

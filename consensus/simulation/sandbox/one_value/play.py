@@ -43,7 +43,7 @@ class Step(NamedTuple):
 
     @property
     def scene(self) -> dict[str, Any]:
-        """static/js/sandbox/onevalue/drawing.js describes it."""
+        """static/js/sandbox/onevalue/blackboard.js describes it."""
         world, offered = self.world, moves.offered(self.world)
         nodes = [
             {
