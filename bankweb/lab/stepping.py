@@ -174,15 +174,15 @@ class SandboxPlayer(Player):
             return self._new_child()
 
     def _new_child(self) -> socket.socket:
-        """If the subprocess has just gone, the connection is a closed one."""
+        """A subprocess that has gone is replaced. If it goes just now, the connection is a closed one."""
         ours, theirs = socket.socketpair()
         ours.settimeout(SANDBOX_TIMEOUT_S)
         with theirs, self._lock:
-            control = self._running_control()
             try:
-                socket.send_fds(control, [b"."], [theirs.fileno()])
+                socket.send_fds(self._running_control(), [b"."], [theirs.fileno()])
             except ConnectionError:
                 self._stop()
+                socket.send_fds(self._running_control(), [b"."], [theirs.fileno()])
         return ours
 
     def _running_control(self) -> socket.socket:

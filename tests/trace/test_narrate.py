@@ -154,8 +154,8 @@ def test_election_is_narrated_with_its_cause_quorum_and_reproposed_slots() -> No
     assert narrate({**election_won, "quorum": [2, 3], "again": [41, 42]}) == plain_sentence
     assert narrate({**election_won, "quorum": [2, 3], "again": [41, 42]}, "course") == (
         f"{plain_sentence}. All slots up to 40 were already chosen. In its own ballot (2,2) it"
-        " proposes slot 41, 42 again, because a promise reported it:"
-        " what may have been chosen stays chosen"
+        " proposes slot 41, 42 again, each with the value that the promises reported in the highest ballot,"
+        " and fills gaps with no-ops: what may have been chosen stays chosen"
     )
     send_event = {"k": "msg.send", "ts": 1, "n": 1, "to": 2, "m": "accept", "mid": "x", "bytes": 9}
     assert narrate({**send_event, "s": 41, "b": [2, 2]}) == "n1 sent Accept of slot 41, ballot (2,2), to n2"
