@@ -7,7 +7,7 @@
   card: 1
   scenario: first-transfer
   captions:
-    0: Three nodes keep the same log. n1 leads, in the ballot (1, n1), which is its term of office.
+    0: Three nodes keep the same log. n1 leads in the ballot (1, n1), which they have promised once for all slots. So it needs no Prepare now.
     1: A client sends the transfer A. The leader accepts it in the log’s next slot, and asks the others to do the same.
     2: "A majority has accepted A in one ballot, so it is chosen, for good. No node knows that yet: their cells are dashed."
     3: From the answers, n1 learns that A is chosen, and its cell turns solid. Now it moves the money, and tells the client.
@@ -73,7 +73,7 @@
     13: A was not chosen in slot 2, and its client has no answer. It asks again, and A gets a new slot.
   questions:
     6: {ask: "May it apply B now?", choices: ["Yes, B is chosen", "Not before slot 2"], answer: 1}
-    9: {ask: "What will n2 propose there?", choices: ["A", "B", "A no-op"], answer: 2}
+    9: {ask: "What will n2 propose for slot 2?", choices: ["A", "B", "A no-op"], answer: 2}
 
 - name: minority
   title: A minority cannot commit
@@ -140,10 +140,10 @@
   captions:
     0: Accounts 1 and 6 are in different clusters, with different logs. Both must change, or neither.
     1: The payer’s cluster coordinates a two-phase commit. Its leader proposes a lock, and asks the other cluster whether it can commit.
-    3: n1 learns that the lock is chosen, and applies it. Account 1 is debited, but only for the time being.
+    3: n1 learns that the lock is chosen, and applies it. Account 1 is debited provisionally, for an abort would undo that.
     8: A majority has accepted the decision, so it is chosen. This is the commit point, though no node knows it yet.
     9: n1 learns it, and releases the lock. It tells the client, and cluster 2.
-    13: Two clusters and two phases take four log entries. A fifth only lets cluster 1 forget its decision.
+    13: Two clusters and two phases take four log entries. A fifth only notes that cluster 1 need not send its decision again.
 
 - name: lock-conflict
   title: Two transfers cross
@@ -194,7 +194,8 @@
     3: The yes arrives. To commit, the coordinator needs one from every participant.
     4: Account 6 has too little money, so cluster 2 locks nothing, and votes no.
     5: One no is enough. The coordinator logs the abort, undoes its debit, and tells both participants.
-    7: Cluster 3 has voted yes, and aborts all the same. Its undo record takes account 11 back to 10.
+    6: Cluster 2 has locked nothing, so the decision changes nothing there.
+    7: Cluster 3 has voted yes, and is told to abort. Its undo record takes account 11 back to 10.
     8: All three accounts are as they were.
   questions:
     4: {ask: "Who commits?", choices: ["Clusters 1 and 3", "Nobody"], answer: 1}

@@ -86,8 +86,10 @@ function dressNode(node, { first = 0 }, { hueOf, showsBallots }) {
 
 const lettersOf = (deeds) => [...new Set(deeds.map(({ tx }) => tx).filter(Boolean))];
 
-const deedWords = (deed) =>
-  `${deed.leader ? `n${deed.leader}’s` : deed.tx} ${deedText(deed)}${deed.isVoid ? " without effect" : ""}`.trim();
+/** The NEW-VIEWs of two leaders are different values. */
+const ownedText = (deed) => `${deed.leader ? `n${deed.leader}’s ` : ""}${deedText(deed)}`;
+
+const deedWords = (deed) => `${deed.tx ?? ""} ${ownedText(deed)}${deed.isVoid ? " without effect" : ""}`.trim();
 
 function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, showsBallots }) {
   const isMinor = isEarlier || (isHousekeeping(deeds[0].word) && deeds[0].word !== "no-op");
@@ -107,7 +109,7 @@ const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${d
 /** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
 function lettering(deeds) {
   const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
-  if (deeds.length === 1) return { txs, label: `${deedText(deeds[0])}${deeds[0].isVoid ? " fails" : ""}` };
+  if (deeds.length === 1) return { txs, label: `${ownedText(deeds[0])}${deeds[0].isVoid ? " fails" : ""}` };
   const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
   const others = deeds.filter((deed) => wordOf(deed) === "…").map(deedWords);
   return {
@@ -129,7 +131,8 @@ function merged(messages) {
         ? `${from} ${to} ${type} ${b}`
         : id;
     const first = pills.get(key);
-    if (first && first.s + 1 <= message.s && !isQuiet) pills.set(key, { ...first, upTo: message.s });
+    // A letter would claim all of those slots for one transfer.
+    if (first && first.s + 1 <= message.s && !isQuiet) pills.set(key, { ...first, tx: "", upTo: message.s });
     else pills.set(first && !isQuiet ? id : key, message);
   }
   return [...pills.values()];
@@ -154,7 +157,7 @@ function cargoOf({ values = [], first, last }, hueOf) {
   const cargo = values
     .filter(({ deeds: [{ word }] }) => word === "no-op" || !isHousekeeping(word))
     .map(({ slot, b, deeds: [deed] }) => ({
-      text: `${deedText(deed)} in slot ${slot}${b ? ` ${ballotText(b)}` : ""}`,
+      text: `${ownedText(deed)} in slot ${slot}${b ? ` ${ballotText(b)}` : ""}`,
       tx: deed.tx,
       hue: hueOf(b),
       isChosen: !b,

@@ -88,7 +88,7 @@
     1: n1 gets a majority of promises, and proposes X. Its Accepts are slow, so only n1 has X.
     2: n2 and n3 promise (2, n2), and report nothing. Now X cannot be chosen in (1, n1) any more. n2 proposes Y.
     5: n1 reports X from (1, n1), and n3 itself has Y from (2, n2). Nobody has told n3 that Y is chosen.
-    6: The highest ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y can have been chosen.
+    6: The highest reported ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y can have been chosen.
     7: n1 replaces X with Y, and Y is chosen again. Had n3 taken X, two values would be chosen now.
   questions:
     5: {ask: "What must n3 propose?", choices: ["X", "Y", "Z"], answer: 1}
@@ -103,11 +103,11 @@
   captions:
     0: Here the nodes keep their promises only in memory.
     2: n2 promises the higher ballot (1, n3), and reports nothing. Relying on that, n3 proposes Y.
-    3: n2 crashes and restarts, and has forgotten its promise. n1’s Accept is still under way.
+    3: n2 crashes and restarts, and has forgotten its promise. n1’s old Accept for X is still under way, and arrives before n3’s.
     4: n2 accepts X, which it had promised to refuse. X is chosen.
     5: n2 accepts Y in the higher ballot, and Y is chosen too. A promise must be on disk before it is sent.
   questions:
-    3: {ask: "What will n2 do with it?", choices: ["Refuse X", "Accept X"], answer: 1}
+    3: {ask: "What will n2 do?", choices: ["Refuse X", "Accept X"], answer: 1}
 
 - name: forgotten-value
   title: A value is forgotten

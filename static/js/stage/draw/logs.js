@@ -246,7 +246,8 @@ function tailOf({ ballotNote, replaced }, left, width) {
 const briefly = (label) =>
   label
     .replace(/ transfers$/, " tx")
-    .replace(/, \S+ fails$/, " fails")
+    .replace(/(, \S+) fails$/, "$1 ×")
+    .replace("’s NEW-VIEW", "’s view")
     .replace(", ", " ");
 
 const fitted = (label, width, font) => shortened(widthOf(label, font) > width ? briefly(label) : label, width, font);
