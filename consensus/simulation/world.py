@@ -501,7 +501,8 @@ class World:
         """Migrate a few accounts from one cluster to another, as part number ``part`` of :data:`PLAN`.
 
         Migrations normally stop when the faults end. If none has completed by then, they continue until one
-        completes or the clients stop starting transactions.
+        completes or the clients stop starting transactions. Like the real mover, they then wait for each
+        other: on a slow cluster, a batch every few milliseconds would let every batch time out for ever.
         """
         if self.injector.ended and (
             self.whole.moved or all(client.draining for client in self.clients.values())
@@ -515,6 +516,8 @@ class World:
             replica = self.nodes[member].replica
             if replica is None or not replica.leads or replica.frozen:
                 continue
+            if self.injector.ended and (replica.machine.state.moves.batches or replica.queue.control_count):
+                break
             owned_accounts = sorted(replica.machine.state.accounts)
             if owned_accounts:
                 accounts_to_move = {rng.pick(owned_accounts) for _ in range(rng.between(1, 4))}

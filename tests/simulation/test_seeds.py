@@ -61,3 +61,9 @@ def test_a_hundred_seeds_cover_every_event_and_every_kind_of_fault() -> None:
     assert not [name for name in EXPECTED_EVENTS if not event_totals[name]], event_totals
     assert not [kind for kind in KINDS if not fault_totals[kind]], fault_totals
     assert all(runs_with_event[name] >= 80 for name in COMMON_EVENTS), runs_with_event
+
+
+@pytest.mark.deep
+def test_moves_do_not_overload_a_slow_cluster_for_ever() -> None:
+    """It has one slot of two entries in flight, and was asked for a batch every few milliseconds."""
+    assert run_seed(844_523_086, small=False).failure is None
