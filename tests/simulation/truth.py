@@ -254,7 +254,10 @@ class Claims:
         return self.node not in self.network.isolated
 
     def timer(self):
-        return self.move in (f"stand {self.node}", f"announce {self.node}")
+        return self.move == f"announce {self.node}"
+
+    def forced(self):
+        return self.move == f"stand {self.node}"
 
     def waits(self):
         return self.move == f"wait {self.node}"

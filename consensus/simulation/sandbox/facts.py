@@ -33,6 +33,7 @@ _MOVES: Final = {
     "still_leads": "It still believes that it leads.",
     "connected": "{nodes} is connected again.",
     "timer": "{nodes}’s timer fires.",
+    "forced": "{nodes} is forced to stand for election, without a pre-vote.",
     "waits": "Ten seconds pass at {nodes}.",
     "stalls": "{nodes}’s disk stalls. It cannot vouch for anything that it has not written.",
     "unstalls": "{nodes}’s disk works again.",
@@ -68,7 +69,7 @@ _ELECTIONS: Final = {
     "promises": "{nodes} {nodes:promises/promise} to refuse all ballots below {ballot}.",
     "promises_blank": (
         "{nodes} {nodes:promises/promise} to refuse all ballots below {ballot},"
-        " and {nodes:has/have} no value to report."
+        " and {nodes:has/have} no value in the slots that Prepare asks about."
     ),
     "reports": "{nodes} {nodes:reports/report} {values} in {slots}, from ballot {ballot}.",
     "reports_known": "{nodes} {nodes:reports/report} {values} as chosen in {slots}.",
@@ -170,7 +171,7 @@ _REQUESTS: Final = {
     "answers": "{nodes} answers {number}.",
     "stale": "That is stale: an earlier answer to the client came from a later state of the account.",
     "frozen": "{txs} needs an account that is moving, and is turned away for now.",
-    "wrong_owner": "{nodes} turns {txs} away: an account belongs to another cluster.",
+    "wrong_owner": "{nodes} turns {txs} away: the request expects an account here that another cluster owns.",
     "refers": "{nodes} does not lead, and refers the client to {other}.",
     "knows_no_leader": "{nodes} does not lead, and knows of no leader.",
 }

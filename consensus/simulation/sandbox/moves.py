@@ -132,7 +132,7 @@ def _stand(bank: Bank, node: NodeId) -> list[Fact]:
     bank.settle(node)
     trips = bank.network.trips
     trips[:] = [trip for trip in trips if trip.source != node or "PreVote" not in trip.name]
-    return [fact("timer", node)]
+    return [fact("forced", node)]
 
 
 def _announce(bank: Bank, node: NodeId) -> list[Fact]:

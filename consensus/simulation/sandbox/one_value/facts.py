@@ -28,7 +28,7 @@ SENTENCES: Final = {
     "short": "So far, {count} of {size} have accepted in {ballot}.",
     "spread": "{value} is on {count} of {size} nodes, but in different ballots.",
     "open": "Nothing is chosen yet.",
-    "chosen": "{value} is chosen: {count} of {size} have accepted it in one ballot.",
+    "chosen": "{value} is chosen: {count} of {size} have accepted it in one ballot{surplus}.",
     "chosen again": "{value} is chosen again.",
     "chosen too": "{value} is chosen too, by {count} of {size}. Consensus is broken.",
     "unknown": "No node knows that.",
@@ -81,6 +81,7 @@ def sentence_of(fact: Fact, world: World) -> str:
         other=f"n{fact.other}",
         count=fact.number,
         quorum=world.quorum,
+        surplus=f", and {world.quorum} would do" if fact.number > world.quorum else "",
         size=len(world.members),
     )
 

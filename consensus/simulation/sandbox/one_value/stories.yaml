@@ -10,7 +10,7 @@
     1: "n1 wants X, so it is a proposer. It numbers its attempt with a ballot, (1, n1), and asks for promises: Prepare."
     2: Every node is an acceptor. n1 and n2 have promised to refuse lower ballots, and report no earlier value. They are a majority, so n1 proposes X, and accepts it.
     3: n2 accepts X too. The Accept has not told it who else has accepted, and its own answer is still under way.
-    4: X was chosen the moment a majority had accepted it in one ballot. Only now, with n2’s answer, does n1 know that. Its box turns solid.
+    4: X was chosen the moment a majority had accepted it in one ballot. Only now, with n2’s answer, does n1 know that. In the table, its box turns solid.
     5: Every node is also a learner. n1 tells the others what is chosen, even n3, which took no part.
   questions:
     3: {ask: "Who knows that X is chosen?", choices: ["n1 and n2", "Only n1", "No node"], answer: 2}
@@ -27,7 +27,7 @@
     1: n1 sends X at once, and accepts it.
     2: n2 accepts X too. Two of three are a majority, so X is chosen.
     3: n3 has heard nothing of that, and asks nobody. It sends Y, in the higher ballot (1, n3).
-    4: n2 replaces X with Y, and Y is chosen too. A proposer must first find out what may have been chosen. That is what Prepare is for.
+    4: n2 replaces X with Y, and Y is chosen too. A proposer must first find out what may have been chosen, and shut lower ballots out. That is what Prepare is for.
   questions:
     3: {ask: "What does n2 do?", choices: ["It refuses Y", "It accepts Y"], answer: 1}
 
@@ -104,7 +104,7 @@
     0: Here the nodes keep their promises only in memory.
     2: n2 promises the higher ballot (1, n3), and reports nothing. Relying on that, n3 proposes Y.
     3: n2 crashes and restarts, and has forgotten its promise. n1’s old Accept for X is still under way, and arrives before n3’s.
-    4: n2 accepts X, which it had promised to refuse. X is chosen.
+    4: n2 accepts X in (1, n1), a ballot that it had promised to refuse. X is chosen.
     5: n2 accepts Y in the higher ballot, and Y is chosen too. A promise must be on disk before it is sent.
   questions:
     3: {ask: "What will n2 do?", choices: ["Refuse X", "Accept X"], answer: 1}

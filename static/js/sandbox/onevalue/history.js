@@ -26,11 +26,8 @@ function reportOf({ vote }) {
 
 const reportText = ({ vote }) => `and reports ${vote ? voteText(vote) : "no value"}`;
 
-function acceptanceOf({ node, ballot, value }, index, { scene: { events, nodes }, form }) {
-  const own = nodes.find(({ id }) => id === node);
-  const isLast = events.findLastIndex((each) => each.node === node && /^(accept|propose)$/.test(each.kind)) === index;
-  return voteOf([ballot, value], isLast && own.knows === value && own.vote?.[1] === value, form);
-}
+/** It stays dashed, for its node did not know then that the value was chosen. The table shows the present. */
+const acceptanceOf = ({ ballot, value }, { form }) => voteOf([ballot, value], false, form);
 
 function dotOf({ kind, node, message, sender }) {
   const effect = kind === "ignore" ? ", and changes nothing" : "";
@@ -55,19 +52,19 @@ const LOOKS = {
     promiseOf(event.ballot, form),
     reportOf(event),
   ],
-  propose(event, index, grid) {
+  propose(event, _, grid) {
     const { node, ballot, value } = event;
     const wish = grid.scene.events.find((each) => each.kind === "want" && String(each.ballot) === String(ballot)).value;
     return [
       `n${node} sends Accept for ${value} in ${ballotText(ballot)}, and accepts that itself`,
-      acceptanceOf(event, index, grid),
+      acceptanceOf(event, grid),
       above("Accept", grid.form.voteHeight / 2),
       wish !== value && below(`instead of ${wish}`, grid.form.voteHeight / 2),
     ];
   },
-  accept: (event, index, grid) => [
+  accept: (event, _, grid) => [
     `n${event.node} accepts ${event.value} in ${ballotText(event.ballot)}`,
-    acceptanceOf(event, index, grid),
+    acceptanceOf(event, grid),
   ],
   refuse: ({ node, message, ballot, promised }) => [
     `n${node} refuses ${message} ${ballotText(ballot)}, because it has promised ${ballotText(promised)}`,
