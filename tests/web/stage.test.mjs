@@ -157,13 +157,13 @@ test("a majority that needs the leader's own disk is called neither open nor cho
 });
 
 /** n5 is elected by n3 and n4, after these acceptances, and proposes `values` from slot 1 on. */
-function takeover(held, values) {
+function takeover(held, values, answers = true) {
   const won = [4, 5];
   const slotsAt = (node) => held.filter(([n]) => n === node).map(([, s]) => s);
   const events = numbered([
     ...held.flatMap(([n, s, its, value], ts) => [
       { k: "paxos.accepted", n, ts, s, b: its, value }, { k: "msg.send", n, to: its[1], m: "accepted", mid: `${ts}`, ts, s, b: its },
-    ]),
+    ].slice(0, answers ? 2 : 1)),
     { k: "timer.fire", n: 5, ts: 200_000, name: "election" }, { k: "paxos.ballot", n: 5, ts: 200_100, b: won, why: "heartbeat_timeout" },
     ...[3, 4].flatMap((n) => [
       ...message(5, n, "prepare", 200_200, 200_300, { b: won }), { k: "paxos.ballot", n, ts: 200_400, b: won },
@@ -179,8 +179,13 @@ function takeover(held, values) {
 test("each promise is told with its own report, and the value of the highest ballot wins", () => {
   const { promise, propose } = takeover([[3, 1, [1, 1], "7→12"], [4, 1, [2, 2], "8→9"]], ["8→9"]);
   assert.match(promise.caption, /n3 reports “7→12” from ballot \(1, n1\) in slot 1; n4 reports “8→9” from ballot \(2, n2\)/);
-  assert.match(propose.caption, /highest ballot wins slot 1: n5 proposes “8→9”/);
+  assert.match(propose.caption, /highest reported ballot wins slot 1: n5 proposes “8→9”/);
   assert.match(takeover([[3, 1, [1, 1], "7→12"]], ["7→12"]).promise.caption, /n3 and n4 promise\. n3 reports/);
+});
+
+test("a candidate's own acceptance counts once its Prepare has left, although no Accepted was seen", () => {
+  const { promise } = takeover([3, 4, 5].map((n) => [n, 1, [1, 1], "7→12"]), ["7→12"], false);
+  assert.equal(progressOf(promise), "chosen");
 });
 
 test("one value on a majority, but in different ballots, is not chosen", () => {

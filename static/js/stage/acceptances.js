@@ -1,7 +1,7 @@
 /**
  * Which slots are chosen, as far as the trace tells: a majority has accepted the value in one ballot, whether or not any
- * node knows it. An acceptance counts once it is on disk. The trace shows that only when the node answers Accepted or
- * reports the value in a Promise, so a leader's own acceptance usually leaves the question unanswered.
+ * node knows it. An acceptance counts once it is on disk. The trace shows that only when the node answers Accepted,
+ * reports the value in a Promise or sends Prepare, so a leader's own acceptance usually leaves the question unanswered.
  */
 
 import { compareBallots } from "../feed/fold/ballots.js";

@@ -22,7 +22,7 @@ function proposeAgain(moment, again) {
   const contested = again.find((event) => winnerOf(moment, event));
   if (contested) {
     const { value, b } = winnerOf(moment, contested);
-    return `The highest ballot wins slot ${contested.s}: ${proposes} ${valueWords(value)}${fromBallot(b)} again.`;
+    return `The highest reported ballot wins slot ${contested.s}: ${proposes} ${valueWords(value)}${fromBallot(b)} again.`;
   }
   return again.length === 1 && first.value
     ? `${proposes} ${valueWords(first.value)} for slot ${first.s} again.`

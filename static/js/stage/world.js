@@ -249,9 +249,10 @@ function noteReports(node, ballot, slots) {
   node.reports[ballot] = Object.fromEntries(held);
 }
 
-/** Accepted and Promise leave only once what they report is on disk. */
+/** Accepted and Promise leave only once what they report is on disk, and Prepare once the candidate's whole log is. */
 function noteWritten(node, event, { acceptances }) {
   if (event.m === "accepted") acceptances.confirm(node.id, event.s, event.b, event);
+  if (event.m === "prepare") for (const slot in node.log) acceptances.confirm(node.id, slot, node.log[slot].b);
   if (event.m !== "promise") return;
   for (const slot of event.again ?? []) acceptances.confirm(node.id, slot, node.log[slot]?.b);
   noteReports(node, event.b, event.again ?? []);
