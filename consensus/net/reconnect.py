@@ -28,6 +28,7 @@ REFUSED_WAIT_S: Final = 1.0
 
 A quick retry would fail too, because an operator has to change a setting first.
 """
+_MOVED: Final = "the node has another address now"
 _log = logging.getLogger(__name__)
 
 
@@ -118,7 +119,7 @@ class Reconnecting:
             _log.log(self._log_level, "%s is at %s:%d now", self._target.name, host, port)
             self._target = self._target._replace(host=host, port=port)
             if self.wire is not None:
-                self.wire.close(NORMAL, "the node has another address now")
+                self.wire.close(NORMAL, _MOVED)
 
     def mark_hello_accepted(self) -> None:
         """Record that the other end accepted the hello, which resets the back-off to its minimum."""
@@ -158,6 +159,7 @@ class Reconnecting:
         self._disconnected.clear()
         self._was_refused = False
         timeout_s = DIAL_TIMEOUT_S if self._dial_timeout_s is None else self._dial_timeout_s
+        dialled = self._target
         try:
             async with asyncio.timeout(timeout_s):
                 wire = await self._dial()
@@ -168,7 +170,10 @@ class Reconnecting:
             self.failure = str(error)
         else:
             self.wire = wire
-            self._on_up(wire)
+            if dialled == self._target:
+                self._on_up(wire)
+            else:
+                wire.close(NORMAL, _MOVED)
             await self._disconnected.wait()
             self._was_refused = wire.close_code in (UNKNOWN_VERSION, SETTINGS_DIFFER, REPLACED)
             return

@@ -206,11 +206,14 @@ class Server:
             wire.discard()
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Drop the unsent messages, and announce the node's new incarnation on every connection."""
+        """Announce the node's new incarnation on every connection, and drop what clients were yet to get.
+
+        Operators still get their replies, because they do not send a command again.
+        """
+        self.discard()
         welcome = self._encode_welcome()
         for wire in self._wires:
             if self._hello_was_answered(wire):
-                wire.discard()
                 wire.incarnation = incarnation
                 wire.send(welcome)
 

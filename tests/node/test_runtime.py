@@ -96,7 +96,7 @@ async def test_a_failed_leader_is_replaced_and_follows_when_it_recovers(bank: Ba
 
 async def test_failed_node_ignores_clients_until_it_recovers(bank: Bank) -> None:
     address = bank.topology.nodes[2]
-    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, takes_pongs=True, feature_level=3)
+    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, takes_pongs=True, feature_level=4)
     received: list[Any] = []
     wire = await dial(
         address.host, address.port, SECRET, lambda _, messages: received.extend(messages), lambda _: None
@@ -201,6 +201,13 @@ async def test_reset_of_one_node_reaches_all_nodes_and_clients(bank: Bank) -> No
     assert {running.node.incarnation for running in bank.nodes.values()} == {7}
 
 
+async def test_command_just_before_a_new_incarnation_is_answered(bank: Bank) -> None:
+    before = await bank.call(2, "status")  # connects, so that the next two commands share a frame
+    status, _ = await asyncio.gather(bank.call(2, "status"), bank.call(2, "reset", incarnation=7))
+    assert status["incarnation"] == before["incarnation"]
+    assert (await bank.call(2, "status"))["incarnation"] == 7
+
+
 async def test_node_that_was_down_during_a_reset_joins_the_new_incarnation(bank: Bank) -> None:
     await bank.stop(3)
     await bank.call(1, "reset", incarnation=2)
@@ -239,7 +246,7 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
     client = await send_stale_message(Role.CLIENT, 0, WhoLeads())
     await bank.wait_status(lambda statuses: statuses[1]["counters"].get("frames_stale") == stale_before + 2)
     await until(lambda: len(received) == 3)
-    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, takes_pongs=True, feature_level=3)
+    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, takes_pongs=True, feature_level=4)
     assert received == [(2, welcome)] * 3, (
         "each Hello gets a Welcome, and the client gets another for its stale request"
     )
