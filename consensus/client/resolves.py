@@ -34,9 +34,10 @@ class PendingResolve(msgspec.Struct, eq=False):
         refusal: the code of the last :class:`Refusal`; 0 if there was none.
         payer: the account whose owner stores the outcome; 0 if unknown.
         owner: the payer's cluster, as last seen in the client's shard map. It is used to notice a move.
-        opener: sent, once, if the cluster lacks the session. With ``in_doubt``, a cluster accepts it only if
+        opener: sent to each cluster that lacks the session. With ``in_doubt``, a cluster accepts it only if
             it has evicted no session. Then it never had this one, and can abort the transaction.
         is_opening: whether the request waits for the answer to ``opener``.
+        opened_in: the clusters that have accepted ``opener``, and do not get it again.
     """
 
     tx_id: TxId
@@ -51,6 +52,7 @@ class PendingResolve(msgspec.Struct, eq=False):
     owner: ClusterId | None = None
     opener: Open | None = None
     is_opening: bool = False
+    opened_in: tuple[ClusterId, ...] = ()
 
 
 class Resolves:
@@ -168,7 +170,7 @@ class Resolves:
         own_session = self._host.session(resolve.tx_id.session)
         is_opened = own_session is not None and resolve.clusters[0] in own_session.opened
         may_open = session_rules.may_open_to_resolve(resolve.refusal, is_opened=is_opened)
-        return may_open and resolve.opener is not None
+        return may_open and resolve.opener is not None and resolve.clusters[0] not in resolve.opened_in
 
     def on_opened(self, message: Opened) -> None:
         for resolve in self._opening(message.session):
@@ -179,7 +181,8 @@ class Resolves:
             elif resolve.tx_id.number >= message.settled_below + OPEN_NUMBERS_MAX:
                 self._give_up(resolve, NEVER_ARRIVED, "")
             else:
-                resolve.opener, resolve.is_opening, resolve.resend_s = None, False, 0.0
+                resolve.opened_in += (message.cluster,)
+                resolve.is_opening, resolve.resend_s = False, 0.0
                 self._send_soon()
 
     def _opening(self, session: SessionId) -> list[PendingResolve]:
