@@ -202,10 +202,15 @@ def _fitted(topology: Topology, values: Values) -> Topology:
 
 
 def _archive(folders: Sequence[Path]) -> bytes:
+    """Leaves out hidden files, such as the half-written ones of a run that was killed."""
+
+    def unless_hidden(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        return None if "/." in member.name else member
+
     content = io.BytesIO()
     with tarfile.open(fileobj=content, mode="w:gz") as archive:
         for folder in folders:
-            archive.add(folder, f"hosts/{folder.name}")
+            archive.add(folder, f"hosts/{folder.name}", filter=unless_hidden)
     return content.getvalue()
 
 

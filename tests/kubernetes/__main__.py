@@ -1,8 +1,7 @@
 """``make test-kubernetes``: follows docs/howto/kubernetes.md on a real cluster.
 
 The cluster runs in namespaces that have no route out. It needs root, Debian, micromamba, Linux 6.6 or
-later, and 12 GB of memory. The programs and
-the image of release 0.4 stay in the cache for later runs.
+later, and 12 GB of memory. The programs and the image of release 0.4 stay in the cache for later runs.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from tests.kubernetes.cluster import HERE, Cluster, started
 from tests.process.hosts import ROOT
 
 RELEASED_COMMIT = "66c66e5a"
-STEPS = (*(step.__name__ for step in steps.UNDER_LOAD), "restore", "alerts", "upgrade")
+STEPS = ("upgrade", *(step.__name__ for step in steps.UNDER_LOAD), "restore", "alerts")
 GAP_MAX_S = 1.5
 VALUES = yaml.safe_load((ROOT / "config" / "kubernetes" / "chart" / "values.yaml").read_text("utf-8"))
 
@@ -63,6 +62,12 @@ def prepare(cache: Path, *, keeps_image: bool) -> None:
 
 def operate(cluster: Cluster, chosen: list[str]) -> None:
     bank, old_bank = Bank(cluster, "bank"), Bank(cluster, "old")
+    if "upgrade" in chosen:
+        with timed("install 0.4"):
+            steps.install_released(old_bank, cluster.folder.parent / "released")
+        with old_bank.load(gaps), timed("upgrade"):
+            steps.upgrade(old_bank)
+        old_bank.run("helm uninstall bank")  # two banks at once would starve each other on two cores
     if chosen != ["upgrade"]:
         with timed("install"):
             steps.install(bank)
@@ -77,32 +82,31 @@ def operate(cluster: Cluster, chosen: list[str]) -> None:
     if "alerts" in chosen:
         with timed("provoke alerts"):
             steps.provoke(bank)
-    if "upgrade" in chosen:  # meanwhile, the slow alerts become due
-        with timed("install 0.4"):
-            steps.install_released(old_bank, cluster.folder.parent / "released")
-        with old_bank.load(gaps), timed("upgrade"):
-            steps.upgrade(old_bank)
-    if "alerts" in chosen:
         with timed("alerts"):
             steps.alerts(bank)
 
 
-def report(peaks: dict[tuple[str, str], int]) -> bool:
-    """Print the figures. Returns whether every pod kept to its memory limit."""
+def report(peaks: dict[tuple[str, str], int]) -> list[str]:
+    """Print the figures, and return what is wrong with them."""
+    faults = [] if peaks else ["no pod's memory was measured"]
     print(f"\n{'step':16}{'seconds':>8}{'longest without a commit':>27}{'load average':>14}")
     for name, (began, ended, load) in spans.items():
         gap_s = max((end - start for start, end in gaps if start < ended and end > began), default=None)
         gap = "" if gap_s is None else f"{'at most ' if name == 'restore' else ''}{gap_s:.2f} s"
-        remark = f"  over {GAP_MAX_S} s" if name != "restore" and (gap_s or 0) > GAP_MAX_S else ""
-        print(f"{name:16}{ended - began:8.0f}{gap:>27}{load:14.1f}{remark}")
+        print(f"{name:16}{ended - began:8.0f}{gap:>27}{load:14.1f}")
+    for start, end in sorted(gaps):
+        is_in_restore = "restore" in spans and spans["restore"][0] <= start <= end <= spans["restore"][1]
+        if end - start > GAP_MAX_S and not is_in_restore:
+            clock = time.strftime("%T", time.localtime(time.time() - time.monotonic() + start))
+            faults.append(f"a cluster committed nothing for {end - start:.2f} s from {clock}")
     print(f"\n{'pod':32}{'peak MiB':>9}{'limit':>7}")
-    fits = True
     for (namespace, pod), peak in sorted(peaks.items()):
         limit = VALUES["site" if pod.startswith("site") else "node"]["resources"]["limits"]["memory"]
         limit_mib = int(limit[:-2]) << {"Mi": 0, "Gi": 10}[limit[-2:]]
         print(f"{f'{namespace}/{pod}':32}{peak >> 20:9}{limit_mib:7}")
-        fits &= peak >> 20 < limit_mib
-    return fits and bool(peaks)
+        if peak >> 20 >= limit_mib:
+            faults.append(f"{namespace}/{pod} needs more memory than its limit")
+    return faults
 
 
 def main() -> None:
@@ -134,9 +138,11 @@ def main() -> None:
                     cluster.wait_for_workers()
                 operate(cluster, chosen)
             finally:
-                fits = report(peaks)
-    assert fits, "a pod needs more memory than its limit"
-    print(f"\npassed in {time.monotonic() - began:.0f} s")
+                faults = report(peaks)
+                print(*faults, sep="\n")
+    if faults:
+        sys.exit("failed")
+    print(f"passed in {time.monotonic() - began:.0f} s")
 
 
 if __name__ == "__main__":

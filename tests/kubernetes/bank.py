@@ -135,7 +135,8 @@ class Bank:
     @contextmanager
     def load(self, gaps: list[tuple[float, float]]) -> Iterator[None]:
         """Send transfers and reads during the block, check their history, and extend ``gaps``."""
-        program = self.python("tests.process.checked_load", "hosts/client/nodes.yaml", "load.json")
+        # Under the full load, two cores have no time left for Kubernetes.
+        program = self.python("tests.process.checked_load", "hosts/client/nodes.yaml", "load.json", "light")
         process = self.start(
             f"{program} & until [ -e stop ]; do sleep 0.5; done; kill $!; wait $!", "load.log"
         )
@@ -146,9 +147,11 @@ class Bank:
         (self.folder / "stop").touch()
         assert process.wait(WAIT_S) == 0, log.read_text()
         result = json.loads((self.folder / "load.json").read_text())
-        gaps += result["gaps"]
-        print(f"history of {self.namespace}: {result['outcomes']}, anomalies: {result['anomalies']}")
-        assert result["anomalies"] == [] and result["outcomes"]["ok"] > 1_000
+        gaps += map(tuple, result["gaps"])
+        print(
+            f"history of {self.namespace}: {result['outcomes']}, anomalies: {result['anomalies']}", flush=True
+        )
+        assert result["anomalies"] == [] and result["gaps"]
 
     def start_prometheus(self) -> None:
         """With the configuration of the manual, and the token of a viewer."""

@@ -68,11 +68,27 @@ volumeBindingMode: WaitForFirstConsumer
 END
 }
 
+# Unpacking takes long and fills gigabytes, so it is done once, and the workers get hard links to the files.
+unpack_images() {
+  local image number
+  printf 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n' >unpack.toml
+  containerd --config unpack.toml &>unpack.log &
+  until ctr version &>/dev/null; do sleep 1; done
+  for image in "$cache"/images/*.tar; do ctr --namespace k8s.io images import "$image"; done
+  kill $! && wait $!
+  cd /var/lib
+  for number in 1 2 3; do
+    mkdir worker-$number
+    cp -al containerd worker-$number
+    cp --parents --remove-destination containerd/*/*.db worker-$number # these change in place
+  done
+}
+
 worker() { # NUMBER; it needs mounts of its own
-  local name=worker-$1 image volume
+  local name=worker-$1 volume
   mkdir -p "$name"/{cni,log} && cd "$name"
   mount -t tmpfs none /run
-  mount -t tmpfs none /var/lib # the unpacked images, whose many files take minutes to delete from some disks
+  mount --bind "/var/lib/$name" /var/lib
   mount --bind log /var/log
   mount --make-rshared /
   cat >cni/pods.conflist <<END
@@ -92,7 +108,6 @@ cni = {bin_dir = "$cache/debian/usr/lib/cni", conf_dir = "$PWD/cni"}
 END
   setsid containerd --config containerd.toml &>containerd.log &
   until ctr version &>/dev/null; do sleep 1; done
-  for image in "$cache"/images/*.tar; do ctr --namespace k8s.io images import "$image"; done
   cat >kubelet.yaml <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -102,6 +117,7 @@ authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 authorization: {mode: AlwaysAllow}
 port: 1026$1
 healthzPort: 0
+syncFrequency: 15s # how soon a pod gets a changed Secret; the default is a minute
 volumePluginDir: $PWD/plugins
 cgroupsPerQOS: false
 enforceNodeAllocatable: []
@@ -138,7 +154,10 @@ if [ $# = 1 ]; then worker "$1"; fi
 hostname control
 for folder in /run /var/lib /var/log; do mount -t tmpfs none $folder; done
 network
+unpack_images &
+unpacking=$!
 control_plane
+wait $unpacking
 # Linux shares the processors between sessions, and each pod has one. So the busy servers get their own too.
 for number in 1 2 3; do setsid unshare --mount bash "$0" $number &>worker-$number.log & done
 touch started

@@ -85,20 +85,19 @@ make_store() {
 case $1 in
   programs) for part in conda debian base; do once $part; done ;;
   image)
-    # Buildah mounts, and writes below /var, so it gets mounts of its own.
+    # Buildah mounts, and writes below /var, so it gets mounts of its own. They are in memory, because some
+    # disks take minutes to delete an image's many files.
     [ -n "${HAS_OWN_MOUNTS:-}" ] || HAS_OWN_MOUNTS=1 exec unshare --mount bash "$0" "$@"
     libraries=/usr/lib/$(uname -m)-linux-gnu
     mount -t overlay none -o "lowerdir=$libraries:$cache/debian$libraries" "$libraries"
-    mkdir -p scratch
-    for folder in /var/tmp /var/lib; do mount --bind scratch $folder; done
+    mkdir -p store
+    for folder in store /var/tmp /var/lib; do mount -t tmpfs none $folder; done
     export PATH=$cache/debian/usr/bin:$PATH BUILDAH_ISOLATION=chroot
     export LD_LIBRARY_PATH=$cache/debian${libraries#/usr}
-    once store
+    make_store
     file=$2/config/kubernetes/Containerfile
     for name in $(awk '$1 == "FROM" { print $2 }' "$file"); do builder tag localhost/base "$name"; done
     builder build --pull-never -f "$file" -t "localhost/$3" "$2"
     export_image "$3"
-    builder rmi "localhost/$3"
-    builder rmi --prune
     ;;
 esac

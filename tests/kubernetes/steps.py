@@ -14,8 +14,7 @@ from tests.kubernetes.bank import IMAGE, Bank, commands_of, until
 from tests.process.hosts import ROOT
 
 RELEASED_IMAGE = "localhost/paxos-bank:released"
-# Both banks must fit on workers that have two cores. The limits stay as they are shipped.
-VALUES = {"image": IMAGE, "node": {"resources": {"requests": {"cpu": "50m"}}}}
+VALUES = {"image": IMAGE}
 ALERTS = re.findall(r"alert: (\w+)", (ROOT / "config" / "alerts.yaml").read_text("utf-8"))
 LOCK_DATABASE = """
 import sqlite3, time
@@ -108,12 +107,18 @@ def grow(bank: Bank) -> None:
     assert "init" not in bank.run("kubectl get jobs")
     refusal = bank.run("! helm upgrade bank config/kubernetes/chart --set clusters=3 2>&1")
     assert "would be lost" in refusal, refusal
-    plan = bank.rest("redistributions/", {"wait_s": 60, "dry_run": False})
+    redistribute(bank)
+
+
+def redistribute(bank: Bank) -> None:
+    """Without ``quick``, the method would depend on whether the site has compiled its partitioner yet."""
+    plan = bank.rest("redistributions/", {"wait_s": 60, "dry_run": False, "quick": False})
     assert plan.get("status") in ("planning", "running", "done"), plan
     route = f"redistributions/{plan['id']}/"
     until(lambda: bank.rest(route)["status"] not in ("planning", "running"), "the accounts have moved")
-    assert bank.rest(route)["status"] == "done"
-    assert sum(account["cluster"] == 4 for account in bank.balances()) > 1_500
+    plan = bank.rest(route)
+    assert plan["status"] == "done", plan
+    assert sum(account["cluster"] == 4 for account in bank.balances()) > 1_500, plan["method"]
 
 
 def backup(bank: Bank) -> None:
@@ -189,7 +194,7 @@ def alerts(bank: Bank) -> None:
     assert set(ALERTS) - bank.fired <= {"BankCertificateExpires"}, "which the step renew waits for"
 
 
-# --- a second bank, from release 0.4 ---------------------------------------------------------
+# --- another bank, from release 0.4 ----------------------------------------------------------
 
 
 def install_released(bank: Bank, checkout: Path) -> None:

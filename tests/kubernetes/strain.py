@@ -16,7 +16,8 @@ from consensus.protocol import topology_file
 
 TOPOLOGY = Path("hosts/client/nodes.yaml")
 SLOTS = 10_500
-WAITING_PER_CLIENT = 9_000
+WAITING_PER_CLIENT = 8_000
+"""Of the requests of three clients, up to 8,192 are proposed, and the others wait in the queue."""
 
 
 async def strain(kind: str, cluster: int) -> None:
@@ -43,7 +44,7 @@ async def strain(kind: str, cluster: int) -> None:
 
 
 async def main(kind: str, cluster: str) -> None:
-    await asyncio.gather(*(strain(kind, int(cluster)) for _ in range({"slots": 1, "queue": 2}[kind])))
+    await asyncio.gather(*(strain(kind, int(cluster)) for _ in range({"slots": 1, "queue": 3}[kind])))
 
 
 if __name__ == "__main__":

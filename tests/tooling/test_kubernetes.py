@@ -149,6 +149,25 @@ def test_secret_stays_if_a_change_would_harm_the_bank(tmp_path: Path, secret, ca
     assert (tmp_path / "secret.json").read_text() == before and not (tmp_path / "elsewhere").exists()
 
 
+@pytest.mark.parametrize("unwritten", ["ca.crt", "secret", "host.key"])
+def test_secret_is_whole_after_an_interrupted_run(tmp_path: Path, secret, unwritten: str) -> None:
+    def replace(source: Path, target: Path) -> None:
+        if target.name == unwritten:
+            raise KeyboardInterrupt
+        source.rename(target)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Path, "replace", replace)
+        with pytest.raises(KeyboardInterrupt):
+            secret(clusters=1, nodesPerCluster=1)
+    assert secret(clusters=1, nodesPerCluster=1) == 0
+    with tarfile.open(tmp_path / "hosts.tgz") as archive:
+        files = {Path(member.name).name: archive.extractfile(member) for member in archive if member.isfile()}
+        assert files.keys() == {"nodes.yaml", "secret", "ca.crt", "host.crt", "host.key"}
+        host, authority = (x509.load_pem_x509_certificate(files[f"{n}.crt"].read()) for n in ("host", "ca"))
+    host.verify_directly_issued_by(authority)
+
+
 def test_pod_runs_its_node_and_gets_a_renewed_secret(tmp_path: Path, secret) -> None:
     assert secret(nodesPerCluster=5) == 0
     first = (tmp_path / "hosts.tgz").read_bytes()
