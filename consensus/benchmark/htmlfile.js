@@ -65,23 +65,32 @@
       { title: { text: "operations done per second" }, rangemode: "tozero" }, { title: { text: "ms" } })];
   }
 
-  function epochs() {
-    const x = result.epochs.map((epoch) => epoch.epoch);
-    const of = (key) => result.epochs.map((epoch) => epoch[key]);
+  const ofEpochs = (key) => result.epochs.map((epoch) => epoch[key]);
+
+  /** The baselines in a result of release 0.4 have no imbalance. */
+  function byEpoch(key, title, behind = []) {
+    const x = ofEpochs("epoch");
     const hovertemplate = "epoch %{x}: %{y:.1f} %";
-    const edge = { line: { width: 0 }, hoverinfo: "skip" };
-    const baselines = result.baselines.map(({ name, cross_shard_pct: y }, i) => (
+    const baselines = result.baselines.filter((one) => one[key]).map(({ name, [key]: y }, i) => (
       { x, y, name, hovertemplate, mode: "lines", line: { color: "#7d8794", dash: ["dash", "dashdot", "dot"][i] } }));
-    return [[
-      lines(x, of("predicted_low_pct"), "", "", { ...edge, showlegend: false }),
-      lines(x, of("predicted_high_pct"), "predicted range", "", { ...edge, fill: "tonexty", fillcolor: "#3fa4e033" }),
-      ...baselines,
-      lines(x, of("cross_shard_pct"), "this bank", hues()[0], { mode: "lines+markers", hovertemplate }),
-    ], layout("Transfers across clusters, before any plan saw them",
-      { title: { text: "epoch" }, dtick: Math.ceil(x.length / 20) }, { title: { text: "%" } })];
+    return [
+      [...behind, ...baselines, lines(x, ofEpochs(key), "this bank", hues()[0], { mode: "lines+markers", hovertemplate })],
+      layout(title, { title: { text: "epoch" }, dtick: Math.ceil(x.length / 20) }, { title: { text: "%" } }),
+    ];
   }
 
-  const charts = { timeline, distribution, kinds, sweep, epochs };
+  function epochs() {
+    const x = ofEpochs("epoch");
+    const edge = { line: { width: 0 }, hoverinfo: "skip" };
+    return byEpoch("cross_shard_pct", "Transfers across clusters, before any plan saw them", [
+      lines(x, ofEpochs("predicted_low_pct"), "", "", { ...edge, showlegend: false }),
+      lines(x, ofEpochs("predicted_high_pct"), "predicted range", "", { ...edge, fill: "tonexty", fillcolor: "#3fa4e033" }),
+    ]);
+  }
+
+  const imbalance = () => byEpoch("load_imbalance_pct", "Load of the busiest cluster above the mean");
+
+  const charts = { timeline, distribution, kinds, sweep, epochs, imbalance };
   function draw() {
     for (const root of document.querySelectorAll("[data-chart]")) {
       globalThis.Plotly.react(root, ...charts[root.dataset.chart](), settings);

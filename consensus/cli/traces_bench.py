@@ -8,14 +8,15 @@ from __future__ import annotations
 import argparse
 import tempfile
 from pathlib import Path
+from statistics import median
 from typing import Any, Final
 
 from rich import box
 from rich.table import Table
 
 from consensus.benchmark import series
-from consensus.benchmark.epochs import generated
-from consensus.benchmark.epochs.options import missing_partitioner
+from consensus.benchmark.epochs import generated, report
+from consensus.benchmark.epochs.options import EpochOptions, missing_partitioner
 from consensus.benchmark.generator import LoadError
 from consensus.cli import bench_command
 from consensus.cli.bench_output import has_passed_checks
@@ -63,7 +64,7 @@ async def _benchmark(folder: Path | None, options: dict[str, Any]) -> int:
     if options["json"]:
         print_json({"runs": rows, "skipped": skipped})
     elif rows:
-        _show(rows)
+        _show(rows, EpochOptions.of(options))
     for reason in skipped:
         to_stderr(f"skipped: {reason}")
     if not rows:
@@ -88,13 +89,20 @@ async def _rows_of(path: Path, options: dict[str, Any]) -> list[series.Row]:
     return rows
 
 
-def _show(rows: list[series.Row]) -> None:
+def _show(rows: list[series.Row], terms: EpochOptions) -> None:
     table = Table(*KEYS, box=box.MARKDOWN, caption="from epoch 2 on: median (lowest to highest round)")
     for heading in series.figures_of(rows).values():
         table.add_column(heading, justify="right")
     for keys, figures in series.points(rows, KEYS).items():
         table.add_row(*keys, *map(format_spread, figures.values()))
     table_console().print(table)
+    for trace in dict.fromkeys(row["trace"] for row in rows if terms.epochs > 1):
+        ours = [row for row in rows if tuple(row[key] for key in KEYS) == (trace, *CONTESTANTS[0])]
+        summary = {
+            key: median(row[key] for row in ours) for key in ("load_imbalance_pct", "least_imbalance_pct")
+        }
+        for note in report.beyond_slack(summary, terms.load_slack):
+            table_console().print(f"{trace}: {note}", markup=False)
 
 
 def main(argv: list[str] | None = None) -> int:

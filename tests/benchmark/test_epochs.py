@@ -9,7 +9,7 @@ import sys
 import numpy as np
 import pytest
 
-from consensus.benchmark.epochs import generated
+from consensus.benchmark.epochs import generated, report
 from consensus.benchmark.epochs.options import missing_partitioner
 from consensus.benchmark.epochs.record import Record
 from consensus.cli import bench_command, traces_bench
@@ -71,8 +71,24 @@ def test_the_rule_for_newcomers_and_the_moves_each_have_their_gain(bench):
     across = [run["summary"]["cross_shard_pct"] for run in (ours, moved, beside, hashed)]
     assert across == sorted(across) and across[0] < 20 and 62 < across[-1] < 71
     assert hashed["summary"]["moves"] == beside["summary"]["moves"] == 0
-    baselines = {each["name"]: each["cross_shard_pct"] for each in ours["baselines"]}
-    assert baselines["placed by hash"] == [epoch["cross_shard_pct"] for epoch in hashed["epochs"]]
+    baseline = next(each for each in ours["baselines"] if each["name"] == "placed by hash")
+    for key in ("cross_shard_pct", "load_imbalance_pct"):
+        assert baseline[key] == [epoch[key] for epoch in hashed["epochs"]]
+
+
+def test_a_plan_beyond_the_slack_says_what_the_largest_hub_allows(bench, tmp_path):
+    generated.write(tmp_path / "hub.csv", np.array([(0, 1 + row % 5) for row in range(60)]))
+    arguments = ("--dry-run", "--replay", tmp_path / "hub.csv")
+    result = bench(*arguments)
+    assert result["summary"]["least_imbalance_pct"] == 50  # half of the accesses, against a third
+    (note,) = result["notes"]
+    assert all(figure in note for figure in ("200.0 %", " 5 %", "50.0 %"))
+    assert bench(*arguments, "--clusters", 1)["notes"] == []
+    assert report.tidy_rows(result)[1]["placed by partner, no moves: imbalance"] == 200
+    assert "imbalance of 200 %" in report.sentences(result)[1]
+    for baseline in result["baselines"]:  # as release 0.4 stored it
+        del baseline["load_imbalance_pct"]
+    assert "imbalance" not in report.sentences(result)[1] and len(report.tidy_rows(result)) == 3
 
 
 def test_no_plan_sees_the_epoch_on_which_it_is_judged(bench, tmp_path):

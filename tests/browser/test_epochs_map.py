@@ -67,12 +67,22 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     assert float(other.inner_text().split()[0]) == pytest.approx(sum(lines["without moves"][1:]) / 9, abs=0.5)
     expect(page.locator("#live")).to_contain_text("on a private bank")
     ours, unmoved = (round(sum(lines[name][1:]) / 9) for name in ("with moves", "without moves"))
-    expect(page.locator("[data-caption]")).to_contain_text("helped" if ours < unmoved else "did not help")
-    expect(page.get_by_role("heading", level=1)).to_contain_text("Yes." if ours < unmoved else "No.")
+    uneven = {
+        "ourNote": sum(epoch["load_imbalance_pct"] for epoch in told["epochs"][1:]) / 9,
+        "rivalNote": sum(told["baselines"][-1]["load_imbalance_pct"][1:]) / 9,
+    }
+    for name, imbalance in uneven.items():
+        said = page.locator(f"[data-says={name}]").inner_text()
+        assert float(said.split()[1]) == pytest.approx(imbalance, abs=0.5)
+    assert ours < unmoved
+    expect(page.locator("[data-caption]")).to_contain_text("helped")
+    answer = "Partly." if uneven["ourNote"] > uneven["rivalNote"] + 10 else "Yes."
+    expect(page.get_by_role("heading", level=1)).to_contain_text(answer)
     assert float(figure.text_content().split()[0]) == pytest.approx(sum(shares[1:]) / 9, abs=0.5)
     expect_work(page, frames[1:])
     expect(page.locator(".epochs-curve polyline")).to_have_count(2)
     page.get_by_label("Baselines").check()
+    expect(page.locator(".epochs-curve text[data-more]")).to_contain_text(["imbalance"] * (len(lines) - 2))
     drawn = page.locator(".epochs-curve").evaluate(SHARES_JS)
     assert drawn == {name: pytest.approx(line, abs=0.1) for name, line in lines.items()}
     expect_places(page, frames[9]["owners"])
@@ -88,6 +98,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
     expect_work(page, frames[1:2])
     expect_places(page, frames[1]["owners"])
     page.reload()
+    expect(figure).not_to_be_empty()
     for role, name in (("ours", "with moves"), ("other", "without moves")):
         marked = page.locator(f"[data-says={role}]").text_content()
         assert float(marked.split()[0]) == pytest.approx(lines[name][1], abs=0.5)

@@ -31,12 +31,17 @@ def table(epochs: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str
 
 
 def tidy_rows(result: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """A row for each epoch with all its figures, the baselines' share across, and the run's terms."""
+    """A row for each epoch with all its figures, the baselines' figures, and the run's terms."""
     terms = ("placement", "newcomers", "move_price", "load_slack", "fade", "clusters", "seed")
     return [
         epoch
         | {baseline["name"]: baseline["cross_shard_pct"][at] for baseline in result["baselines"]}
         | {"newcomers_open" if name == "newcomers" else name: result["parameters"][name] for name in terms}
+        | {
+            f"{baseline['name']}: imbalance": baseline["load_imbalance_pct"][at]
+            for baseline in result["baselines"]
+            if "load_imbalance_pct" in baseline
+        }
         for at, epoch in enumerate(result["epochs"])
     ]
 
@@ -44,19 +49,35 @@ def tidy_rows(result: Mapping[str, Any]) -> list[dict[str, Any]]:
 def sentences(result: Mapping[str, Any]) -> list[str]:
     summary, count = result["summary"], len(result["epochs"])
     span = {1: "its one epoch", 2: "epoch 2"}.get(count, f"epochs 2 to {count}")
-    baselines = "; ".join(
-        f"{baseline['name']}: {fmean(baseline['cross_shard_pct'][count > 1 :]):.1f} %"
-        for baseline in result["baselines"]
-    )
+    baselines = "; ".join(_baseline(baseline, first=min(count - 1, 1)) for baseline in result["baselines"])
     outcome = (
         f"In {span}, {summary['cross_shard_pct']:.1f} % of the transfers crossed clusters, with "
         f"{summary['moves']:,} moves. The busiest cluster had {summary['load_imbalance_pct']:.0f} % more "
-        "load than the mean."
+        "load than the mean (the imbalance)."
     )
     unseen = f"{summary['unseen_pct']:.0f} % of the transfers involved an account that no plan had seen."
     if summary["predictions"]:
         unseen += f" {summary['predictions_held']} of {summary['predictions']} predicted ranges held."
     return [outcome, f"To compare, {baselines}.", unseen, _rate(summary)]
+
+
+def beyond_slack(summary: Mapping[str, Any], slack_pct: float) -> list[str]:
+    """A note if our plans left more imbalance than was asked for."""
+    if summary["load_imbalance_pct"] <= slack_pct:
+        return []
+    note = (
+        f"Our plans left an imbalance of {summary['load_imbalance_pct']:.1f} %, which exceeds the load slack "
+        f"of {slack_pct:g} %. The least that the largest hub allows is "
+        f"{summary['least_imbalance_pct']:.1f} %."
+    )
+    return [note]
+
+
+def _baseline(baseline: Mapping[str, Any], first: int) -> str:
+    words = f"{baseline['name']}: {fmean(baseline['cross_shard_pct'][first:]):.1f} % across"
+    if "load_imbalance_pct" not in baseline:  # a result of release 0.4
+        return words
+    return f"{words} at an imbalance of {fmean(baseline['load_imbalance_pct'][first:]):.0f} %"
 
 
 def _rate(summary: Mapping[str, Any]) -> str:

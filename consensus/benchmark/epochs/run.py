@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
+from consensus.benchmark.epochs import report
 from consensus.benchmark.epochs.on_bank import OnBank
 from consensus.benchmark.epochs.options import EpochOptions, missing_partitioner
 from consensus.benchmark.epochs.record import Record
@@ -37,6 +38,7 @@ BASELINES: Final = (
 )
 METIS_ROWS_MAX: Final = 500_000
 """For longer files, the baseline with METIS would take longer than the run."""
+COMPARED: Final = ("cross_shard_pct", "load_imbalance_pct")
 MEASURED: Final = ("committed", "duration_s", "throughput_tps", "p50_ms", "p99_ms")
 
 
@@ -144,13 +146,16 @@ async def _run(
             f"{sorting.overloads} of {options.epochs - 1} plans broke the limit of {options.load_slack:g} % "
             "above the mean load, so this share across does not compare with those of other placements."
         )
+    summary = _summary(epochs)
+    if options.placement == "ours" and options.epochs > 1:
+        notes += report.beyond_slack(summary, options.load_slack)
     if sorting.diverted:
         notes.append(f"{sorting.diverted:,} newcomers found their cluster full, and opened in the next.")
     return {
         **bank.tally.report(bank.sent_s),
         "cross_shard_pct": round(crossed / len(rows.pairs), 2),
         **figures,
-        "summary": _summary(epochs),
+        "summary": summary,
         "notes": notes,
     }
 
@@ -168,23 +173,23 @@ async def _redistribute(sorting: Sorting, bank: OnBank | _NoBank) -> dict[str, A
 
 
 def _baselines(rows: Rows, options: EpochOptions, clusters: int) -> tuple[list[dict[str, Any]], list[str]]:
-    """The share across in each epoch under other placements, which are not run; and notes on failures."""
+    """The figures of each epoch under other placements, which are not run; and notes on failures."""
     baselines, notes = [], []
     for name, placement, newcomers in BASELINES:
         if placement == "metis" and (missing_partitioner(placement) or len(rows.pairs) > METIS_ROWS_MAX):
             continue
         other = replace(options, placement=placement, newcomers=newcomers)
-        sorting, shares = Sorting(rows, other, [len(rows.names)] * clusters), []
+        sorting, epochs = Sorting(rows, other, [len(rows.names)] * clusters), []
         try:
             for number in range(options.epochs):
                 if number:
                     sorting.owners = sorting.plan(predicts=False)
-                shares.append(sorting.open()["cross_shard_pct"])
+                epochs.append(sorting.open())
         except LoadError as error:  # of another program, which this run did not ask for
             cause = str(error).removeprefix("placement: ").splitlines()[-1].rstrip(": ")
             notes.append(f'The baseline "{name}" is left out, because it failed ({cause}).')
         else:
-            baselines.append({"name": name, "cross_shard_pct": shares})
+            baselines.append({"name": name, **{key: [epoch[key] for epoch in epochs] for key in COMPARED}})
     return baselines, notes
 
 
@@ -195,7 +200,7 @@ def _summary(epochs: Sequence[dict[str, Any]]) -> dict[str, Any]:
     summary: dict[str, Any] = {
         **{
             name: round(fmean(epoch[name] for epoch in later), 2)
-            for name in ("cross_shard_pct", "load_imbalance_pct", "unseen_pct")
+            for name in (*COMPARED, "least_imbalance_pct", "unseen_pct")
         },
         "moves": sum(epoch["moves"] for epoch in later),
         "plan_s": round(sum(epoch["plan_s"] for epoch in later), 3),

@@ -75,12 +75,14 @@ class Sorting:
         cross_pct, predicted = sample.cross_shard_pct(self.owners), self._prediction
         if predicted is not None:
             self._misses.append(cross_pct - predicted.cross_shard_pct)
+        hub_share = int(sample.uses().max()) / len(sample.accounts)
         return {
             "epoch": self._opened,
             "transfers": sample.count,
             "newcomers": int(opened.sum()),
             "unseen_pct": round(100 * float(is_new[sample.accounts].reshape(-1, 2).any(axis=1).mean()), 2),
             **shares(cross_pct / 100, np.bincount(self.owners[sample.accounts], minlength=k).tolist()),
+            "least_imbalance_pct": round(100 * max(k * hub_share - 1, 0.0), 2),
             "predicted_pct": predicted and predicted.cross_shard_pct,
             "predicted_low_pct": predicted and predicted.low_pct,
             "predicted_high_pct": predicted and predicted.high_pct,

@@ -1,6 +1,6 @@
 """Plans one epoch: new owners from past epochs, and a prediction for the next that no plan has seen.
 
-The prediction comes from a *trial*: the same planning without the newest transactions, judged on those.
+The prediction comes from a *trial*: a rougher plan without the newest transactions, judged on those.
 Unlike a random part of the traffic, they hold the accounts that nobody has seen yet, and any drift.
 """
 
@@ -15,7 +15,7 @@ import numpy as np
 
 from consensus.redistribution.next_epoch.forecast import SCALE, Floats, Forecast, forecast
 from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
-from consensus.redistribution.next_epoch.search import Problem, search
+from consensus.redistribution.next_epoch.search import ROUGH, THOROUGH, Effort, Problem, search
 from consensus.redistribution.partitioner import K_MAX
 from consensus.redistribution.partitioner.groups import Ties
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
@@ -113,14 +113,14 @@ def plan_epoch(
     epochs = epochs[-EPOCHS_KEPT:]
 
     def place(past: Sequence[Sample], present: Ids) -> Ids:
-        return placement(past, present, options, epochs[-1].count, locked)
+        return placement(past, present, options, epochs[-1].count, locked, ROUGH)
 
     trial = _Trial.of(epochs, owners, options, place)
-    if len(epochs) > 1 and trial.crosses.any():
+    if len(epochs) > 1 and 100 * trial.crosses.sum() > DRIFT_POINTS * len(trial.crosses):
         afresh = _Trial.of(epochs, owners, options, lambda past, present: place(past[-1:], present))
         if 100 * (trial.crosses.mean() - afresh.crosses.mean()) > DRIFT_POINTS:
             trial, epochs = afresh, epochs[-1:]
-    target = place(epochs, owners)
+    target = placement(epochs, owners, options, epochs[-1].count, locked)
     moved = np.flatnonzero(target != owners)
     moved = moved[np.argsort(-epochs[-1].uses()[moved], kind="stable")]
     return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses))
@@ -139,7 +139,12 @@ def predict(
 
 
 def placement(
-    epochs: Sequence[Sample], owners: Ids, options: Options, length: int, locked: Sequence[int] = ()
+    epochs: Sequence[Sample],
+    owners: Ids,
+    options: Options,
+    length: int,
+    locked: Sequence[int] = (),
+    effort: Effort = THOROUGH,
 ) -> Ids:
     """The owners that cost least in the coming epochs, each of ``length`` transactions."""
     if options.k == 1 or not any(epoch.count for epoch in epochs):
@@ -153,7 +158,7 @@ def placement(
     if not is_free.any():
         return owners
     problem, current = _restricted(problem, current, is_free), current[is_free]
-    part = search(problem, current, np.random.default_rng(options.seed))
+    part = search(problem, current, np.random.default_rng(options.seed), effort)
     if options.max_moves is not None:
         part = _within_budget(problem, current, part, options.max_moves)
     target = owners.copy()

@@ -10,12 +10,13 @@ though their transactions load the hub's block wherever they are.
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from consensus.redistribution.next_epoch.forecast import Floats
-from consensus.redistribution.partitioner.groups import Ties, coarsen
+from consensus.redistribution.partitioner.groups import SWEEPS, Ties, coarsen
 from consensus.redistribution.partitioner.traffic import Ints
 
 STALL_ROUNDS: Final = 8
@@ -25,8 +26,18 @@ SETBACK: Final = 0.25
 """A vertex proposes a move that loses up to this share of its ties at home: its neighbours may follow."""
 WORK: Final = 300_000
 """The budget for searches from scratch, in edges."""
-RESTARTS_MAX: Final = 4
-COARSE_STARTS: Final = 4
+
+
+class Effort(NamedTuple):
+    """The most searches from scratch, the random starts of each, and its sweeps for each coarser level."""
+
+    restarts: int
+    coarse_starts: int
+    sweeps: int
+
+
+THOROUGH: Final = Effort(restarts=4, coarse_starts=4, sweeps=SWEEPS)
+ROUGH: Final = Effort(restarts=1, coarse_starts=1, sweeps=10)
 
 
 class Problem(NamedTuple):
@@ -44,7 +55,7 @@ class Problem(NamedTuple):
     room: Floats
 
     def used(self, part: Ints) -> Floats:
-        return np.column_stack([np.bincount(part, column, len(self.room)) for column in self.weight.T])
+        return np.array([np.bincount(part, column, len(self.room)) for column in self.weight.T]).T
 
     def cost(self, part: Ints) -> float:
         overload = np.maximum(self.used(part) - self.room, 0).sum()
@@ -59,16 +70,17 @@ class Problem(NamedTuple):
         return Problem(ties, _summed(self.pull, onto), _summed(self.weight, onto), self.room)
 
 
-def search(problem: Problem, current: Ints, rng: np.random.Generator) -> Ints:
+def search(problem: Problem, current: Ints, rng: np.random.Generator, effort: Effort = THOROUGH) -> Ints:
     """The best of ``current`` refined, and of groups that are placed whole and then refined."""
     results = [refine(problem, current)]
-    for _ in range(min(max(WORK // max(len(problem.ties.tails), 1), 1), RESTARTS_MAX)):
-        levels = coarsen(problem.ties, rng)
+    for _ in range(min(max(WORK // max(len(problem.ties.tails), 1), 1), effort.restarts)):
+        levels = coarsen(problem.ties, rng, effort.sweeps)
         problems = [problem]
         for onto, ties in levels:
             problems.append(problems[-1].contracted(onto, ties))
         coarsest = problems.pop()
-        starts = [coarsest.pull.argmax(axis=1), *(_grown(coarsest, rng) for _ in range(COARSE_STARTS))]
+        starts = [coarsest.pull.argmax(axis=1)]
+        starts += [_grown(coarsest, rng) for _ in range(effort.coarse_starts)]
         part = min((refine(coarsest, start) for start in starts), key=coarsest.cost)
         for onto, _ in reversed(levels):
             part = refine(problems.pop(), part[onto])
@@ -93,7 +105,12 @@ def refine(problem: Problem, part: Ints) -> Ints:
     best, best_cost = part, problem.cost(part)
     progress_min = PROGRESS_MIN * max(problem.ties.cut(part), 1)
     may_move, stalled = np.ones(len(part), dtype=np.bool_), 0
+    recent: deque[bytes] = deque(maxlen=STALL_ROUNDS)
     while stalled < STALL_ROUNDS:
+        state = part.tobytes() + may_move.tobytes()
+        if state in recent:  # the rounds go in a circle
+            break
+        recent.append(state)
         moved = _improved(problem, part, may_move)
         if may_move.all() and (moved == part).all() and stalled:
             break
@@ -128,12 +145,12 @@ def _relieved(problem: Problem, part: Ints) -> Ints:
     """Move vertices out of overloaded blocks, least loss per unit first, while that lowers the cost."""
     free = problem.room - problem.used(part)
     excess = np.maximum(-free, 0)
-    relief = np.minimum(problem.weight, excess[part]).sum(axis=1)
-    vertices = np.flatnonzero(relief)
-    if not len(vertices):
+    if not excess.any():
         return part
+    relief = np.minimum(problem.weight, excess.take(part, axis=0)).sum(axis=1)
+    vertices = np.flatnonzero(relief)
     weight, rows = problem.weight[vertices], np.arange(len(vertices))
-    worth = problem.worth(part)[vertices]
+    worth = problem.worth(part).take(vertices, axis=0)
     at_home = worth[rows, part[vertices]]
     for column, column_free in zip(weight.T, np.maximum(free, 0).T, strict=True):
         worth -= np.maximum(column[:, None] - column_free, 0)
@@ -141,6 +158,8 @@ def _relieved(problem: Problem, part: Ints) -> Ints:
     target = (worth + 1e-9 * free.sum(axis=1)).argmax(axis=1)  # of equal blocks, the emptiest
     loss = (at_home - worth[rows, target]) / relief[vertices]
     order = np.argsort(loss, kind="stable")[: np.count_nonzero(loss < 1)]
+    if not len(order):
+        return part
     vertices, weight, target = vertices[order], weight[order], target[order]
     is_needed = (_sums_before(weight, part[vertices]) < excess[part[vertices]]).any(axis=1)
     vertices, weight, target = vertices[is_needed], weight[is_needed], target[is_needed]
@@ -161,10 +180,11 @@ def _grown(problem: Problem, rng: np.random.Generator) -> Ints:
 
 def _sums_before(weight: Floats, group: Ints) -> Floats:
     """For each row of ``weight``, the sum of the earlier rows of its group."""
-    order = np.argsort(group, kind="stable")
-    before = np.cumsum(weight[order], axis=0) - weight[order]
+    order = group.astype(np.int16).argsort(kind="stable")  # short integers get a radix sort
+    weight, group = weight.take(order, axis=0), group[order]
+    before = weight.cumsum(axis=0) - weight
     sums = np.empty_like(weight)
-    sums[order] = before - before[np.searchsorted(group[order], group[order])]
+    sums[order] = before - before.take(group.searchsorted(group), axis=0)
     return sums
 
 

@@ -44,7 +44,7 @@ class Ties(NamedTuple):
         return _ties(onto[self.tails[once]], onto[self.heads[once]], self.weights[once], inner)
 
     def cut(self, part: Ints) -> int:
-        return int(self.weights[part[self.tails] != part[self.heads]].sum()) // 2
+        return int(self.weights @ (part[self.tails] != part[self.heads])) // 2
 
 
 def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
@@ -67,9 +67,22 @@ def _ties(firsts: Ints, others: Ints, weights: Ints, inner: Ints) -> Ties:
     size, is_loop = len(inner), firsts == others
     inner = inner + np.bincount(firsts[is_loop], weights[is_loop], size).astype(np.int64)
     firsts, others, weights = firsts[~is_loop], others[~is_loop], weights[~is_loop]
-    keys, edge = np.unique(np.r_[firsts * size + others, others * size + firsts], return_inverse=True)
-    merged = np.bincount(edge, np.r_[weights, weights], len(keys)).astype(np.int64)
-    return Ties(keys // max(size, 1), keys % max(size, 1), merged, inner)
+    keys, sums = _sums_by_key(np.r_[firsts * size + others, others * size + firsts], np.r_[weights, weights])
+    return Ties(keys // max(size, 1), keys % max(size, 1), sums.astype(np.int64), inner)
+
+
+def _sums_by_key(keys: Ints, weights: np.ndarray) -> tuple[Ints, np.ndarray]:
+    """The distinct keys in order, and the total weight of each."""
+    bits = len(keys).bit_length()
+    if int(keys.max(initial=0)).bit_length() + bits < 64:
+        # Sorting keys that end in their positions is several times as fast as argsort.
+        order = np.sort(keys.astype(np.int64) << bits | np.arange(len(keys))) & ((1 << bits) - 1)
+    else:
+        order = np.argsort(keys, kind="stable")
+    keys = keys[order]
+    is_first = np.ones(len(keys), dtype=np.bool_)
+    is_first[1:] = keys[1:] != keys[:-1]
+    return keys.compress(is_first), np.bincount(is_first.cumsum(), weights[order])[1:]
 
 
 def _propagate(graph: Ties, labels: Ints, rng: np.random.Generator, sweeps: int = SWEEPS) -> Ints:
@@ -80,28 +93,30 @@ def _propagate(graph: Ties, labels: Ints, rng: np.random.Generator, sweeps: int 
     weights = np.r_[graph.weights, COHESION * graph.inner]
     labels = labels.copy()
     for sweep in range(sweeps):
-        is_updated = (rng.random(size) < UPDATED_SHARE)[tails]
-        keys, offer = np.unique(tails[is_updated] * size + labels[heads[is_updated]], return_inverse=True)
+        updated = np.flatnonzero((rng.random(size) < UPDATED_SHARE)[tails])
+        keys, offered = _sums_by_key(tails[updated] * size + labels[heads[updated]], weights[updated])
         if not len(keys):
             continue
-        vertex, label = np.divmod(keys, size)
+        vertex = keys // size
+        label = keys - vertex * size
         is_own = label == labels[vertex]
         others_volume = np.bincount(labels, volume, size)[label] - is_own * volume[vertex]
         chance = volume[vertex] * others_volume / max(volume.sum(), 1)
-        score = np.bincount(offer, weights[is_updated]) - chance
+        score = offered - chance
         # Random ties let a label wander until it meets more of its kind. The last sweeps settle.
         score += 0.5 * (rng.random(len(keys)) if sweep < sweeps - 3 else is_own)
-        starts = np.flatnonzero(np.r_[True, np.diff(vertex) > 0])
-        is_best = score == np.repeat(np.maximum.reduceat(score, starts), np.diff(np.r_[starts, len(keys)]))
-        labels[vertex[is_best]] = label[is_best]
+        best_score = np.full(size, -np.inf)
+        np.maximum.at(best_score, vertex, score)
+        best = np.flatnonzero(score == best_score[vertex])
+        labels[vertex[best]] = label[best]
     return np.unique(labels, return_inverse=True)[1]
 
 
-def coarsen(graph: Ties, rng: np.random.Generator) -> list[tuple[Ints, Ties]]:
+def coarsen(graph: Ties, rng: np.random.Generator, sweeps: int = SWEEPS) -> list[tuple[Ints, Ties]]:
     """The levels above ``graph``, finest first: where each vertex of the level below goes, and the graph."""
     levels: list[tuple[Ints, Ties]] = []
     while len(graph.tails):
-        onto = _propagate(graph, np.arange(graph.vertices), rng)
+        onto = _propagate(graph, np.arange(graph.vertices), rng, sweeps)
         if onto.max() + 1 > (1 - SHRINK_MIN) * graph.vertices:
             break
         graph = graph.contracted(onto)

@@ -42,15 +42,17 @@ function axes({ total, x, y, most, left, right, bottom, pitch, unit }, current) 
   ];
 }
 
-/** `lines` have a `name`, `shares` and a `role`: the bank's first, then its rival's. `epoch` is marked. */
+/** `lines` have a `name`, a `note`, `shares` and a `role`: the bank's first, then its rival's. `epoch` is marked. */
 export function drawCurve(drawing, lines, total, epoch) {
   const scales = scalesOf(drawing, total, lines);
   const { x, y, unit, top, bottom, pitch, isNarrow } = scales;
   const pointsOf = ({ shares }) => shares.map((share, index) => [x(index + 1), y(share)]);
   const clearOf = (ends, role) => (role === "ours" ? y(Math.min(...ends)) + unit : y(Math.max(...ends)) - unit);
-  const names = lines.map(({ name, shares, role }) => ({ name, [`data-${role}`]: "", y: isNarrow ? clearOf(shares.slice(-4), role) : y(shares.at(-1)) }));
-  spread(names, LINE * unit, top, bottom);
+  // The notes of the first two lines stand above the drawing.
+  const wordsOf = ({ name, note, role }) => (role === "more" && note ? [`${name}, `, svg("tspan", isNarrow ? {} : { x: end + unit, dy: LINE * unit }, note)] : [name]);
   const end = x(lines[0].shares.length);
+  const names = lines.map(({ shares, role }, index) => ({ words: wordsOf(lines[index]), [`data-${role}`]: "", y: isNarrow ? clearOf(shares.slice(-4), role) : y(shares.at(-1)) }));
+  spread(names, LINE * unit * (lines.length > 2 && !isNarrow ? 2.4 : 1), top, bottom);
   drawing.replaceChildren(
     // The bank's area covers its rival's, so only what it gains is left shaded.
     ...lines.slice(0, 2).reverse().map((line) => svg("polygon", { class: line.role, points: [...pointsOf(line), [x(line.shares.length), bottom], [x(1), bottom]] })),
@@ -58,8 +60,8 @@ export function drawCurve(drawing, lines, total, epoch) {
     ...axes(scales, epoch),
     ...lines.toReversed().map((line) => svg("polyline", { [`data-${line.role}`]: "", points: pointsOf(line) }, svg("title", {}, line.name))),
     ...lines.slice(0, epoch ? 2 : 0).reverse().map(({ shares, role }) => svg("circle", { [`data-${role}`]: "", cx: x(epoch), cy: y(shares[epoch - 1]), r: 0.42 * unit })),
-    ...names.map(({ name, ...label }) => svg("text", isNarrow && end > 12 * unit ? { ...label, x: end, "text-anchor": "end" } : { ...label, x: end + unit }, name)),
+    ...names.map(({ words, ...label }) => svg("text", isNarrow && end > 12 * unit ? { ...label, x: end, "text-anchor": "end" } : { ...label, x: end + unit }, ...words)),
   );
-  const told = lines.map(({ name, shares }) => `${name}: ${shares.map((share) => percent(share)).join(", ")}`);
+  const told = lines.map(({ name, note, shares }) => `${name}${note ? ` (${note})` : ""}: ${shares.map((share) => percent(share)).join(", ")}`);
   attribute(drawing, "aria-label", `Transfers across clusters, epoch by epoch; ${told.join("; ")}`);
 }

@@ -18,6 +18,8 @@ const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.
 const planned = (values) => (values.length > 1 ? values.slice(1) : values);
 
 const UNMOVED = "without moves";
+/** Two shares across do not compare if their imbalances differ by more points than this. */
+const UNEVEN_POINTS = 10;
 
 /** The baselines, with the bank's rival first: the one that begins as the bank does and never moves an account, or else the best. */
 export function rivalsOf({ epochs: [first], baselines }) {
@@ -27,16 +29,34 @@ export function rivalsOf({ epochs: [first], baselines }) {
     .sort((a, b) => (b.name === UNMOVED) - (a.name === UNMOVED) || mean(planned(a.cross_shard_pct)) - mean(planned(b.cross_shard_pct)));
 }
 
-/** The lines of curve.js. */
-export function linesOf({ epochs, baselines }, hasAll) {
-  const others = baselines.map(({ name, cross_shard_pct: shares }, index) => ({ name, shares: shares.slice(0, epochs.length), role: index ? "more" : "other" }));
-  return [{ name: "with moves", shares: epochs.map((epoch) => epoch.cross_shard_pct), role: "ours" }, ...(hasAll ? others : others.slice(0, 1))];
+/** The lines of curve.js, with their `share` and `imbalance` in `epoch`, or else in the result. */
+export function linesOf({ epochs, baselines }, epoch) {
+  const figureOf = (line) => (epoch ? line[epoch - 1] : mean(planned(line.slice(0, epochs.length))));
+  const lineOf = (name, role, shares, imbalances) => ({
+    name, role, shares: shares.slice(0, epochs.length), share: figureOf(shares),
+    // The baselines of release 0.4 have none.
+    ...(imbalances && { imbalance: figureOf(imbalances), note: `imbalance ${percent(figureOf(imbalances))}` }),
+  });
+  return [
+    lineOf("with moves", "ours", epochs.map((one) => one.cross_shard_pct), epochs.map((one) => one.load_imbalance_pct)),
+    ...baselines.map((one, index) => lineOf(one.name, index ? "more" : "other", one.cross_shard_pct, one.load_imbalance_pct)),
+  ];
 }
 
-/** The bank's share and its rival's. `shareOf` makes one of those of all epochs. */
-function sharesOf({ epochs, baselines: [rival] }, shareOf) {
-  const other = rival && { name: rival.name, share: shareOf(rival.cross_shard_pct.slice(0, epochs.length)) };
-  return { share: shareOf(epochs.map((epoch) => epoch.cross_shard_pct)), other };
+/** The bank's figures, and its rival's as `other`. */
+function sharesOf(replay, epoch) {
+  const [{ share, imbalance, note }, other] = linesOf(replay, epoch);
+  return { share, imbalance, ourNote: note, other };
+}
+
+/** The heading's answer, and how the caption begins. */
+function verdictOf({ share, imbalance, other }) {
+  if (other?.name !== UNMOVED) return ["", ""];
+  const evened = other.imbalance - imbalance;
+  if (Math.round(share) < Math.round(other.share)) {
+    return evened < -UNEVEN_POINTS ? ["Partly.", "Moving helped, but made the load less even"] : ["Yes.", "Moving helped"];
+  }
+  return evened > UNEVEN_POINTS ? ["Partly.", "Moving only evened out the load"] : ["No.", "Moving did not help"];
 }
 
 function runCaption({ epoch, newcomers, moves }, { share, other }, hasOpenedBeside) {
@@ -49,15 +69,15 @@ function runCaption({ epoch, newcomers, moves }, { share, other }, hasOpenedBesi
 }
 
 function resultBeat({ epochs, baselines, status, error }) {
-  const { share, other } = sharesOf({ epochs, baselines }, (line) => mean(planned(line)));
+  const shares = sharesOf({ epochs, baselines });
+  const { share, other } = shares;
   const moves = plural(epochs.reduce((sum, epoch) => sum + epoch.moves, 0), "move");
-  const helps = other && Math.round(share) < Math.round(other.share);
-  const helped = other?.name === UNMOVED && `Moving ${helps ? "helped" : "did not help"}`;
+  const [answer, helped] = verdictOf(shares);
   const against = other ? `, against ${percent(other.share)} ${helped ? "without" : `if ${other.name}`}` : "";
   const stopped = `The replay stopped after epoch ${epochs.length}${error ? `: ${error}` : ""}.`;
   return {
-    kind: "result", phase: "Result", epoch: epochs.length, share, other, when: epochs.length > 2 ? `epochs 2 to ${epochs.length}` : `epoch ${epochs.length}`,
-    answer: helped && status === "done" ? (helps ? "Yes." : "No.") : "", lasts: 2 * READING_MS,
+    kind: "result", phase: "Result", epoch: epochs.length, ...shares, when: epochs.length > 2 ? `epochs 2 to ${epochs.length}` : `epoch ${epochs.length}`,
+    answer: status === "done" ? answer : "", lasts: 2 * READING_MS,
     caption: status === "done" ? `${helped ? `${helped}: with` : "With"} ${moves}, ${percent(share)} of the transfers crossed clusters${against}.` : stopped,
   };
 }
@@ -77,7 +97,7 @@ export function beatsOf(replay) {
   const hasOpenedBeside = opensBeside(replay);
   const beats = replay.epochs.slice(0, replay.frames.length).map((figures, index) => {
     const { epoch, moves } = figures;
-    const shares = sharesOf(replay, (line) => line[index]);
+    const shares = sharesOf(replay, index + 1);
     const lasts = (moves ? DEPARTURES_MS + FLIGHT_MS : 0) + RUN_MS + READING_MS;
     return { kind: "run", epoch, moves, ...shares, when: `epoch ${epoch}`, phase: String(epoch), caption: runCaption(figures, shares, hasOpenedBeside), lasts };
   });

@@ -108,7 +108,7 @@ function planCaption({ picture, run }) {
 function moveCaption({ run }) {
   if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
-  if (run.step === "measuring") return "The last batch has arrived. The bank measures what it has gained.";
+  if (run.step === "measuring") return "The last batch is committed. The bank measures what it has gained.";
   return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "The accounts at the rim move in batches, while the bank keeps serving.";
 }
 
@@ -221,9 +221,9 @@ export function figuresOf(tale, state, owners, time) {
     // Two good partitions differ by less than a percentage point.
     const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);
     figures.share.values[1] = yours;
-    figures.rate = { values: [ours], label: `with our plan, which moves ${accounts(run.ours.moves)}`, isPredicted: true };
-    const uneven = `, at +${percent(run.predicted.load_imbalance_pct)} load on its busiest`;
-    figures.share.label = `would cross clusters with yours${run.remarks?.length ? uneven : ""}`;
+    const [yourLoad, ourLoad] = [run.predicted, run.ours].map((plan) => `imbalance ${percent(plan.load_imbalance_pct)}`);
+    figures.rate = { values: [ours], label: `with our plan, which moves ${accounts(run.ours.moves)}; ${ourLoad}`, isPredicted: true };
+    figures.share.label = `would cross clusters with yours; ${yourLoad}`;
     figures.meters.push({ was: shares[0], value: run.ours.cross_shard_pct });
     return figures;
   }

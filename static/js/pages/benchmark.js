@@ -29,11 +29,11 @@ const CHARTS = {
 
 function showEpochs({ across, imbalance }, { epochs, baselines }) {
   if (!epochs) return;
-  const others = baselines.map(({ name }, at) => [name, "--muted", 2 + at, BASELINE_DASHES[at]]);
-  across.spec.lines = [...BY_EPOCH.lines, ...others];
-  across.show(epochs.map((epoch, at) => (
-    [epoch.epoch, epoch.cross_shard_pct, ...baselines.map((baseline) => baseline.cross_shard_pct[at])])));
-  imbalance.show(epochs.map((epoch) => [epoch.epoch, epoch.load_imbalance_pct]));
+  for (const [chart, key] of [[across, "cross_shard_pct"], [imbalance, "load_imbalance_pct"]]) {
+    const others = baselines.filter((baseline) => baseline[key]); // those of release 0.4 have no imbalance
+    chart.spec.lines = [...BY_EPOCH.lines, ...others.map(({ name }, at) => [name, "--muted", 2 + at, BASELINE_DASHES[at]])];
+    chart.show(epochs.map((epoch, at) => [epoch.epoch, epoch[key], ...others.map((baseline) => baseline[key][at])]));
+  }
 }
 
 function showCourse(charts, course) {

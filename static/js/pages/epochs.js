@@ -55,7 +55,9 @@ class EpochsMap {
 
   #drawCurve() {
     const { beat, replay } = this;
-    if (beat) drawCurve(this.curve, linesOf(replay, this.baselines.checked), replay.epoch_count, beat.kind === "run" ? beat.epoch : undefined);
+    if (!beat) return;
+    const epoch = beat.kind === "run" ? beat.epoch : undefined;
+    drawCurve(this.curve, linesOf(replay, epoch).slice(0, this.baselines.checked ? Infinity : 2), replay.epoch_count, epoch);
   }
 
   async poll() {
@@ -118,9 +120,9 @@ class EpochsMap {
     if (kind === "run") view.picture.addTies(sampleOf(replay.frames[epoch - 1].ties), spanMs, leadMs);
     this.#drawCurve();
     show(find("[data-key=moves]"), flows.length > 0);
-    const { answer, when, share } = beat;
+    const { answer, when, share, ourNote } = beat;
     const [other, how] = epoch > 1 ? [beat.other, "with moves"] : [null, "before any move"];
-    const said = { answer, when, how, ours: percent(share), other: other && percent(other.share), rival: other?.name };
+    const said = { answer, when, how, ours: percent(share), other: other && percent(other.share), rival: other?.name, ourNote, rivalNote: other?.note };
     for (const part of findAll("[data-says]")) text(part, said[part.dataset.says] ?? "");
     text(this.facts, factsOf(replay, beat));
     writeToUrl({ epoch: player.isPlaying ? "" : epoch });
