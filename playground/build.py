@@ -1,4 +1,4 @@
-"""Write the playground: Learn, the sandbox, the map and the partitioner by hand, as static files."""
+"""Write the playground: Learn, the sandbox, the map, the partitioner by hand and marking, as static files."""
 
 from __future__ import annotations
 
@@ -19,10 +19,19 @@ from typing import Any, Final
 
 from bankweb.light_command import load_site_without_data
 from consensus.project import shell_path
+from consensus.simulation.sandbox.exercises.exercise import Exercise
+from consensus.simulation.sandbox.exercises.export import BYTES_MAX
 from consensus.simulation.sandbox.play import play_json
 from playground import pages, runtime
 from playground.record import RECORDING
-from playground.shelf import OWN_CHAPTER, card_requests, opening_requests, own_stories
+from playground.shelf import (
+    COURSE_CHAPTER,
+    OWN_CHAPTER,
+    card_requests,
+    opening_requests,
+    own_exercises,
+    own_stories,
+)
 from playground.tools import ROOT, BuildError, node
 
 STAMP: Final = "playground.txt"
@@ -30,13 +39,13 @@ STAMP: Final = "playground.txt"
 UNUSED: Final = ("plotly", "uplot", "htmx.org", "vendor.json")
 
 
-def build(out: Path, stories: Iterable[Path] = (), source: str = "") -> None:
-    """``out`` is replaced only once the new folder is whole."""
+def build(out: Path, stories: Iterable[Path] = (), source: str = "") -> list[dict[str, Any]]:
+    """``out`` is replaced only once the new folder is whole. Returns the teacher's exercises."""
     if out.exists() and any(out.iterdir()) and not (out / STAMP).exists():
         raise BuildError(f"{out} holds other files than a playground. Choose an empty folder.")
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     load_site_without_data()
-    shelf = _shelf(stories)
+    shelf = _shelf(list(stories))
     out.parent.mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(dir=out.parent, prefix=".playground-") as scratch:
         folder = Path(scratch, "new")
@@ -44,20 +53,41 @@ def build(out: Path, stories: Iterable[Path] = (), source: str = "") -> None:
         if out.exists():
             out.rename(Path(scratch, "old"))
         folder.rename(out)
+    return [each for each in shelf["exercises"] if each["chapter"] == COURSE_CHAPTER]
 
 
-def _shelf(files: Iterable[Path]) -> dict[str, Any]:
+def _shelf(files: list[Path]) -> dict[str, Any]:
     from bankweb.lab.shelf import shelf  # needs Django's apps
 
     listed = shelf()
     built_in = [story | {"scenario": ""} for story in listed["stories"]]
     stories = built_in + [story for file in files for story in own_stories(file)]
-    for field in ("title", "name"):
-        ((value, count),) = Counter(story[field] for story in stories).most_common(1)
+    own = [exercise for file in files for exercise in own_exercises(file)]
+    exercises = listed["exercises"] + own
+    tasks = exercises + listed["puzzles"]
+    for what, entries, field in (
+        ("stories", stories, "title"),
+        ("stories", stories, "name"),
+        ("exercises", tasks, "title"),
+        ("exercises", tasks, "name"),
+    ):
+        ((value, count),) = Counter(entry[field] for entry in entries).most_common(1)
         if count > 1:
-            raise BuildError(f"Two stories have the {field} “{value}”.")
-    own = {OWN_CHAPTER: {"title": "More stories", "about": ""}} if len(stories) > len(built_in) else {}
-    return listed | {"stories": stories, "chapters": listed["chapters"] | own}
+            raise BuildError(f"Two {what} have the {field} “{value}”. One of them may be part of Learn.")
+    chapters = listed["chapters"]
+    if own:  # students come for these
+        chapters = {COURSE_CHAPTER: {"title": "Your course", "about": ""}} | chapters
+    if len(stories) > len(built_in):
+        chapters = chapters | {OWN_CHAPTER: {"title": "More stories", "about": ""}}
+    return listed | {"stories": stories, "exercises": exercises, "chapters": chapters}
+
+
+def _to_mark(shelf: dict[str, Any]) -> list[dict[str, Any]]:
+    """The teacher's exercises come first."""
+    exercises = (
+        sorted(shelf["exercises"], key=lambda each: each["chapter"] != COURSE_CHAPTER) + shelf["puzzles"]
+    )
+    return [{key: each[key] for key in Exercise.__struct_fields__} for each in exercises]
 
 
 def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
@@ -78,6 +108,7 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
             "step": {"shelf": shelf, "mode": "sandbox"},
             "shards": {"tale": json.loads(gzip.decompress(RECORDING.read_bytes()))},
             "by-hand": asyncio.run(by_hand.example()),
+            "mark": {"exercises": _to_mark(shelf), "bytes_max": BYTES_MAX},
         }
         prepared = {
             "lab": _prepare(folder, card_requests(shelf)),
@@ -121,12 +152,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="make playground", description=__doc__)
     parser.add_argument(
         "--stories",
+        "--exercises",
         type=Path,
         nargs="+",
         action="extend",
         default=[],
         metavar="FILE",
-        help="add your stories to the shelf: a link on each line, or YAML like stories.yaml",
+        help="add your own to the shelf: YAML with stories and exercises, or a story's link on each line",
     )
     parser.add_argument("--source", default="", metavar="URL", help="where visitors can get the real bank")
     parser.add_argument("--out", type=Path, default=ROOT / "dist" / "playground", metavar="FOLDER")
@@ -135,10 +167,13 @@ def main() -> int:
         parser.error("--source must begin with https:// or http://")
     out = options.out.resolve()
     try:
-        build(out, options.stories, options.source)
+        exercises = build(out, options.stories, options.source)
     except (BuildError, OSError) as error:
         print(f"playground: {error}", file=sys.stderr)
         return 1
+    for each in exercises:
+        kind = "homework, without hints or solution" if each["homework"] else "practice, with its solution"
+        print(f"lab/step/#exercise={each['name']} is {kind}.")
     print(f"The playground is in {out}. To try it: python3 -m http.server --directory {shell_path(out)}")
     return 0
 

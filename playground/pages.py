@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -13,7 +14,7 @@ from playground.tools import ROOT, BuildError
 
 
 class Page(NamedTuple):
-    """``name`` is that of the site's URL. ``mark`` and ``note`` say what it shows."""
+    """``name`` is that of the site's URL, if it has one. ``mark`` and ``note`` say what it shows."""
 
     name: str
     path: str
@@ -27,9 +28,11 @@ PAGES: Final = (
     Page("step", "lab/step/", "Sandbox", "SANDBOX"),
     Page("shards", "shards/", "Map", "RECORDED", "a run of nine real nodes"),
     Page("by-hand", "shards/by-hand/", "Partitioner", "EXAMPLE", "computed in advance"),
+    Page("mark", "mark/", "Mark", "LOCAL", "in your browser"),
 )
 _MODULE: Final = re.compile(r'<script type="module" src="/([^"]+)"></script>')
 _ADDRESS: Final = re.compile(r'\b(href|src|action|data-icons|data-address)="/([^"#]*)')
+_JSON: Final = re.compile(r'(?<=type="application/json">)[^<]+')
 _IMPORT_MAP: Final = re.compile(r'<script type="importmap".*?</script>', re.DOTALL)
 
 
@@ -38,7 +41,17 @@ def render(page: Page, context: dict[str, Any]) -> str:
     folders = [ROOT / "playground" / "templates", ROOT / "templates"]
     engine = Engine(dirs=folders, libraries=get_installed_libraries())
     template = engine.get_template(f"{page.name.replace('-', '_')}.html")
-    return str(template.render(Context({"page": page.name, "here": page, "pages": PAGES, **context})))
+    return _compact(template.render(Context({"page": page.name, "here": page, "pages": PAGES, **context})))
+
+
+def _compact(html: str) -> str:
+    """Without indentation and the spaces of its JSON, since not every web server compresses."""
+
+    def data(script: re.Match[str]) -> str:
+        text = json.dumps(json.loads(script[0]), ensure_ascii=False, separators=(",", ":"))
+        return text.replace("<", "\\u003C")
+
+    return _JSON.sub(data, re.sub(r"\n[ \n]+", "\n", html))
 
 
 def modules_in(html: str) -> list[str]:

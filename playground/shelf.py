@@ -1,4 +1,4 @@
-"""A teacher's own stories, and the requests with which the pages open."""
+"""A teacher's own stories and exercises, and the requests with which the pages open."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-import yaml
 from django.utils.text import slugify
 
+from consensus.simulation.sandbox.exercises.files import entries_in, exercises_in, is_exercise
 from consensus.simulation.sandbox.play import Request, play
 from consensus.simulation.sandbox.stories import Story
-from consensus.text_files import strict_yaml
 from playground.tools import BuildError, node
 
 EMPTY_BANK: Final = Request().bank
 OWN_CHAPTER: Final = "own"
+COURSE_CHAPTER: Final = "course"
 _SETUP: Final = ("bank", "one", "rule")
 _LINKED: Final = (*_SETUP, "title", "about", "moves", "captions", "questions")
 
@@ -27,11 +27,13 @@ def own_stories(file: Path) -> list[dict[str, Any]]:
     Each gets a ``link`` that holds all of it, so that it also opens where it is not on the shelf.
     """
     try:
-        text = file.read_text(encoding="utf-8-sig")
-        is_yaml = file.suffix.lower() in (".yaml", ".yml")
-        stories = msgspec.convert(strict_yaml.load(text)[0] if is_yaml else _of_links(text), list[Story])
-        if not stories:
-            raise ValueError("it has no story")
+        if _is_yaml(file):
+            entries = [entry for entry, _ in entries_in(file)]
+        else:
+            entries = _of_links(file.read_text(encoding="utf-8-sig"))
+        if not entries:
+            raise ValueError("it has no story and no exercise")
+        stories = msgspec.convert([entry for entry in entries if not is_exercise(entry)], list[Story])
         listed = msgspec.to_builtins(stories, str_keys=True)
         fields = [{name: story[name] for name in _LINKED} for story in listed]
         links = node("links", fields)
@@ -43,12 +45,27 @@ def own_stories(file: Path) -> list[dict[str, Any]]:
         raise BuildError(f"{file}: {error.strerror}") from None
     except UnicodeDecodeError:
         raise BuildError(f"{file}: is not text in UTF-8") from None
-    except (ValueError, yaml.YAMLError) as error:
+    except ValueError as error:
         raise BuildError(f"{file}: {error}") from None
     return [
         story | {"link": link, "scenario": "", "chapter": OWN_CHAPTER}
         for story, link in zip(listed, links, strict=True)
     ]
+
+
+def own_exercises(file: Path) -> list[dict[str, Any]]:
+    """The exercises among the file's stories, as students may see them."""
+    try:
+        exercises = exercises_in(file) if _is_yaml(file) else []
+    except OSError as error:
+        raise BuildError(f"{file}: {error.strerror}") from None
+    except ValueError as error:
+        raise BuildError(f"{file}: {error}") from None
+    return [msgspec.to_builtins(each.published()) | {"chapter": COURSE_CHAPTER} for each in exercises]
+
+
+def _is_yaml(file: Path) -> bool:
+    return file.suffix.lower() in (".yaml", ".yml")
 
 
 def _of_links(text: str) -> list[dict[str, Any]]:
@@ -106,5 +123,6 @@ def opening_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield {"bank": EMPTY_BANK, "moves": []}
     yield {"one": "3", "moves": []}
     yield from map(_request_of, shelf["stories"])
-    for puzzle in shelf["puzzles"]:
-        yield {"bank": puzzle["bank"], "moves": puzzle["moves"], "rule": puzzle["name"]}
+    for exercise in (*shelf["exercises"], *shelf["puzzles"]):
+        setup = {name: exercise[name] for name in (*_SETUP, "start", "allowed", "goal")}
+        yield {name: value for name, value in setup.items() if value != ""} | {"moves": exercise["start"]}

@@ -137,10 +137,15 @@ def shoot_sandbox(site: Site) -> None:
     page.goto(f"/lab/step/#moves={moves}&tried={moves},5,kill+1,kill+2&at=7")
     stage.settled(page)
     site.shoot("sandbox")
-    page.goto("/lab/step/#one=5&moves=prepare+1+X+4.5,prepare+2+Y+4.5,prepare+3+Z+1.4,accept+3+4,prepare+5+Y")
+    moves = "prepare+1+X+4.5,prepare+2+Y+4.5,prepare+3+Z+1.4,accept+3+4,prepare+5+Y"
+    page.goto(f"/lab/step/#one=5&moves={moves}")
     page.locator("[data-chosen]").wait_for()
     stage.settled(page)
     site.shoot("one-value")
+    page.goto(f"/lab/step/#exercise=majority-is-not-chosen&moves={moves}")
+    page.locator("[data-reached]").wait_for()
+    stage.settled(page)
+    site.shoot("exercise")
 
 
 def present(browser: Browser, saved: bytes, folder: Path, size: ViewportSize) -> Page:

@@ -7,8 +7,10 @@ from typing import Any
 import msgspec
 from django.urls import reverse
 
+from consensus.simulation.sandbox.exercises.files import exercises, puzzles
 from consensus.simulation.sandbox.one_value.rules import RULES
-from consensus.simulation.sandbox.stories import CHAPTERS, one_value_stories, puzzles, stories
+from consensus.simulation.sandbox.stories import CHAPTERS, chapter_of, one_value_stories, stories
+from consensus.simulation.stepping.rules import RULES as BANK_RULES
 
 
 def shelf() -> dict[str, Any]:
@@ -24,6 +26,13 @@ def shelf() -> dict[str, Any]:
     return {
         "chapters": {name: chapter._asdict() for name, chapter in CHAPTERS.items()},
         "stories": listed,
+        "exercises": [
+            msgspec.to_builtins(each) | {"chapter": chapter_of(each.bank, each.start), "number": number}
+            for number, each in enumerate(exercises(), 1)
+        ],
         "puzzles": msgspec.to_builtins(puzzles()),
+        "bank_rules": {
+            name: {"without": rule.without, "source": rule.source} for name, rule in BANK_RULES.items()
+        },
         "one_value_rules": {name: rule._asdict() for name, rule in RULES.items()},
     }

@@ -73,7 +73,8 @@ async def step(request: HttpRequest) -> HttpResponse:
 @require_safe
 async def beats(request: HttpRequest) -> HttpResponse:
     """``/lab/step/beats/``: the sandbox's answer to a request, whose fields are the parameters."""
-    fields: dict[str, Any] = request.GET.dict() | {"moves": _parse_moves(request.GET)}
+    lists = ("moves", "start", "allowed", "goal", "solution")
+    fields: dict[str, Any] = request.GET.dict() | {name: _parse_moves(request.GET, name) for name in lists}
     try:
         wanted = msgspec.convert(fields, sandbox.Request, strict=False)
         if wanted.ahead:
@@ -147,8 +148,8 @@ async def record(request: HttpRequest) -> HttpResponse:
     return redirect("recording", recording_id)
 
 
-def _parse_moves(fields: QueryDict) -> list[str]:
-    return [move for move in fields.get("moves", "").split(",") if move]
+def _parse_moves(fields: QueryDict, name: str = "moves") -> list[str]:
+    return [move for move in fields.get(name, "").split(",") if move]
 
 
 async def _failed_run(board: dict[str, str]) -> FailedRun | None:

@@ -95,6 +95,41 @@ def as_csv(file: IO[bytes]) -> str:
     return text.getvalue()
 
 
+def as_csv_with_links(file: IO[bytes]) -> str:
+    """Like :func:`as_csv`, for what people have typed into a form.
+
+    A cell that shows other words for a link gets the link's target added. A formula without a value stays
+    text, because some programs export an answer that begins with ``=`` as one.
+    """
+    import openpyxl
+
+    name = open_table(file).name
+    with _explaining_errors():
+        with zipfile.ZipFile(file) as archive:
+            if any(namespace in archive.read(_WORKBOOK) for namespace in _STRICT_NAMESPACES):
+                file = _with_usual_namespaces(archive)
+        shown, typed = (openpyxl.load_workbook(file, data_only=each)[name] for each in (True, False))
+        if shown.max_row * shown.max_column > CELLS_MAX:
+            raise _too_large(f"{CELLS_MAX:,} cells")
+        text = io.StringIO()
+        for values, cells in zip(shown.values, typed.rows, strict=True):
+            csv.writer(text, lineterminator="\n").writerow(map(_text_with_link, values, cells))
+            if text.tell() > UNPACKED_BYTES_MAX:
+                raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
+    return text.getvalue()
+
+
+def _text_with_link(value: Any, cell: Any) -> str:
+    if cell.data_type == "f" and (not value or "#" in str(cell.value)):  # as in HYPERLINK("…#…", "mine")
+        value = cell.value
+    text = _ESCAPED_SPACE.sub(lambda match: chr(int(match[1], 16)), "" if value is None else str(value))
+    # Excel stores a link's fragment apart, and cuts a long one, so a link in the text comes first.
+    if (link := cell.hyperlink) and not re.search(r"#\w+=", text):
+        target = "#".join(filter(None, (link.target, link.location)))
+        text += f" {target}" if "#" in target else ""
+    return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
 def open_table(file: IO[bytes]) -> Sheet:
     """The one visible sheet that holds a table. Sheets of notes, with one or two columns, are passed over.
 

@@ -17,7 +17,7 @@ const keyOf = (request) =>
       .sort(),
   );
 
-class PythonWorker {
+export class PythonWorker {
   /** @param {number} bytes of all that it downloads */
   constructor(address, bytes) {
     Object.assign(this, { address, bytes, status: find("[data-loading]") });
@@ -37,16 +37,26 @@ class PythonWorker {
   }
 
   ask(request) {
+    return this.#send(JSON.stringify(request));
+  }
+
+  /** @param {(share: number) => void} onProgress */
+  mark(request, onProgress) {
+    return this.#send({ toMark: JSON.stringify(request) }, onProgress);
+  }
+
+  #send(message, onProgress) {
     return new Promise((resolve, reject) => {
-      this.waiting.push({ resolve, reject });
+      this.waiting.push({ resolve, reject, onProgress });
       this.start();
-      this.worker?.postMessage(JSON.stringify(request));
+      this.worker?.postMessage(message);
       if (this.status.dataset.loading === "loading") this.#showProgress();
     });
   }
 
-  #onMessage({ loaded, isReady, failure, answer, error }) {
+  #onMessage({ loaded, marked, isReady, failure, answer, error }) {
     if (loaded) this.#showProgress(loaded / this.bytes);
+    else if (marked) this.waiting[0].onProgress(marked);
     else if (isReady) this.#show("ready", "");
     else if (failure) this.#fail(`The engine did not load: ${failure}`);
     else if (error) this.waiting.shift().reject(new Error(error));

@@ -50,7 +50,14 @@ async function start() {
   pyodide.unpackArchive(packages, "zip");
   return pyodide.runPython(`
 from consensus.simulation.sandbox.play import play_json
-lambda request: play_json(request).decode()`);
+
+def answer(request, on_progress=None):
+    if on_progress is None:
+        return play_json(request).decode()
+    from consensus.simulation.sandbox.exercises.marking import mark_json
+    return mark_json(request, on_progress).decode()
+
+answer`);
 }
 
 const started = start().then(
@@ -65,7 +72,8 @@ addEventListener("message", async ({ data }) => {
   const play = await started;
   if (!play) return;
   try {
-    postMessage({ answer: play(data) });
+    const onProgress = (done, total) => postMessage({ marked: done / total });
+    postMessage({ answer: data.toMark ? play(data.toMark, onProgress) : play(data) });
   } catch (error) {
     // The last line of Python's traceback.
     postMessage({ error: error.message.trim().split("\n").at(-1) });

@@ -1,9 +1,10 @@
 /**
  * Bundles the scripts that the pages start with, so that a story needs few requests and half the bytes. Its input names
  * the `folder`, the `entries` and the worker's `engine` folder; its output, the files that each entry has become.
+ * The style sheets lose their comments and spaces.
  */
 
-import { readFileSync } from "node:fs";
+import { readFileSync, readdirSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { build } from "esbuild";
 
@@ -25,6 +26,9 @@ const site = {
 
 const options = { bundle: true, minify: true, format: "esm", charset: "utf8", logLevel: "error" };
 await build({ ...options, entryPoints: ["playground/js/worker.js"], outdir: engine, external: ["./pyodide.*"] });
+const styles = resolve(folder, "static/css");
+const sheets = readdirSync(styles).map((name) => resolve(styles, name));
+await build({ entryPoints: sheets, outdir: styles, allowOverwrite: true, minifyWhitespace: true, logLevel: "error" });
 const { metafile } = await build({
   ...options,
   entryPoints: entries.map((entry) => resolve(entry)),

@@ -6,8 +6,10 @@ A browser would otherwise download the whole standard library, and compile all t
 
 from __future__ import annotations
 
+import codecs
 import marshal
 import sys
+from importlib import import_module
 from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
 from zipfile import ZipFile, ZipInfo
@@ -24,6 +26,9 @@ def compiled(source: bytes, name: str) -> bytes:
 
 def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
+    import_module("consensus.simulation.sandbox.exercises.marking")
+    for encoding in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252"):  # of an export
+        codecs.lookup(encoding)
     loaded = {getattr(module, "__file__", None) or "" for module in sys.modules.values()} - {__file__}
     library = next(path for path in sys.path if path.endswith(".zip"))
     with (

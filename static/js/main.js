@@ -20,10 +20,8 @@ import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startF
 import { startKeyboard } from "./shell/keyboard.js";
 import { startPending } from "./shell/pending.js";
 import { startTheme } from "./shell/theme.js";
-import { TimeBar } from "./shell/timebar.js";
 import { startTerms } from "./shell/terms.js";
 import { startToasts, toast } from "./shell/toasts.js";
-import { Why } from "./shell/why.js";
 import { Recorded } from "./feed/recorded.js";
 import { Store } from "./feed/store.js";
 import { Timeline } from "./feed/position.js";
@@ -171,7 +169,8 @@ async function start() {
   document.addEventListener("htmx:afterSwap", () => startCopy());
   const actions = startActions();
   if (!livePath && !replayUrl) return;
-  const [{ narrate, isNotable }, pageModule, connection] = await Promise.all([
+  const [{ Why }, { TimeBar }, { narrate, isNotable }, pageModule, connection] = await Promise.all([
+    import("./shell/why.js"), import("./shell/timebar.js"),
     loadNarrator(), page in PAGES ? import(PAGES[page]) : null, livePath ? import("bank/shell/connection.js") : null, startTerms(),
   ]);
   pageModule?.start({

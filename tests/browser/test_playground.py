@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import fcntl
+import gzip
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 import threading
@@ -14,14 +16,19 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import urlencode
 
+import msgspec
 import pytest
 from playwright.sync_api import expect
 
+from consensus.simulation.sandbox.exercises.files import built_in
 from consensus.simulation.sandbox.play import play_json
-from consensus.simulation.sandbox.stories import one_value_stories, puzzles, stories
-from consensus.simulation.stepping.rules import SOLUTIONS
-from tests.browser.stage import draw_every_card, play_to_the_end, settled
+from consensus.simulation.sandbox.stories import one_value_stories, stories
+from tests.browser.accessibility import serious_violations
+from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
+from tests.browser.test_exercise_page import copied_answer, deliver
+from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
+from tests.simulation.test_marking import EXPORTS, NAME, TASK, table_of
 
 ROOT = Path(__file__).parents[2]
 PATH = "course/week-3/"
@@ -29,6 +36,7 @@ ENGINE_MS = 90_000
 FIRST_STORY_BYTES_MAX = 400_000
 HOSTILE = '</script><img src="http://localhost:9/x" onerror="alert(1)">'
 OWN_LINK = "#" + urlencode({"bank": "1x1", "title": HOSTILE, "moves": "pay 1 1-2 5", "say": f"0:{HOSTILE}"})
+MANUAL = (ROOT / "docs/howto/exercises.md").read_text(encoding="utf-8")
 ASK_WORKER_JS = """(requests) => new Promise((resolve, reject) => {
   const { root, worker } = JSON.parse(document.querySelector("#engine").textContent);
   const python = new Worker(root + worker, { type: "module" });
@@ -52,7 +60,8 @@ def served(tmp_path_factory):
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (folder / PATH).exists():
             (folder / "mine.txt").write_text(f"http://127.0.0.1:8000/lab/step/{OWN_LINK}\n")
-            options = ["--out", folder / PATH, "--stories", folder / "mine.txt"]
+            (folder / "week-3.yaml").write_text("".join(re.findall(r"(?s)```yaml\n(.*?)```", MANUAL)))
+            options = ["--out", folder / PATH, "--stories", folder / "mine.txt", folder / "week-3.yaml"]
             subprocess.run([sys.executable, "-m", "playground.build", *options], cwd=ROOT, check=True)
     return folder
 
@@ -76,10 +85,10 @@ def test_the_browsers_engine_answers_exactly_as_native_python(page):
     for seed in range(50):
         bank = BANKS[seed % len(BANKS)]
         requests.append({"bank": bank, "moves": random_moves(bank, random.Random(seed))})
-    for puzzle in puzzles():
-        moves = [*puzzle.moves, *SOLUTIONS[puzzle.name]]
-        requests.append({"bank": puzzle.bank, "rule": puzzle.name, "moves": moves, "ahead": 0})
-    requests += [requests[-1] | {"kept": True}, requests[-1] | {"hint": True}, {"moves": ["kill 99"]}]
+    for exercise in built_in().values():
+        requests.append(msgspec.to_builtins(exercise.request(exercise.start + exercise.solution)))
+    hint = {"moves": exercise.start, "solution": exercise.solution, "ahead": 0}
+    requests += [requests[-1] | {"kept": True}, requests[-1] | hint, {"moves": ["kill 99"]}]
     texts = [json.dumps(request) for request in requests]
     page.goto(".")
     answers = page.evaluate(ASK_WORKER_JS, texts)
@@ -155,6 +164,83 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     assert any(url.endswith(".wasm.packed") for url in requested), "the worker's requests are seen too"
     assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
     assert problems == []
+
+
+def test_homework_leaves_neither_hints_nor_solution_in_the_files(served):
+    files = [file for file in (served / PATH).rglob("*") if file.is_file()]
+    whole = b"".join(
+        (gzip.decompress if file.suffix == ".packed" else bytes)(file.read_bytes()) for file in files
+    )
+    for text, is_public in (
+        ("Unfinished", True),
+        ("reports what the node has acc", False),
+        ("3 Y 2.4", False),
+    ):
+        assert text in (served / "week-3.yaml").read_text()
+        assert (text.encode() in whole.replace(b"+", b" ")) == is_public
+
+
+def mark_on_the_page(page, exercise, file):
+    page.get_by_label("Exercise").select_option(exercise)
+    page.get_by_label("export").set_input_files(file)
+    page.get_by_role("button", name="Mark", exact=True).click()
+    expect(page.locator("[data-marked]")).to_be_hidden(timeout=ENGINE_MS)
+
+
+@pytest.mark.controls
+@pytest.mark.timeout(300)
+def test_the_manuals_homework_is_solved_on_a_phone_and_marked(page, tmp_path, axe):
+    page.set_viewport_size({"width": 390, "height": 664})
+    page.goto(".")
+    page.get_by_role("link", name="Unfinished business").click()
+    page.locator("[data-loading=ready]").wait_for(state="attached", timeout=ENGINE_MS)
+    expect(page.get_by_role("button", name="Hint")).to_be_hidden()
+    deliver(page, "1-5 Accept")
+    choose(page, "[data-node='1']", "Crash n1")
+    choose(page, "[data-node='3']", "Propose Y")
+    for message in ("3-5 Prepare", "3-4 Prepare", "3-2 Accept", "3-4 Accept"):
+        deliver(page, message)
+    expect(page.locator("[data-reached]")).to_have_count(3)
+    (sample,) = re.findall(r"(?s)```csv\n(.*?)```", MANUAL)
+    (tmp_path / "a.csv").write_text(sample + table_of((HOSTILE, copied_answer(page))))
+    page.goto("mark/")
+    page.get_by_label("Column of names").fill("1")
+    page.get_by_label("Column of links").fill("answer")
+    mark_on_the_page(page, "unfinished", tmp_path / "a.csv")
+    expect(page.locator("[data-summary]")).to_contain_text("2 “link”")
+    page.get_by_label("Column of links").fill("link")
+    mark_on_the_page(page, "unfinished", tmp_path / "a.csv")
+    expect(page.locator("tbody .tag")).to_have_text(["yes", "no", "yes"])
+    expect(page.locator("tbody tr").last).to_contain_text(HOSTILE)
+    assert serious_violations(page, axe) == []
+    with page.expect_popup() as popup:
+        page.get_by_role("link", name="row 3").click()
+    expect(popup.value.locator("[data-exercise-banner=lost]")).to_be_visible(timeout=ENGINE_MS)
+
+
+@pytest.mark.controls
+@pytest.mark.timeout(300)
+def test_the_page_and_the_command_give_the_same_table_and_nothing_is_sent(page, tmp_path):
+    file, requested = tmp_path / "a.csv", []
+    page.goto(".")
+    page.get_by_role("link", name="Mark", exact=True).click()
+    page.locator("[data-loading=ready]").wait_for(state="attached", timeout=ENGINE_MS)
+    page.context.on("request", lambda request: requested.append(request.url))
+    for export in EXPORTS.values():
+        file.write_bytes(export)
+        mark_on_the_page(page, NAME, file)
+        expect(page.locator("tbody tr")).to_contain_text(["Ü 1yes", "Ü 2no"])
+    links = [f"{TASK}&{urlencode({'moves': moves})}" for moves in synod.answers(297)]
+    rows = [(f"=Ü {number}", link) for number, link in enumerate([*links, "", links[0][:-9], HOSTILE])]
+    file.write_text(table_of(("name", "link"), *rows), encoding="utf-8")
+    mark_on_the_page(page, NAME, file)
+    expect(page.locator("tbody tr")).to_have_count(300)
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download the table").click()
+    command = ["manage.py", "mark", "--exercise", NAME, file, "--output", tmp_path / "marks.csv"]
+    subprocess.run([sys.executable, *command], cwd=ROOT, check=True)
+    assert download.value.path().read_bytes() == (tmp_path / "marks.csv").read_bytes()
+    assert [url for url in requested if not url.endswith(".woff2")] == []
 
 
 def kill(page, node):

@@ -215,6 +215,15 @@ def test_a_slot_and_a_focused_node_explain_themselves_and_a_long_balance_fits_it
     assert amount["x"] + amount["width"] < card["x"] + card["width"]
 
 
+def test_a_new_link_opens_although_the_old_sandbox_shows_one_more_beat(visit: Visit) -> None:
+    page = opened(visit, "#bank=1x3&moves=kill+1")
+    page.get_by_role("button", name="One beat back").evaluate(
+        "back => { location.hash = '#bank=1x5'; back.click() }"
+    )
+    expect(page.locator("[data-node='5']")).to_be_visible()
+    expect(page).to_have_url(re.compile("bank=1x5"))
+
+
 def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
     page = opened(visit, "#moves=kill+1,kill+1")
     expect(page.locator("#toasts")).to_contain_text("n1 is down")
@@ -234,10 +243,11 @@ def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit:
     page.locator("[data-story=leader-dies]").click()
     page.get_by_role("button", name="The next in line").click()
     expect(page.locator("[data-choice=right]")).to_contain_text("times out first")
+    page.get_by_role("button", name="Continue").click()
     expect(page.locator("[data-caption]")).to_contain_text("Timeouts are random")
     play_to_the_end(page)
     page.get_by_role("button", name="Next story").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("A value is recovered")
+    expect(page.get_by_role("heading", level=1)).to_contain_text(stories()[2].title)
     page.goto("/lab/step/#story=one-round&at=1")
     page.get_by_role("button", name="More", exact=True).click()
     page.get_by_role("link", name="On real processes").click()
@@ -278,19 +288,23 @@ def test_a_teacher_writes_a_story_by_doing_it_and_its_words_stay_text(visit: Vis
     caption = "<img src=x> & 100 % gone, #1"
     for label, value in (
         ("Title", "Mine"),
-        ("Caption", caption),
         ("Question", "Now?"),
-        ("Its choices", "*a | b"),
+        ("Choice 1", "a"),
+        ("Choice 2", "*b|c"),
+        ("Reason for choice 2", caption),
     ):
-        page.get_by_label(label).fill(value)
+        page.get_by_label(label, exact=True).fill(value)
+    page.get_by_label("Caption").fill(caption)
+    page.get_by_label("Choice 1 is right").check()
     page.get_by_role("button", name="Done").click()
     link = page.url
     page.goto("about:blank")
     page.goto(link)
     expect(page.get_by_role("heading", level=1)).to_have_text("Mine")
     expect(page.locator("[data-caption]")).to_have_text(f"{caption} Now?")
-    page.get_by_role("button", name="a", exact=True).click()
-    expect(page.locator("[data-choice=right]")).to_be_visible()
+    page.get_by_role("button", name="b/c").click()
+    expect(page.locator("[data-choice=right]")).to_have_text("✓ a")
+    expect(page.locator("[data-caption]")).to_contain_text(f"Wrong. {caption}")
 
 
 def test_chosen_beats_become_a_vector_pdf_pictures_and_a_page_for_any_frame(
@@ -333,7 +347,7 @@ def test_puzzles_are_solved_by_clicks_and_stopped_by_their_rule(
     for name in rule_names:
         page.goto("/lab/")
         page.get_by_role("link", name=RULES[name].title, exact=True).click()
-        expect(page.locator("[data-caption]")).to_contain_text(RULES[name].goal)
+        expect(page.locator(".exercise")).to_contain_text(RULES[name].goal)
         for move in SOLUTIONS[name]:
             expect(page.locator("[data-cell=conflict], .card.is-bad")).to_have_count(0)
             page.get_by_role("button", name="Hint").click()

@@ -63,3 +63,13 @@ def test_the_page_of_a_transaction(visit) -> None:
 def test_a_route_of_the_rest_api(visit) -> None:
     page = visit().open_live_page("/api/docs/?route=post_transactions")
     assert sent_bytes(page, "/apidocs.js") <= SCRIPT_BYTES_MAX
+
+
+def test_the_sandbox_loads_neither_the_time_bar_nor_the_causes(visit) -> None:
+    page, requested = visit().page, []
+    page.on("request", lambda request: requested.append(request.url))
+    page.goto("/lab/step/#story=one-round&at=1")
+    page.locator("[data-choices]").wait_for()
+    page.get_by_role("button", name="Save as slides").click()
+    assert sent_bytes(page, "/slides.js", "/image.js") <= SCRIPT_BYTES_MAX
+    assert not [url for url in requested if url.endswith(("/why.js", "/timebar.js"))]

@@ -53,7 +53,7 @@ def test_every_command_is_tried_here_or_leaves_a_running_bank_to_its_clients():
         *("runbank", "runsite", "site", "node", "init", "topology", "certificates", "units"),  # start a bank
         "secret",  # like certificates, it talks to no node
         *("bankshell", "bench", "scenario", "testset", "report"),  # clients, and ``reset``
-        *("verify", "simulate", "judge", "maelstrom", "partition", "check-history"),  # need no bank
+        *("verify", "simulate", "judge", "maelstrom", "mark", "partition", "check-history"),  # need no bank
     }
     assert set(program.commands()) - others == set(COMMANDS) - {"reset", "audit"}
 

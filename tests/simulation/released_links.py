@@ -11,8 +11,9 @@ import sys
 from pathlib import Path
 from zlib import crc32
 
+from consensus.simulation.sandbox.exercises.files import puzzles
 from consensus.simulation.sandbox.play import Request, Run
-from consensus.simulation.sandbox.stories import puzzles, stories
+from consensus.simulation.sandbox.stories import stories
 from consensus.simulation.stepping.rules import SOLUTIONS, switched_off
 
 
@@ -43,6 +44,6 @@ def read(path):
 
 if __name__ == "__main__":
     links = [(story.bank, "", ",".join(story.moves)) for story in stories()]
-    links += [(each.bank, each.name, ",".join([*each.moves, *SOLUTIONS[each.name]])) for each in puzzles()]
+    links += [(each.bank, each.name, ",".join([*each.start, *SOLUTIONS[each.name]])) for each in puzzles()]
     for link in dict.fromkeys([*links, *(line[:3] for line in read(sys.argv[1]))]):
         sys.stdout.write("\t".join([*link, " ".join(beats_of(*link))]) + "\n")

@@ -15,9 +15,10 @@ from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries
 from consensus.simulation import scene
 from consensus.simulation.sandbox import play as playing
+from consensus.simulation.sandbox.exercises.files import puzzles
 from consensus.simulation.sandbox.play import MOVES_MAX, Request, Run, play
 from consensus.simulation.sandbox.shape import RefusedError
-from consensus.simulation.sandbox.stories import puzzles, stories
+from consensus.simulation.sandbox.stories import stories
 from consensus.simulation.stepping.rules import RULES, SOLUTIONS, switched_off
 from consensus.simulation.stepping.unsafe import values_of_the_quorum_ignored
 from tests.simulation.sandbox_moves import random_moves, random_request
@@ -264,13 +265,14 @@ def test_reenactment_has_the_nodes_leaders_and_balances_that_it_was_given():
 
 
 def opening_of(rule):
-    return next((puzzle.bank, *puzzle.moves) for puzzle in puzzles() if puzzle.name == rule)
+    return next((puzzle.bank, *puzzle.start) for puzzle in puzzles() if puzzle.name == rule)
 
 
 @pytest.mark.parametrize("rule", RULES)
 def test_hints_solve_each_puzzle_and_its_rule_stops_the_solution(rule):
     bank, *moves = opening_of(rule)
-    while (answer := play(Request(bank, tuple(moves), rule, ahead=0, hint=True))).beats[-1].end != "broken":
+    task = {"start": tuple(moves), "goal": ("safety is broken",), "solution": tuple(SOLUTIONS[rule])}
+    while (answer := play(Request(bank, tuple(moves), rule, ahead=0, **task))).beats[-1].end != "broken":
         assert (answer.refused, answer.hint.kept) == ("", len(moves))
         moves.append(answer.hint.move)
     assert moves[1:] == SOLUTIONS[rule]

@@ -120,6 +120,8 @@ def test_the_program_itself(run, entry):
         "init --topology gone",
         "judge ./gone",
         "maelstrom echo ./gone",
+        "mark --exercise gone",
+        "mark --exercise livelock gone",
         "node --node 1 --topology gone",
         "partition gone --k 2",
         "replace 1 --topology gone",

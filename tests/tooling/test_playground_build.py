@@ -17,7 +17,8 @@ STORY = "- {name: mine, title: Mine, about: '', bank: 1x3, moves: [kill 1], card
 
 @pytest.mark.long
 def test_a_story_in_yaml_and_its_link_are_the_same_story(tmp_path):
-    words = "captions: {1: 'Tot & <b>, 50 %'}, questions: {1: {ask: 'Who?', choices: [n2, n3], answer: 1}}"
+    question = "{ask: 'Who?', choices: [n2, n3], answer: 1, why: ['', 'It is first.']}"
+    words = f"captions: {{1: 'Tot & <b>, 50 %'}}, questions: {{1: {question}}}"
     (tmp_path / "mine.yaml").write_text(STORY % words)
     (written,) = own_stories(tmp_path / "mine.yaml")
     (tmp_path / "mine.txt").write_text(f"\ufeff\r\nhttp://127.0.0.1:8000/lab/step/{written['link']}&at=2\r\n")
@@ -35,6 +36,7 @@ def test_a_story_in_yaml_and_its_link_are_the_same_story(tmp_path):
         ("a.yaml", "- [", "line 1"),
         ("a.yaml", STORY % "colour: red", "colour"),
         ("a.yaml", STORY % "captions: {200: Late}", "no beat 200"),
+        ("a.yaml", STORY % "questions: {1: {ask: A, choices: [x, z], answer: 0, why: [So]}}", "2 choices"),
         ("a.yaml", STORY % "questions: {1: {ask: 'A|B', choices: [x], answer: 0}}", "questions"),
     ],
 )

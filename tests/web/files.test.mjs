@@ -64,7 +64,10 @@ for (const page of readdirSync(join(root, "static/js/pages"))) {
     // main.js runs on every page. It loads the page's module, and screenshot.js after a click, through the import map.
     // transitiveImports() does not follow such imports, so both modules are listed here.
     const entryPoints = ["main.js", `pages/${page}`, "base/screenshot.js"].map((name) => join(root, "static/js", name));
-    const modules = new Set(entryPoints.flatMap((path) => [...transitiveImports(path)]));
+    // main.js loads these only for a live bank or a recording. The sandbox has neither, as a browser test checks.
+    const unloaded = page === "step.js" ? ["why", "timebar"].map((name) => join(root, `static/js/shell/${name}.js`)) : [];
+    const modules = new Set(entryPoints.flatMap((path) => [...transitiveImports(path, new Set(unloaded))]));
+    for (const path of unloaded) modules.delete(path);
     const libraries = [join(vendorDir, "htmx.org/htmx.min.js")];
     if ([...modules].some((path) => readFileSync(path, "utf8").includes("globalThis.uPlot"))) {
       libraries.push(join(vendorDir, "uplot/uPlot.iife.min.js"));

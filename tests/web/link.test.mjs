@@ -8,7 +8,7 @@ const TOLD = linkText({
   title: "Q&amp;A, 100 % (really).",
   moves: ["kill 1"],
   captions: { 1: "Wait for it..." },
-  questions: { 2: { ask: "1 + 1?", choices: ["2", "%20"], answer: 0 } },
+  questions: { 2: { ask: "1 + 1?", choices: ["2", "%20"], answer: 0, why: ["", "100 % no."] } },
 }).slice(1);
 
 const ON_THE_WAY = {
@@ -45,6 +45,14 @@ test("a teacher's words keep their punctuation and their escapes", () => {
     [title, captions[1], questions[2].choices, damage],
     ["Q&amp;A, 100 % (really).", "Wait for it...", ["2", "%20"], undefined],
   );
+});
+
+test("each reason stays with its choice, and a question needs none", () => {
+  const whyIn = (text) => parseLink(`#${text}`).questions[2].why;
+  const long = "x".repeat(200);
+  assert.deepEqual(whyIn(TOLD), ["", "100 % no."]);
+  assert.deepEqual(whyIn(`why=2:${long}|${long}&ask=2:Who?|a|*b|c`), [long, long, ""]);
+  assert.deepEqual(whyIn("ask=2:Who?|a|*b"), []);
 });
 
 test("what cannot be mended is named, and the rest is read", () => {

@@ -6,8 +6,9 @@ import { linkText, parseLink } from "../../static/js/sandbox/link.js";
 
 test("a link gives back its moves, branches and words, whatever characters these have", () => {
   const link = {
+    exercise: "mine", task: "Do it, now.", start: ["kill 1", "2"], allowed: ["pay"], goal: ["A commits", "n2 leads"],
     bank: "1:2.1:7-10", title: "A & B, 100 %", moves: ["pay 1 1-6 5", "3", "kill 1"], tried: [["heal"]], told: ["kill 2"], at: 4,
-    captions: { 2: "<b>#1</b> + 2: yes" }, questions: { 3: { ask: "Who?", choices: ["n1", "n2"], answer: 1 } },
+    captions: { 2: "<b>#1</b> + 2: yes" }, questions: { 3: { ask: "Who?", choices: ["n1", "n2"], answer: 1, why: ["No.", "Yes."] } },
   };
   assert.deepEqual(parseLink(linkText(link)), link);
 });

@@ -333,6 +333,16 @@ test("paused on the sending of an Accept, the message is on its way and nothing 
   assert.deepEqual(scene.clusters[0].nodes.map(({ cells }) => cells[1]?.state), ["accepted", undefined, undefined]);
 });
 
+test("with two participants, the words of two-phase commit stand above the higher arc", () => {
+  const label = "two-phase commit: deciding";
+  const heightWith = (...leaders) => {
+    const scene = { ...restScene(bank(3)), open: [1, 2, 3], arcs: leaders.map((to) => ({ from: 1, to, label })) };
+    return all(marksOf(scene, layOut(scene, 1240, 540), new Set())).find(({ children }) => children[0] === label).attributes.y;
+  };
+  assert.ok(heightWith(7) < heightWith(4));
+  assert.equal(heightWith(4, 7), heightWith(7));
+});
+
 test("a link carries 1 + 3·log10(rate) dots", () => {
   const links = { "1>2": { accept: 1 }, "2>1": { accepted: 100 }, "1>3": { accept: 10_000 } };
   const scene = restScene(foldAll(bank(), [{ k: "agg", n: 1, ts: 1, window: 1_000, links }]));

@@ -89,6 +89,10 @@ COMMANDS: Final = {
         "Run nodes that were written for Maelstrom, and judge them.",
         lambda module, options: module.main(options, default_data_folder(), _page_writer(options)),
     ),
+    "mark": Row(
+        "mark_command",
+        "Mark the links that students have handed in for an exercise. Without answers, check the exercise.",
+    ),
     "partition": Row(
         "partition_command",
         "Partition a hypergraph (hMETIS format) with the partitioner that places accounts.",

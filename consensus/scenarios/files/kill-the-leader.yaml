@@ -1,5 +1,5 @@
 title: Kill the leader
-about: The node that leads cluster 1 dies. Why does the bank go on?
+about: The node that leads cluster 1 dies. What do the other two do?
 next: missed-transfer
 steps:
   - caption: Account 31 pays 4 to account 32 while the first leader is still alive.

@@ -1,5 +1,5 @@
 title: Lose a majority
-about: Two of the three nodes of cluster 2 fail. The third could go on alone. Why does it not?
+about: Two of the three nodes of cluster 2 fail. What does the third do?
 next: coordinator-dies
 steps:
   - caption: Two nodes of cluster 2 fail. Only its leader, {leader of 2}, is left.

@@ -1,5 +1,5 @@
 title: A node misses a transfer
-about: One node fails while the others go on. Why does it hold another balance?
+about: One node fails while the others go on. What does it hold, then and later?
 next: lose-a-majority
 steps:
   - caption: All three nodes of cluster 1 hold 10 for account 82.

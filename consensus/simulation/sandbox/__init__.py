@@ -11,4 +11,5 @@ file or Django. The modules are internal; a sandbox's link is the stable format 
 * ``picture``, ``cards``: the scene of a beat, read from the replicas.
 * ``damage``: what goes wrong when a safety rule is switched off.
 * ``stories``: moves with captions and questions.
+* ``conditions``, ``referee``: whether moves reach a goal. ``exercises`` has the tasks, and marks answers.
 """

@@ -123,6 +123,12 @@ class Bank(ManualCluster):
     def value_at(self, node: NodeId, slot: Slot) -> bytes | None:
         return self._values.get((node, slot))
 
+    def cells_on_disk(self, node: NodeId) -> dict[Slot, Mark]:
+        if node in self.on_disk:
+            return self.on_disk[node]
+        replica = self.replica(node)
+        return cells_of(replica, list(range(1, replica.acceptor.log.last + 1)))
+
     def has_written(self, node: NodeId) -> bool:
         """Whether the node is up, and all that it holds is on its disk."""
         return self.nodes[node].up and not self.nodes[node].disk.dirty
@@ -333,5 +339,4 @@ class Bank(ManualCluster):
         self.settle(node)
 
     def _remember_disk(self, node: NodeId) -> None:
-        replica = self.replica(node)
-        self.on_disk[node] = cells_of(replica, list(range(1, replica.acceptor.log.last + 1)))
+        self.on_disk[node] = self.cells_on_disk(node)

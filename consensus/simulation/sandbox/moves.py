@@ -348,3 +348,8 @@ _MOVES: Final[list[tuple[re.Pattern[str], Callable[..., list[Fact]]]]] = [
         }
     ).items()
 ]
+_WORDS: Final = [pattern.pattern.split() for pattern, _ in _MOVES]
+VERBS: Final = [verb for words in _WORDS for verb in words[0].strip("()").split("|")]
+VERBS_OF_A_NODE: Final = [
+    verb for words in _WORDS if words[1:2] == [_NUMBER] for verb in words[0].strip("()").split("|")
+]

@@ -7,10 +7,11 @@ beats pass until nothing more happens.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing
+from functools import lru_cache
 from itertools import islice
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
@@ -18,6 +19,7 @@ from consensus.simulation import scene
 from consensus.simulation.invariants import Violation
 from consensus.simulation.sandbox import moves
 from consensus.simulation.sandbox.bank import Bank
+from consensus.simulation.sandbox.conditions import BankAtBeat, State, condition_of
 from consensus.simulation.sandbox.damage import Damage, DamageError
 from consensus.simulation.sandbox.ending import check_at_rest, ending_of, is_at_rest
 from consensus.simulation.sandbox.facts import Fact, fact
@@ -25,15 +27,19 @@ from consensus.simulation.sandbox.moment import Moment, News
 from consensus.simulation.sandbox.news import news_of, rounds
 from consensus.simulation.sandbox.one_value import play as one_value
 from consensus.simulation.sandbox.picture import scene_of
-from consensus.simulation.sandbox.shape import RefusedError, shape_of
+from consensus.simulation.sandbox.referee import PASS, Referee
+from consensus.simulation.sandbox.shape import RefusedError, Shape, shape_of
 from consensus.simulation.stepping import rules
 
 MOVES_MAX: Final = 100
 BEATS_MAX: Final = 300
+CONDITIONS_MAX: Final = 6
 SILENCE_US: Final = 1_000_000
 """After this long without news, none will come: it is longer than any timeout of the nodes or the client."""
 CAPTION_MAX: Final = 180
 """Minor news is left out of a caption that would get longer than this."""
+_UNDRAWN: Final = 10**6
+"""As the ``first`` beat, this spares the work of every scene."""
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
 
 
@@ -46,8 +52,9 @@ class Request(msgspec.Struct, frozen=True):
         last: the last one.
         ahead: how many beats are wanted after the last move.
         kept: keep ``rule`` on after all, and end at the first beat in which that makes a difference.
-        hint: also say how a puzzle could be solved from the end of the moves.
         one: the number of nodes of the mode *One value*, which has moves and rules of its own, and no bank.
+        goal: the conditions of an exercise. The moves must then begin with its ``start``, and be ``allowed``.
+        solution: of that exercise. If it is given, the answer has a hint for the end of the moves.
     """
 
     bank: str = "2x3"
@@ -57,12 +64,19 @@ class Request(msgspec.Struct, frozen=True):
     last: _Count = BEATS_MAX + 1
     ahead: _Count = BEATS_MAX + 1
     kept: bool = False
-    hint: bool = False
     one: str = ""
+    start: tuple[str, ...] = ()
+    allowed: tuple[str, ...] = ()
+    goal: tuple[str, ...] = ()
+    solution: tuple[str, ...] = ()
 
 
 class Beat(msgspec.Struct, omit_defaults=True):
-    """``move`` is the visitor's, if this beat is one. ``end`` is a word for how it came out, if it has."""
+    """``move`` is the visitor's, if this beat is one. ``end`` is a word for how it came out, if it has.
+
+    From the end of an exercise's start on, ``reached`` counts the conditions that have come true, and
+    ``obstacle`` may say why the others no longer can.
+    """
 
     caption: str
     ms: float
@@ -70,6 +84,8 @@ class Beat(msgspec.Struct, omit_defaults=True):
     move: str = ""
     steps: list[str] = []
     end: str = ""
+    reached: int | None = None
+    obstacle: str = ""
 
 
 class Answer(msgspec.Struct, omit_defaults=True):
@@ -80,25 +96,43 @@ class Answer(msgspec.Struct, omit_defaults=True):
     hint: rules.Hint | None = None
 
 
+class Attempt(NamedTuple):
+    """How far some moves get in an exercise.
+
+    Attributes:
+        moves: how many were made by hand after the start.
+        beat: the one that solves it, or else the last. ``path`` leads there from the start.
+    """
+
+    is_solved: bool
+    reason: str
+    has_begun: bool
+    reached: int
+    moves: int
+    beat: int
+    path: list[str]
+
+
 def play(request: Request) -> Answer:
     """Not for two threads at once: switching a rule off patches the replicas' classes."""
-    if request.rule and request.rule not in rules.RULES and not request.one:
-        return Answer([], f"There is no rule “{request.rule[:40]}”.")
-    if len(request.moves) > 2 * MOVES_MAX or sum(map(_is_by_hand, request.moves)) > MOVES_MAX:
-        return Answer([], f"A sandbox takes {MOVES_MAX} moves. Go back, or start again.")
-    if request.one:
-        return _one_value(request)
-    if request.kept:
-        return _with_the_rule(request)
     answer = Answer([])
-    with rules.switched_off(request.rule):
-        try:
-            for beat in Run(request).beats():
-                answer.beats.append(beat)
-        except RefusedError as refusal:
-            answer.refused = str(refusal)
-    if request.hint and request.rule:
-        answer.hint = _hint(request)
+    try:
+        _check_limits(request)
+        if request.kept and not request.one:
+            return _with_the_rule(request)
+        referee = _referee_of(request) if request.goal else None
+        with closing(_beats(request)) as beats:
+            for index, (beat, state) in enumerate(islice(beats, request.last + 1)):
+                if referee:
+                    referee.see(beat.move, state)
+                if index >= request.first:
+                    if referee and referee.has_begun:
+                        beat.reached, beat.obstacle = len(referee.ticks), referee.obstacle()
+                    answer.beats.append(beat)
+        if referee and request.solution:
+            answer.hint = _hint(request, referee)
+    except RefusedError as refusal:
+        answer.refused = str(refusal)
     return answer
 
 
@@ -106,15 +140,73 @@ def play_json(request: bytes | str) -> bytes:
     return msgspec.json.encode(play(msgspec.json.decode(request, type=Request)))
 
 
-def _one_value(request: Request) -> Answer:
-    answer = Answer([])
+def attempt(request: Request, shown: int = 0) -> Attempt:
+    """Play an exercise without drawing it. In One value, *Play* goes on up to the beat that was ``shown``."""
+    referee, refused = _referee_of(request), ""
+    left = sum(map(_is_by_hand, request.moves))
     try:
-        with closing(one_value.steps(request.one, request.moves, request.rule, request.ahead)) as steps:
-            for step in islice(steps, request.first, request.last + 1):
-                answer.beats.append(Beat(step.caption, 0, step.scene, step.move, end=step.end))
+        _check_limits(request)
+        with closing(_beats(msgspec.structs.replace(request, first=_UNDRAWN), shown)) as beats:
+            for beat, state in beats:
+                referee.see(beat.move, state)
+                left -= bool(beat.move)
+                if referee.is_solved and not left:
+                    break
     except RefusedError as refusal:
-        answer.refused = str(refusal)
-    return answer
+        refused = str(refusal).removesuffix(" Go back, or start again.")
+    is_solved = referee.is_solved and not refused
+    first, last = len(referee.start), referee.ticks[-1] if is_solved else len(referee.path)
+    by_hand = sum(move != PASS for move in referee.path[first:])
+    reason = (
+        f"Stopped at beat {last}: {refused}"
+        if refused and referee.has_begun
+        else refused or referee.verdict()
+    )
+    return Attempt(
+        is_solved, reason, referee.has_begun, len(referee.ticks), by_hand, last, referee.path[first:last]
+    )
+
+
+def shape_for(request: Request) -> Shape:
+    return shape_of(f"1x{request.one}" if request.one else request.bank)
+
+
+def _check_limits(request: Request) -> None:
+    if request.rule and request.rule not in rules.RULES and not request.one:
+        raise RefusedError(f"There is no rule “{request.rule[:40]}”. A bank has {', '.join(rules.RULES)}.")
+    for listed in (request.moves, request.start + request.solution):
+        if len(listed) > 2 * MOVES_MAX or sum(map(_is_by_hand, listed)) > MOVES_MAX:
+            raise RefusedError(f"A sandbox takes {MOVES_MAX} moves. Go back, or start again.")
+    if len(request.goal) > CONDITIONS_MAX:
+        raise RefusedError(f"An exercise has at most {CONDITIONS_MAX} conditions.")
+
+
+def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
+    """Every beat, though only those from ``first`` on are drawn. The rule is off until this is closed."""
+    if not request.one:
+        with rules.switched_off(request.rule):
+            run = Run(request)
+            yield from ((beat, BankAtBeat(run.bank, beat.end)) for beat in run.all_beats())
+        return
+    with closing(one_value.steps(request.one, request.moves, request.rule, request.ahead, shown)) as steps:
+        for index, step in enumerate(steps):
+            beat = Beat("", 0, {}, step.move)
+            if index >= request.first:
+                # What may still be chosen would give an exercise away.
+                hidden = {"possible": None} if request.goal else {}
+                beat.caption, beat.scene, beat.end = step.caption, step.scene | hidden, step.end
+            yield beat, step.world
+
+
+def _referee_of(request: Request) -> Referee:
+    start = _path_of(Request(request.bank, request.start, request.rule, _UNDRAWN, ahead=0, one=request.one))
+    goal = [condition_of(text, shape_for(request), bool(request.one)) for text in request.goal]
+    return Referee(start, request.allowed, goal)
+
+
+@lru_cache(maxsize=32)
+def _path_of(request: Request) -> tuple[str, ...]:
+    return tuple(" ".join(beat.move.split()) or PASS for beat, _ in _beats(request))[1:]
 
 
 def _is_by_hand(move: str) -> bool:
@@ -144,16 +236,22 @@ def _essence(beat: Beat) -> object:
     return [node | {"timer": 0, "timerMs": 0} for node in nodes], accounts, beat.scene["messages"]
 
 
-def _hint(request: Request) -> rules.Hint:
-    """A puzzle's first move is given. It is the transfer that its solution starts from."""
-    opening, *made = request.moves or ("",)
+def _hint(request: Request, referee: Referee) -> rules.Hint:
+    """Its ``kept`` is a beat, and its move may be to let one beat pass."""
 
-    def breaks(tried: list[str]) -> bool:
-        beats = play(Request(request.bank, (opening, *tried), request.rule, ahead=0)).beats
-        return bool(beats) and beats[-1].end == "broken"
+    def after_the_start(tried: Sequence[str], ahead: int = 0) -> Attempt:
+        return attempt(msgspec.structs.replace(request, moves=(*request.start, *tried), ahead=ahead))
 
-    kept, move = rules.hint(request.rule, made, breaks)
-    return rules.Hint(kept + 1, move)
+    first = len(referee.start)
+    made, solved = referee.path[first:], after_the_start(request.solution, BEATS_MAX)
+    if not solved.is_solved or not solved.path:
+        raise RefusedError("The solution of this exercise does not lead to its goal.")
+    # In One value, one move of a solution may stand for several clicks, so the moves cannot be compared.
+    for index in reversed(range(len(solved.path) if request.one else 0)):
+        if after_the_start([*made, *solved.path[index:]]).is_solved:
+            return rules.Hint(first + len(made), solved.path[index])
+    kept, move = rules.hint_towards(solved.path, made, lambda tried: after_the_start(tried).is_solved)
+    return rules.Hint(first + kept, move)
 
 
 class Run:
@@ -175,9 +273,9 @@ class Run:
 
     def beats(self) -> Iterator[Beat]:
         """While the caller holds a beat, ``bank`` is as the beat shows it."""
-        return islice(self._all_beats(), self._request.first, self._request.last + 1)
+        return islice(self.all_beats(), self._request.first, self._request.last + 1)
 
-    def _all_beats(self) -> Iterator[Beat]:
+    def all_beats(self) -> Iterator[Beat]:
         yield self._beat([fact("invitation")], [])
         try:
             for move in self._request.moves:

@@ -1,7 +1,8 @@
-"""The stories of Learn, its chapters, and the puzzles. A story is moves, captions and questions."""
+"""The stories of Learn, and its chapters. A story is moves, captions and questions."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -9,16 +10,20 @@ from typing import Final, NamedTuple
 import msgspec
 
 from consensus.simulation.sandbox.shape import shape_of
-from consensus.simulation.stepping.rules import RULES
 from consensus.text_files import strict_yaml
 
 
 class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """``answer`` is the index of the right choice."""
+    """``answer`` is the index of the right choice, and ``why`` says of each why it is right or wrong."""
 
     ask: str
     choices: list[str]
     answer: int
+    why: list[str] = []
+
+    def __post_init__(self) -> None:
+        if self.why and len(self.why) != len(self.choices):
+            raise ValueError(f"`why` needs a sentence for each of the {len(self.choices)} choices")
 
 
 class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -47,11 +52,7 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
 
     @property
     def chapter(self) -> str:
-        if self.one:
-            return "one-value"
-        if any(move.startswith("move ") for move in self.moves):
-            return "moving"
-        return "log" if len(shape_of(self.bank).topology.clusters) == 1 else "clusters"
+        return chapter_of(self.bank, self.moves)
 
 
 class Chapter(NamedTuple):
@@ -62,22 +63,17 @@ class Chapter(NamedTuple):
 CHAPTERS: Final = {
     "one-value": Chapter("One value", "How nodes agree, although messages get lost and nodes crash."),
     "log": Chapter("A log", "A leader gets one value after another chosen: the transfers of a bank."),
-    "clusters": Chapter("Two clusters", "Two-phase commit: a transfer happens in every cluster, or in none."),
+    "clusters": Chapter("Two clusters", "Two-phase commit: one transfer changes several logs."),
     "moving": Chapter("Moving accounts", "Accounts that pay each other belong in one cluster."),
 }
 
 
-class Puzzle(msgspec.Struct, frozen=True):
-    """A sandbox with the rule ``name`` switched off, in which one transfer has been sent."""
-
-    name: str
-    title: str
-    without: str
-    goal: str
-    source: str
-    fewest_moves: int
-    bank: str
-    moves: list[str]
+def chapter_of(bank: str, moves: Sequence[str]) -> str:
+    if not bank:
+        return "one-value"
+    if any(move.startswith("move ") for move in moves):
+        return "moving"
+    return "log" if len(shape_of(bank).topology.clusters) == 1 else "clusters"
 
 
 def stories() -> list[Story]:
@@ -93,18 +89,3 @@ def one_value_stories() -> list[Story]:
 def _stories_in(file: str) -> list[Story]:
     document, _ = strict_yaml.load((Path(__file__).parent / file).read_text(encoding="utf-8"))
     return msgspec.convert(document, list[Story])
-
-
-def puzzles() -> list[Puzzle]:
-    return [
-        Puzzle(
-            name,
-            rule.title,
-            rule.without,
-            rule.goal,
-            rule.source,
-            rule.fewest_moves,
-            *(("2x1", ["pay 1 1-6 5"]) if rule.is_two_phase_commit else ("1x3", ["pay 1 1-2 5"])),
-        )
-        for name, rule in RULES.items()
-    ]

@@ -1,7 +1,7 @@
 # The stories of Learn, in the order of its path. Beats count from 0; one without a caption keeps the sandbox's own.
 - name: one-round
   title: One transfer
-  about: A majority is enough.
+  about: How a leader fills a slot.
   bank: 1x3
   moves: [pay 1 1-2 5, "5", kill 3, pay 1 1-2 3]
   card: 1
@@ -16,8 +16,21 @@
     6: Now n3 dies.
     8: 2 of 3 are a majority, so B is chosen without n3.
   questions:
-    1: {ask: "When is A chosen?", choices: ["It is already", "When a majority accepts", "When n1 hears of that"], answer: 1}
-    6: {ask: "Can the next transfer commit?", choices: ["Yes", "Only when n3 is back"], answer: 0}
+    1:
+      ask: When is A chosen?
+      choices: ["It is already", "When a majority accepts", "When n1 hears of that"]
+      answer: 1
+      why:
+        - Only n1 has accepted A. If n1 died now, a new leader could fill the slot with another value.
+        - Every later leader asks a majority, so it will hear of A. No node needs to know that A is chosen.
+        - That is when n1 learns it. A would stay chosen even if every answer to n1 were lost.
+    6:
+      ask: Can the next transfer commit?
+      choices: ["Yes", "Only when n3 is back"]
+      answer: 0
+      why:
+        - n1 and n2 are 2 of 3. Any majority is enough to choose a value.
+        - Paxos waits for a majority, never for all nodes. n3 can catch up later.
 
 - name: leader-dies
   title: The leader dies
@@ -33,11 +46,17 @@
     5: n2 promises to refuse every lower ballot. Should n1 come back, its old ballot gets no majority any more.
     6: With its own promise, n3 has 2 of 3, and leads. It proposes an entry that opens its term, called NEW-VIEW.
   questions:
-    1: {ask: "Who stands for election?", choices: ["The next in line, n2", "Whoever times out first"], answer: 1}
+    1:
+      ask: Who stands for election?
+      choices: ["The next in line, n2", "Whoever times out first"]
+      answer: 1
+      why:
+        - There is no order of succession, for the next in line might be dead too.
+        - A follower notices only that the heartbeats have stopped. Its timeout is random, so either may be first.
 
 - name: recovered-value
-  title: A value is recovered
-  about: It may be chosen already.
+  title: A new leader’s log
+  about: It has missed a transfer.
   bank: 1x3
   moves: [pay 1 1-2 5, drop 1-3 Accept, "2", kill 1]
   card: 9
@@ -52,11 +71,18 @@
     11: n2 accepts both in the new ballot. Slot 2 keeps the value that was chosen there.
     12: Now n3 knows that A is chosen. What the client was told stays true.
   questions:
-    8: {ask: "What will it propose there?", choices: ["Its NEW-VIEW", "A", "Nothing"], answer: 1}
+    8:
+      ask: What will it propose there?
+      choices: ["Its NEW-VIEW", "A", "Nothing"]
+      answer: 1
+      why:
+        - It may propose its own value only where no promise reports one. It needs n2’s promise, and n2 has accepted A.
+        - n3 needs n2’s promise, which reports A. A leader must propose the reported value with the highest ballot.
+        - Slots are applied in order, so an empty slot 2 would hold up all later ones.
 
 - name: gap
   title: A gap in the log
-  about: A no-op lets the rest run.
+  about: Slots are chosen out of order.
   bank: 1x3
   moves: [pay 1 1-2 5, drop 1-2 Accept, drop 1-3 Accept, pay 1 3-4 3, "1", deliver 2-1 Accepted, kill 1, stand 2]
   card: 6
@@ -72,12 +98,25 @@
     12: n2 learns that, and applies the slots in order. At last B pays.
     13: A was not chosen in slot 2, and its client has no answer. It asks again, and A gets a new slot.
   questions:
-    6: {ask: "May it apply B now?", choices: ["Yes, B is chosen", "Not before slot 2"], answer: 1}
-    9: {ask: "What will n2 propose for slot 2?", choices: ["A", "B", "A no-op"], answer: 2}
+    6:
+      ask: May it apply B now?
+      choices: ["Yes, B is chosen", "Not before slot 2"]
+      answer: 1
+      why:
+        - B’s place is fixed, but its outcome may depend on slot 2, which could spend the same money.
+        - All nodes apply the slots in the same order. That is why they reach the same balances.
+    9:
+      ask: What will n2 propose for slot 2?
+      choices: ["A", "B", "A no-op"]
+      answer: 2
+      why:
+        - Only n1 has A, and n1 is dead. No promise has told n2 of it.
+        - B was reported for slot 3, and stays there. Each slot is decided on its own.
+        - A majority reports no value, so none is chosen there. A no-op fills the slot and changes no balance.
 
 - name: minority
-  title: A minority cannot commit
-  about: The old leader is overwritten.
+  title: The network splits
+  about: Two nodes believe that they lead.
   bank: 1x3
   moves: [isolate 1, pay 1 1-2 5, until 1 NEW-VIEW chosen, connect 1]
   card: 7
@@ -91,11 +130,17 @@
     11: n3’s next message to n1 carries the higher ballot.
     15: A was not chosen in slot 2, and its client has no answer, so nothing is lost. It asks again, and n3 proposes A for slot 3.
   questions:
-    10: {ask: "What becomes of the A in n1’s slot 2?", choices: ["It commits", "It is overwritten"], answer: 1}
+    10:
+      ask: What becomes of the A in n1’s slot 2?
+      choices: ["It is overwritten", "It commits"]
+      answer: 0
+      why:
+        - Only n1 has accepted A. Another value is chosen in slot 2, and n1 must adopt that one.
+        - Accepted is not chosen. A had 1 of 3, and the majority has chosen another value for slot 2.
 
 - name: duel
   title: Two candidates duel
-  about: Safe, but stuck.
+  about: Both need the same node.
   bank: 1x3
   moves: [cut 2-3, stand 2, "1", stand 3, "4", deliver 1-2 Nack, stand 2, deliver 2-1 Prepare 2, "1", mend 2-3]
   card: 5
@@ -110,11 +155,17 @@
     13: The link is back, and this time nobody forces n3’s timer.
     14: A duel ends when one waits long enough for the other to finish. Random timeouts make that likely.
   questions:
-    11: {ask: "Will n1 accept n3’s value?", choices: ["Yes, n3 has won", "No"], answer: 1}
+    11:
+      ask: Will n1 accept n3’s value?
+      choices: ["Yes, n3 has won", "No"]
+      answer: 1
+      why:
+        - n1’s promise to n3 only ruled out lower ballots. Since then, n1 has promised a higher one.
+        - n1 has just promised (3, n2), so it must refuse an Accept in the lower ballot (2, n3).
 
 - name: stale-read
-  title: A stale read
-  about: A copy is not the truth.
+  title: Two ways to read
+  about: A client asks a node that is cut off.
   bank: 1x3
   moves: [isolate 3, pay 1 1-2 5, until 1 transfer chosen, peek 3 1, read 3 1]
   card: 5
@@ -128,11 +179,18 @@
     11: A majority has confirmed the leader. It answers 5, the true balance.
     12: The copy was quick and wrong. The linearizable read took a round trip, and is right.
   questions:
-    5: {ask: "And to a linearizable read?", choices: ["5", "10", "Nothing"], answer: 2}
+    5:
+      ask: And to a linearizable read?
+      choices: ["5", "10", "Nothing"]
+      answer: 2
+      why:
+        - That is the true balance, but n3 is cut off and cannot learn it.
+        - A linearizable read must reflect every transfer that finished before it began, and A has finished.
+        - n3 cannot reach the leader to check that its copy is up to date. It gives no answer rather than a wrong one.
 
 - name: across-clusters
   title: Across two clusters
-  about: Every step is chosen by Paxos.
+  about: Two logs, one transfer.
   bank: 2x3
   moves: [pay 1 1-6 5]
   card: 6
@@ -144,6 +202,15 @@
     8: A majority has accepted the decision, so it is chosen. This is the commit point, though no node knows it yet.
     9: n1 learns it, and releases the lock. It tells the client, and cluster 2.
     13: Two clusters and two phases take four log entries. A fifth only notes that cluster 1 need not send its decision again.
+  questions:
+    7:
+      ask: What is the commit point?
+      choices: ["The yes vote", "Slot 3 is chosen", "Cluster 2 is told"]
+      answer: 1
+      why:
+        - A yes binds only the participant. The coordinator may still abort.
+        - From then on, every leader of cluster 1 will find the decision in its log, whichever node crashes.
+        - Cluster 2 only learns the outcome. If that message is lost, A is committed all the same.
 
 - name: lock-conflict
   title: Two transfers cross
@@ -163,11 +230,17 @@
     7: And in cluster 2.
     8: No deadlock. B has changed nothing, and its client may try again.
   questions:
-    2: {ask: "Who gives way?", choices: ["A, the older", "B, the younger"], answer: 1}
+    2:
+      ask: Who gives way?
+      choices: ["A, the older", "B, the younger"]
+      answer: 1
+      why:
+        - If newcomers could push older transfers aside, a slow transfer might never finish.
+        - Only an older transfer may wait for a younger one. So no two transfers can wait for each other.
 
 - name: overdraft
   title: An overdraft
-  about: The other side is undone.
+  about: The payer has too little money.
   bank: 2x3
   moves: [pay 1 1-6 15]
   card: 6
@@ -180,10 +253,18 @@
     7: The abort arrives, and needs a slot of its own.
     9: The undo record takes account 6 back to 10.
     11: Both accounts are as they were.
+  questions:
+    4:
+      ask: How will cluster 2 vote?
+      choices: ["Yes", "No"]
+      answer: 0
+      why:
+        - A participant judges only its own part, and account 6 can take the money. A yes alone commits nothing.
+        - Cluster 2 does not know the balance of account 1, and has not logged the abort yet.
 
 - name: one-no
   title: Three clusters, one no
-  about: All commit, or none.
+  about: The votes differ.
   bank: "1:1:1-10_2:2:6-2_3:3:11-10"
   moves: [pay 1 1.6-11 5, deliver 1-3 TxPrepare, deliver 3-1 TxVote]
   card: 4
@@ -198,11 +279,18 @@
     7: Cluster 3 has voted yes, and is told to abort. Its undo record takes account 11 back to 10.
     8: All three accounts are as they were.
   questions:
-    4: {ask: "Who commits?", choices: ["Clusters 1 and 3", "Nobody"], answer: 1}
+    4:
+      ask: Who commits?
+      choices: ["Clusters 1 and 3", "Only cluster 3", "Nobody"]
+      answer: 2
+      why:
+        - Two-phase commit is no majority vote. Account 11 would get 10, of which only 5 were paid.
+        - Its yes only says that it can commit. It must wait for the coordinator’s decision.
+        - The coordinator may commit only if every participant votes yes.
 
 - name: blocking
-  title: Two-phase commit blocks
-  about: A yes cannot be taken back.
+  title: The coordinator falls silent
+  about: It loses two of its three nodes.
   bank: 2x3
   moves: [pay 1 1-6 5, until 2 vote, kill 1, kill 2]
   card: 10
@@ -213,11 +301,17 @@
     10: Cluster 2 cannot know whether cluster 1 has committed. All it can do is ask, and nobody answers.
     11: Blocked. Account 6 stays locked until cluster 1 has a majority again. Click n2, restart it, and play on.
   questions:
-    8: {ask: "May cluster 2 abort?", choices: ["Yes, after a timeout", "Never on its own"], answer: 1}
+    8:
+      ask: May cluster 2 abort?
+      choices: ["Never on its own", "Yes, after a timeout"]
+      answer: 0
+      why:
+        - It has voted yes, so for all it knows, cluster 1 has committed. It must keep its lock and wait.
+        - A timeout does not tell it whether cluster 1 fell silent before or after committing.
 
 - name: coordinator-dies
   title: The coordinator’s leader dies
-  about: Its cluster remembers.
+  about: A transfer is half done.
   bank: "1:1.2.3:1-10_2:4:6-10"
   moves: [pay 1 1-6 5, until 2 vote, kill 1]
   card: 12
@@ -228,11 +322,17 @@
     12: The new leader finds A’s lock in the log, without a decision. It takes A up, and asks for the vote again.
     18: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
   questions:
-    5: {ask: "What becomes of A?", choices: ["It waits for n1", "A new leader finishes it"], answer: 1}
+    5:
+      ask: What becomes of A?
+      choices: ["It waits for n1", "A new leader finishes it"]
+      answer: 1
+      why:
+        - The coordinator is the whole cluster. n2 and n3 are a majority, and both have A’s lock.
+        - A’s lock is chosen in the log, so any new leader finds it, and can ask for the vote again.
 
 - name: told-one
   title: Only one is told
-  about: The other stays in doubt.
+  about: A decision is lost on its way.
   bank: 3x1
   moves: [pay 1 1-6.11 4, "3", drop 1-3 TxDecision, kill 1]
   card: 8
@@ -244,7 +344,13 @@
     8: It must not abort, since another may have committed, as cluster 2 has. It asks the coordinator, and nobody answers.
     9: Blocked. Cluster 2 could tell it, but in this bank a participant asks only the coordinator. Restart n1, and play on.
   questions:
-    7: {ask: "May it abort after a timeout?", choices: ["Yes", "No"], answer: 1}
+    7:
+      ask: May it abort after a timeout?
+      choices: ["Yes", "No"]
+      answer: 1
+      why:
+        - Cluster 2 has committed. If cluster 3 aborted, account 1 would have paid 8, and only 4 would arrive.
+        - With its yes, it gave up the right to abort on its own. The decision may be commit, as it is here.
 
 - name: batch-moves
   title: An account moves
@@ -259,10 +365,18 @@
     10: n1 learns that, and cluster 1 gives the account up.
     15: The client sends A to the new owner. Both accounts are here now, so one log entry is enough.
     18: At no time did the account have two owners, and the transfer that met the move ran once.
+  questions:
+    3:
+      ask: Why must transfers wait?
+      choices: ["The copy would miss them", "Cluster 2 is the owner"]
+      answer: 0
+      why:
+        - Cluster 2 goes on from the copied balance. A later payment in cluster 1 would be missing there.
+        - Cluster 1 owns the account until it logs the flip. That is why it still answers reads.
 
 - name: batch-rolled-back
-  title: A move is rolled back
-  about: A copy is not an owner.
+  title: A move is interrupted
+  about: The network fails halfway.
   bank: 2x3
   moves: [move 1 2, until 2 copy chosen, cut 1-4, until 1 rollback chosen, mend 1-4]
   card: 8
@@ -272,4 +386,11 @@
     7: The link between the clusters is cut, and the confirmation is lost. Both clusters now have the account’s data.
     17: Account 1 is where it was, with its balance.
   questions:
-    7: {ask: "Who owns it?", choices: ["Cluster 1", "Cluster 2", "Both"], answer: 0}
+    7:
+      ask: Who owns it?
+      choices: ["Cluster 1", "Cluster 2", "Both"]
+      answer: 0
+      why:
+        - The owner changes only when cluster 1 logs the flip, and it has not done that.
+        - It has only a copy, which it may not use until it hears that cluster 1 has given the account up.
+        - Two owners could each spend the same money. An account never has more than one.

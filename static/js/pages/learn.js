@@ -1,4 +1,4 @@
-/** Learn: each story's card shows its telling beat, and whether this browser has seen the story. */
+/** Learn: each story's card shows its telling beat, and whether this browser has finished the story. */
 
 import { attribute, find, findAll, svg, text } from "../base/dom.js";
 import { toast } from "../shell/toasts.js";
@@ -15,15 +15,13 @@ const ONE_SCALE = 1.7;
 
 function showProgress() {
   const seen = seenNames();
-  for (const card of findAll("[data-story], [data-puzzle]")) {
-    const isSeen = seen.has(card.dataset.story ?? card.dataset.puzzle);
+  for (const card of findAll("[data-story], [data-exercise]")) {
+    const isSeen = seen.has(card.dataset.story ?? card.dataset.exercise);
     attribute(card, "data-seen", isSeen ? "" : null);
     find("[data-tick]", card).hidden = !isSeen;
   }
-  text(
-    find("[data-progress]"),
-    `${findAll("[data-story][data-seen]").length} of ${findAll("[data-story]").length} seen`,
-  );
+  const share = (kind) => `${findAll(`[data-${kind}][data-seen]`).length} of ${findAll(`[data-${kind}]`).length}`;
+  text(find("[data-progress]"), `${share("story")} done, ${share("exercise")} solved`);
 }
 
 async function draw(engine, card) {

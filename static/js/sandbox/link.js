@@ -10,10 +10,11 @@
 
 import { mendedFields } from "./mend.js";
 
-const WORDS = ["one", "story", "bank", "rule", "title", "about", "reenacts", "kept"];
-const LISTS = ["moves", "told", "tried"];
+const WORDS = ["exercise", "one", "story", "bank", "rule", "title", "task", "about", "reenacts", "kept"];
+const OF_EXERCISE = ["start", "allowed", "goal"];
+const LISTS = ["moves", "told", "tried", ...OF_EXERCISE];
 /** The fields that hold a person's sentences, whose punctuation is part of them. */
-const PROSE = ["title", "about", "say", "ask"];
+const PROSE = ["title", "task", "about", "say", "ask", "why"];
 const BEAT = /^(\d+|end)$/;
 const ON_BEAT = /^(\d{1,3}):(.+)$/s;
 const TEXT_MAX = 300;
@@ -29,14 +30,16 @@ function beatOf(text) {
   return text === "end" ? text : Number(text);
 }
 
+const shortened = (text) => text.slice(0, TEXT_MAX);
+
 function byBeat(values, parse) {
   const found = values.map((value) => ON_BEAT.exec(value)).filter(Boolean);
-  return Object.fromEntries(found.map(([, beat, text]) => [beat, parse(text.slice(0, TEXT_MAX))]));
+  return Object.fromEntries(found.map(([, beat, text]) => [beat, parse(text)]));
 }
 
 /** "Does it commit?|*Yes|No" */
-export function parseQuestion(text) {
-  const [ask, ...choices] = text
+function parseQuestion(text) {
+  const [ask, ...choices] = shortened(text)
     .split("|")
     .map((part) => part.trim())
     .filter(Boolean);
@@ -47,12 +50,21 @@ export function parseQuestion(text) {
   };
 }
 
+/** The reasons are a field of their own, "3:Why yes.|Why no.", which a question need not have. */
+function questionsIn(fields) {
+  const questions = byBeat(fields.getAll("ask"), parseQuestion);
+  const reasons = byBeat(fields.getAll("why"), (text) => text.split("|").map(shortened));
+  for (const [beat, question] of Object.entries(questions))
+    question.why = reasons[beat] ? question.choices.map((_, index) => reasons[beat][index] ?? "") : [];
+  return questions;
+}
+
 const questionText = ({ ask, choices, answer }) =>
   [ask, ...choices.map((choice, index) => (index === answer ? `*${choice}` : choice))].join("|");
 
 function isReadable([name, value]) {
   if (name === "at") return BEAT.test(value);
-  if (name === "say" || name === "ask") return ON_BEAT.test(value);
+  if (["say", "ask", "why"].includes(name)) return ON_BEAT.test(value);
   return LISTS.includes(name) || (WORDS.includes(name) && (value !== "" || PROSE.includes(name)));
 }
 
@@ -67,25 +79,29 @@ export function parseLink(fragment) {
   const damage = damageIn(fields, isCut);
   return {
     ...(damage && { damage }),
+    ...Object.fromEntries(WORDS.filter((name) => fields.get(name)).map((name) => [name, shortened(fields.get(name))])),
     ...Object.fromEntries(
-      WORDS.filter((name) => fields.get(name)).map((name) => [name, fields.get(name).slice(0, TEXT_MAX)]),
+      OF_EXERCISE.filter((name) => fields.get(name)).map((name) => [name, listOf(fields.get(name))]),
     ),
     moves: listOf(fields.get("moves")),
     told: listOf(fields.get("told")),
     tried: fields.getAll("tried").map(listOf),
     at: beatOf(fields.get("at")),
-    captions: byBeat(fields.getAll("say"), String),
-    questions: byBeat(fields.getAll("ask"), parseQuestion),
+    captions: byBeat(fields.getAll("say"), shortened),
+    questions: questionsIn(fields),
   };
 }
 
 export function linkText({ moves, told, tried = [], at, captions = {}, questions = {}, ...link }) {
   const fields = new URLSearchParams([
-    ...WORDS.filter((name) => link[name]).map((name) => [name, link[name]]),
+    ...[...WORDS, ...OF_EXERCISE].filter((name) => link[name]).map((name) => [name, link[name]]),
     ...Object.entries({ moves, at, told }).filter(([, value]) => value !== undefined),
     ...tried.map((other) => ["tried", other]),
     ...Object.entries(captions).map(([beat, text]) => ["say", `${beat}:${text}`]),
     ...Object.entries(questions).map(([beat, question]) => ["ask", `${beat}:${questionText(question)}`]),
+    ...Object.entries(questions)
+      .filter(([, { why }]) => why?.some(Boolean))
+      .map(([beat, { why }]) => ["why", `${beat}:${why.join("|")}`]),
   ]);
   return `#${String(fields).replaceAll("%2C", ",").replaceAll("%3A", ":")}`;
 }

@@ -1,17 +1,20 @@
 /**
- * The page around the sandbox. It opens what the link says: an empty sandbox, One value, a story, a puzzle, a
+ * The page around the sandbox. It opens what the link says: an empty sandbox, One value, a story, an exercise, a
  * re-enactment, or a board, which replays a search, a failed simulation or a link of an earlier release. And it keeps
  * the link up to date.
  */
 
-import { attribute, find, findAll, show, text } from "../base/dom.js";
+import { find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { toast } from "../shell/toasts.js";
+import { Asking } from "../stage/asking.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
+import { isAllowed } from "./allowed.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
+import { ExerciseBanner, exerciseFieldsOf, exerciseOf, firstTurnIn } from "./exercise.js";
 import { linkText, parseLink } from "./link.js";
 import { oneValueOf } from "./onevalue/blackboard.js";
-import { noteSeen } from "./progress.js";
+import { noteAnswer, noteSeen, unanswered } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
 import { SetupForms } from "./setup.js";
 import { Telling } from "./telling.js";
@@ -19,7 +22,7 @@ import { Telling } from "./telling.js";
 const DEFAULT_BANK = "2x3";
 
 export class SandboxPage {
-  /** @param {{stories: object[], puzzles: object[], board?: object}} shelf from bankweb/lab/shelf.py */
+  /** @param {{stories: object[], exercises: object[], puzzles: object[], board?: object}} shelf from bankweb/lab/shelf.py */
   constructor(root, engine, shelf) {
     Object.assign(this, { root, engine, shelf });
     this.parts = Object.fromEntries(findAll("[data-part]").map((element) => [element.dataset.part, element]));
@@ -29,27 +32,38 @@ export class SandboxPage {
       this.#onBeat();
     });
     this.sandbox.addEventListener("beat", () => this.#onBeat());
+    this.asking = new Asking(this.sandbox.player, (beat) => {
+      if (this.listed) noteAnswer(this.listed.name, beat);
+      this.#noteProgress();
+    });
+    this.banner = new ExerciseBanner(this.sandbox, shelf, (...lead) => this.#offerLead(...lead));
     this.#listen();
     const { picture, player } = this.sandbox.stage;
     const drawWith = (drawing) => this.sandbox.drawBankWith(drawing);
     offerMessagesView({ picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player }, this.parts.messages);
     this.forms = new SetupForms(this.parts, () => movesOf(this.sandbox.path, true));
-    // An anchor in the page, such as that of "Skip to content", is no other sandbox.
-    addEventListener("hashchange", () =>
-      this.link && /^#[\w-]+$/.test(location.hash) ? this.#writeLink() : this.open(),
-    );
+    // A beat may have rewritten the address before this event arrives.
+    addEventListener("hashchange", ({ newURL }) => {
+      const { hash } = new URL(newURL);
+      // An anchor in the page, such as that of "Skip to content", is no other sandbox.
+      if (this.link && /^#[\w-]+$/.test(hash)) this.#writeLink();
+      else this.open(hash);
+    });
   }
 
   #listen() {
     const { sandbox, parts } = this;
     const actions = {
-      copy: () => copyLink(),
+      copy: () => copyLink(location.href, "The link to this beat"),
+      answer: () => this.#copyAnswer(),
+      again: () => location.assign(linkText(exerciseFieldsOf(this.link))),
       slides: () => this.#openSlides(),
       heal: () => sandbox.make("heal"),
-      write: () => this.telling.toggleEditor(true),
+      write: () => this.telling.openEditor(parts.menu),
+      skipped: () => sandbox.show(sandbox.branches.current, this.skipped),
       others: () => sandbox.offer("others", "", parts.menu),
       lead: () => this.lead?.(),
-      hint: () => this.#hint(),
+      hint: () => this.banner.hint(),
     };
     for (const [name, action] of Object.entries(actions)) {
       parts[name].addEventListener("click", async () => {
@@ -63,9 +77,9 @@ export class SandboxPage {
     }
   }
 
-  async open() {
-    const link = parseLink(location.hash);
-    const { story, puzzle, given, setup } = subjectOf(link, this.shelf);
+  async open(hash = location.hash) {
+    const link = parseLink(hash);
+    const { story, exercise, given, setup } = subjectOf(link, this.shelf);
     if (link.damage) toast(link.damage, "warn");
     if (link.story && !story) toast(`There is no story “${link.story}”.`, "warn");
     const shown = link.moves ?? given.moves;
@@ -74,12 +88,14 @@ export class SandboxPage {
       ...new Map([told, ...link.tried, shown].filter(Boolean).map((moves) => [String(moves), moves])).values(),
     ];
     try {
+      if (link.exercise && !exercise) throw new Error(`There is no exercise “${link.exercise}” here.`);
       const branches = await this.sandbox.open(setup, lists);
       if (!branches) return;
-      Object.assign(this, { link, story, puzzle, given });
+      Object.assign(this, { link, story, exercise, given });
       this.#begin(branches, branches[lists.findIndex((moves) => String(moves) === String(shown))], Boolean(told));
     } catch (error) {
       this.link = undefined;
+      this.banner.begin();
       this.sandbox.refuse(`This link cannot be played. ${error.message}`);
     }
   }
@@ -92,6 +108,7 @@ export class SandboxPage {
     for (const branch of branches) branch.seen = unseen.includes(branch) ? 0 : Infinity;
     own.isGiven = isStory;
     sandbox.branches.straighten();
+    this.banner.begin(link.kept || this.shelf.board?.kept ? undefined : this.exercise);
     this.telling.begin(...this.#wordsFor(own));
     if (link.reenacts && link.at === undefined) Object.assign(shown, { seen: Infinity, isGiven: true });
     sandbox.show(shown, this.#beatToOpen(shown, isStory), { plays: isStory && link.at === undefined });
@@ -104,22 +121,26 @@ export class SandboxPage {
     if (at > last) toast(`The link asks for beat ${at}, but its moves end with beat ${last}.`, "warn");
     if (at === "end" && !this.sandbox.setup.one) return last;
     if (at === "end") return Math.min(last, beatsIn(moves ?? this.given.moves, shown));
-    return at ?? (isStory ? 0 : lastBeatOf(moves, shown));
+    return at ?? (isStory ? 0 : Math.max(firstTurnIn(shown), lastBeatOf(moves, shown)));
   }
 
-  /** The story's words, or a puzzle's goal, and the path that they belong to. */
-  #wordsFor({ beats }) {
-    const { link, story, puzzle, shelf } = this;
-    if (!puzzle) return [story ?? link, pathOf(beats)];
-    const path = shelf.board ? [] : puzzle.moves;
-    return [{ captions: { [path.length]: `Your turn. ${puzzle.goal} Click a message or a node.` } }, path];
+  /** The story's words, or an exercise's invitation, and the path that they belong to. */
+  #wordsFor(branch) {
+    const { link, story, exercise } = this;
+    if (!exercise) return [story ?? link, pathOf(branch.beats)];
+    const turn = firstTurnIn(branch);
+    const how = exercise.one
+      ? "a node to let it propose, or a + to deliver a message"
+      : "a node, a link or a message, or go forward";
+    const captions = { 0: "The exercise’s start follows.", [turn]: `Your turn. Click ${how}.` };
+    return [{ captions: this.banner.exercise ? captions : {} }, pathOf(branch.beats).slice(0, turn)];
   }
 
   #heading() {
-    const { link, story, puzzle, telling, shelf } = this;
+    const { link, story, exercise, telling, shelf } = this;
     if (shelf.board?.title) return [shelf.board.title, ""];
-    if (puzzle && (link.kept || shelf.board?.kept)) return [`Rule on: ${puzzle.title}`, puzzle.source];
-    if (puzzle) return [puzzle.title, `Instead, ${puzzle.without.replace(/^./, (first) => first.toLowerCase())}`, true];
+    if (this.banner.exercise) return [exercise.title, ""];
+    if (exercise) return [`Rule on: ${exercise.title}`, shelf.bank_rules[exercise.rule]?.source ?? ""];
     if (telling.title)
       return [link.story ? `${shelf.stories.indexOf(story) + 1}  ${telling.title}` : telling.title, telling.about];
     if (link.reenacts)
@@ -134,15 +155,16 @@ export class SandboxPage {
 
   #showHeading() {
     const { parts, sandbox, shelf, story } = this;
-    const [title, about, isRuleOff = false] = this.#heading();
-    parts.title.toggleAttribute("data-rule-off", isRuleOff);
+    const [title, about] = this.#heading();
     text(parts.title, title || "Sandbox");
     text(parts.about, about);
     document.title = `${title || "Sandbox"} · Paxos Bank`;
     parts.title.classList.toggle("unseen", this.forms.show(sandbox.setup, Boolean(title)));
-    show(parts.heal, !shelf.board && !sandbox.setup.one);
+    show(parts.heal, !shelf.board && !sandbox.setup.one && isAllowed("heal", sandbox.setup));
     show(parts.messages, !sandbox.setup.one);
-    show(parts.write, !shelf.board);
+    show(parts.write, !shelf.board && !this.exercise);
+    show(parts.copy, !sandbox.setup.goal);
+    for (const part of [parts.answer, parts.again]) show(part, Boolean(sandbox.setup.goal));
     show(parts.real, Boolean(story?.scenario));
     if (story?.scenario) parts.real.href = story.scenario;
   }
@@ -150,19 +172,36 @@ export class SandboxPage {
   /** The story as the shelf has it. A playground also lists a teacher's stories, whose links hold all of them. */
   get listed() {
     const { story, title } = this.link;
+    if (this.exercise) return undefined;
     return this.shelf.stories.find((each) => (each.link ? each.title === title : each.name === story));
   }
 
+  /** A story is done once its end was shown and its questions are answered, in either order. */
+  #noteProgress() {
+    const {
+      player,
+      branches: { current },
+    } = this.sandbox;
+    const isWatched = this.listed && current.isGiven && current.seen >= player.beats.length - 1;
+    const open = isWatched ? unanswered(this.listed.name, player.beats) : [];
+    if (isWatched && open.length === 0) noteSeen(this.listed.name);
+    [this.skipped] = open;
+    show(
+      this.parts.skipped,
+      open.length > 0 && player.index === player.beats.length - 1 && player.index > this.skipped,
+    );
+  }
+
   #onBeat() {
-    const { sandbox, parts, listed, puzzle, link } = this;
-    const { beat, player, branches } = sandbox;
+    const { sandbox, parts, banner } = this;
+    const { beat, player } = sandbox;
     const isOver = player.index === player.beats.length - 1 && beat.end;
-    if (listed && isOver && branches.current.isGiven) noteSeen(listed.name);
-    if (puzzle && beat.end === "broken") noteSeen(puzzle.name);
+    this.#noteProgress();
+    banner.showBeat();
+    parts.answer.classList.toggle("button-main", banner.isSolved && this.exercise.solution.length === 0);
+    if (banner.isSolved && !this.link.goal) noteSeen(this.exercise.name);
     text(find("[data-live=note]"), noteOn(beat, sandbox.setup));
     show(parts.others, Boolean(beat.offers?.others));
-    show(parts.hint, Boolean(puzzle) && !this.shelf.board && !link.kept);
-    attribute(parts.hint, "aria-disabled", beat.end === "broken" ? "true" : null);
     if (beat.end === "kept") text(player.parts.note, "Here the rule stops it");
     this.#offerLead(...this.#leadOn(beat, isOver));
     if (parts.moves) parts.moves.value = sandbox.path;
@@ -173,9 +212,8 @@ export class SandboxPage {
   /** The words on the button that leads on from here, and what it does. */
   #leadOn({ end, next }, isOver) {
     const {
-      shelf: { stories, puzzles, board },
+      shelf: { stories },
       listed,
-      puzzle,
       sandbox,
     } = this;
     const go = (fields, link) => () => location.assign(`${this.root.dataset.address}${link ?? linkText(fields)}`);
@@ -183,14 +221,26 @@ export class SandboxPage {
       sandbox.point(next);
       return ["Make that move", () => sandbox.make(next)];
     }
-    if (end === "broken" && puzzle && !board)
-      return ["With the rule", go({ rule: puzzle.name, kept: "1", moves: movesOf(sandbox.path, true) })];
-    if (end === "kept")
-      return ["Next puzzle", go({ rule: puzzles[(puzzles.indexOf(puzzle) + 1) % puzzles.length].name })];
+    if (this.exercise) return this.#leadFromExercise(end, go);
     if (end === "broken" && sandbox.setup.one && !listed)
       return ["With all rules", go({ one: sandbox.setup.one, moves: movesOf(sandbox.path, true), at: "end" })];
     const following = listed && stories[stories.indexOf(listed) + 1];
     return following && isOver ? ["Next story", go({ story: following.name }, following.link)] : [];
+  }
+
+  #leadFromExercise(end, go) {
+    const {
+      shelf: { exercises, puzzles, board },
+      exercise,
+      sandbox,
+    } = this;
+    const puzzle = puzzles.findIndex(({ name }) => name === exercise.name);
+    if (end === "kept") return ["Next puzzle", go({ rule: puzzles[(puzzle + 1) % puzzles.length].name })];
+    if (!this.banner.isSolved || board || exercise.homework) return [];
+    if (puzzle >= 0)
+      return ["With the rule", go({ rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true) })];
+    const following = exercises.includes(exercise) && exercises[exercises.indexOf(exercise) + 1];
+    return following ? ["Next exercise", go({ exercise: following.name })] : [];
   }
 
   #offerLead(words, action) {
@@ -199,27 +249,10 @@ export class SandboxPage {
     show(this.parts.lead, Boolean(action));
   }
 
-  async #hint() {
-    const { sandbox } = this;
-    const { path, branches, player } = sandbox;
-    if (sandbox.beat.end === "broken") return;
-    const {
-      hint: [kept, move],
-    } = await this.engine({
-      ...sandbox.setup,
-      moves: path.length > 0 ? path : this.puzzle.moves,
-      first: path.length,
-      ahead: 0,
-      hint: true,
-    });
-    sandbox.show(branches.current, kept);
-    if (kept < path.length) text(player.parts.note, "The hint goes back to here");
-    sandbox.point(move);
-    this.#offerLead("Make that move", () => {
-      // A quick second click must not make the same move again.
-      this.#offerLead();
-      return sandbox.make(move).then(() => this.#hint());
-    });
+  #copyAnswer() {
+    const { isSolved, ...played } = this.banner.answer();
+    const { href } = new URL(linkText({ ...exerciseFieldsOf(this.link), ...played }), location.href);
+    return isSolved ? copyLink(href, "Your answer") : copyLink(href, "Not solved yet. Your attempt", "warn");
   }
 
   #writeLink() {
@@ -231,7 +264,7 @@ export class SandboxPage {
     } = this;
     const movesIn = ({ beats }) => movesOf(pathOf(beats), Boolean(link.kept));
     const { current } = branches;
-    const isOwn = !link.story && !this.puzzle;
+    const isOwn = !link.story && !this.exercise;
     const hasWords = isOwn && Object.keys({ ...telling.captions, ...telling.questions }).length > 0;
     const told = movesOf(telling.path);
     const isTold = (branch) => (hasWords || link.story) && String(movesIn(branch)) === String(told);
@@ -280,15 +313,20 @@ export class SandboxPage {
   }
 }
 
-/** What a link opens: its `story` or `puzzle`, what is `given` by them, and the `setup` for the engine. */
-function subjectOf(link, { stories, puzzles, board }) {
-  const story = stories.find(({ name }) => name === link.story);
-  const one = !board && (story ? story.one : link.one);
-  if (one) return { story, given: story ?? { moves: [] }, setup: { one, rule: (story ?? link).rule } };
-  const puzzle = puzzles.find(({ name }) => name === (board ? board.rule : link.rule));
-  const given = board ?? story ?? puzzle ?? { bank: DEFAULT_BANK, moves: [] };
-  const setup = board ? {} : { bank: link.bank ?? given.bank, rule: link.rule, kept: Boolean(link.kept) };
-  return { story, puzzle, given, setup };
+/** What a link opens: its `story` or `exercise`, what is `given` by them, and the `setup` for the engine. */
+function subjectOf(link, shelf) {
+  const exercise = exerciseOf(link, shelf);
+  if (shelf.board) return { exercise, given: shelf.board, setup: {} };
+  if (exercise) {
+    const { one, bank, rule, start, allowed, goal, opening = start } = exercise;
+    const setup = { one, bank, rule, ...(link.kept ? { kept: true } : { start, allowed, goal }) };
+    return { exercise, given: { moves: opening }, setup };
+  }
+  const story = shelf.stories.find(({ name }) => name === link.story);
+  const { one, rule } = story ?? link;
+  if (one) return { story, given: story ?? { moves: [] }, setup: { one, rule } };
+  const given = story ?? { bank: DEFAULT_BANK, moves: [] };
+  return { story, given, setup: { bank: link.bank ?? given.bank, rule: link.rule, kept: Boolean(link.kept) } };
 }
 
 function noteOn({ state, ms }, { one }) {
@@ -315,12 +353,12 @@ function lastBeatOf(moves, { beats }) {
   );
 }
 
-async function copyLink() {
+async function copyLink(link, what, tone = "good") {
   try {
-    await navigator.clipboard.writeText(location.href);
-    toast("The link to this beat is in the clipboard.", "good");
+    await navigator.clipboard.writeText(link);
+    toast(`${what} is in the clipboard.`, tone);
   } catch {
     // Plain HTTP has no clipboard, and neither has a frame of another site.
-    prompt("The link to this beat:", location.href);
+    prompt(`${what}:`, link);
   }
 }

@@ -1,4 +1,4 @@
-/** The stories that this browser has watched to their end, and the puzzles that it has solved. */
+/** What this browser has done: the stories that it has finished, its answers to their questions, and the exercises that it has solved. */
 
 import { withStorage } from "../base/storage.js";
 
@@ -8,3 +8,18 @@ export const seenNames = () => new Set(withStorage("localStorage", (storage) => 
 
 export const noteSeen = (name) =>
   withStorage("localStorage", (storage) => storage.setItem(KEY, [...seenNames().add(name)].join(" ")));
+
+/** The answers since the page was loaded, for a browser without storage. */
+const answers = new Set();
+const answerName = (story, beat) => `${story}?${beat}`;
+
+export function noteAnswer(story, beat) {
+  answers.add(answerName(story, beat));
+  noteSeen(answerName(story, beat));
+}
+
+/** The numbers of the story's `beats` that have a question without an answer. */
+export function unanswered(story, beats) {
+  const known = new Set([...answers, ...seenNames()]);
+  return [...beats.keys()].filter((beat) => beats[beat].question && !known.has(answerName(story, beat)));
+}

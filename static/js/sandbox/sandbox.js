@@ -2,12 +2,13 @@
 
 import { attribute, find } from "../base/dom.js";
 import { Stage } from "../stage/stage.js";
+import { allowedOffers, allowsTransfers } from "./allowed.js";
 import { Branches, movesOf, pathOf } from "./branches.js";
 import { dressed } from "./dress.js";
 import { Menu, TransferForm } from "./menu.js";
 import { offersOn, pointedAt } from "./offers.js";
 import { oneValueOf } from "./onevalue/blackboard.js";
-import { menuOf } from "./onevalue/choices.js";
+import { menuOf, pointedInOneValue } from "./onevalue/choices.js";
 import { TimeLine } from "./timeline.js";
 
 /** What follows a move is asked for after this long, so that it does not hold up a second move. */
@@ -56,7 +57,7 @@ export class Sandbox extends EventTarget {
   }
 
   /**
-   * @param {{bank?: string, one?: string, rule?: string, kept?: boolean}} setup
+   * @param {{bank?: string, one?: string, rule?: string, kept?: boolean}} setup and an exercise's `start`, `allowed` and `goal`
    * @param {string[][]} lists the moves of each branch
    * @returns {Promise<object[] | null>} the branches; null if another opening has overtaken this one
    */
@@ -111,13 +112,15 @@ export class Sandbox extends EventTarget {
     const { beats } = this.branches.current;
     if (this.setup.one) return this.tell(beats.map((beat) => ({ ...beat, kind: "sandbox" })));
     const scenes = dressed(beats.map(({ scene }) => scene));
-    const canAdd = !beats[0].offers && beats[0].scene.clusters.flatMap(({ owns }) => owns).length > 1;
+    const canAdd =
+      allowsTransfers(this.setup) && !beats[0].offers && beats[0].scene.clusters.flatMap(({ owns }) => owns).length > 1;
     return this.tell(beats.map((beat, index) => ({ ...beat, kind: "sandbox", scene: { ...scenes[index], canAdd } })));
   }
 
   /** Mark the thing that offers `move`, until the next beat. */
   point(move) {
-    this.stage.picture.show(pointedAt(this.player.beats[this.player.index].scene, move));
+    const pointed = this.setup.one ? pointedInOneValue : pointedAt;
+    this.stage.picture.show(pointed(this.player.beats[this.player.index].scene, move));
   }
 
   offer(kind, id, element) {
@@ -126,7 +129,9 @@ export class Sandbox extends EventTarget {
     if (this.stage.picture.settle() && !element.isConnected) return;
     const { beat, setup } = this;
     const offers = setup.one ? menuOf(beat.scene, kind, id) : offersOn(beat, kind, id, Boolean(setup.rule));
-    if (offers.length > 0) this.menu.open(offers, element);
+    const allowed = allowedOffers(offers, setup);
+    if (allowed.length > 0) this.menu.open(allowed, element);
+    else if (offers.length > 0) this.onProblem("The exercise allows no move on this.");
   }
 
   #offerTransfer(element) {
@@ -149,6 +154,8 @@ export class Sandbox extends EventTarget {
     player.play(false);
     const known = branches.find(index, move);
     if (known) return this.show(known, index + 1, { travels: true });
+    if (this.setup.goal && this.beat.reached === undefined)
+      return this.onProblem("The start of the exercise is given. Go forward to your turn.");
     const moves = [...movesOf(this.path, true), move];
     const { beats, refused } = await this.#busy(this.engine({ ...this.setup, moves, first: index + 1, ahead: 0 }));
     if (this.branches !== branches) return undefined;

@@ -32,7 +32,7 @@ export class SetupForms {
     text(find("span", size), setup.one ? "on" : "of");
     for (const option of size.elements.nodes.options)
       option.disabled = Boolean(setup.one) && option.value < ONE_NODES_MIN;
-    show(rules, Boolean(setup.one));
+    show(rules, Boolean(setup.one) && !setup.goal);
     for (const box of findAll("input", switches)) box.checked = !setup.rule?.split(",").includes(box.value);
     return isOffered;
   }

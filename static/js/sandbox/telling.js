@@ -1,41 +1,25 @@
-/** A story: a title, and captions and questions on the beats of one branch. It asks the questions, and lets a teacher write all of it. */
+/** A story: a title, and captions and questions on the beats of one branch. A teacher can write all of it. */
 
-import { attribute, find, make, show, text } from "../base/dom.js";
+import { find } from "../base/dom.js";
 import { forkOf, pathOf } from "./branches.js";
-import { parseQuestion } from "./link.js";
-
-/** How long the right answer is shown before the beats go on. */
-const ANSWER_MS = 1_500;
+import { Editor } from "./editor.js";
 
 export class Telling {
   /** @param {() => void} onEdit */
   constructor(sandbox, onEdit) {
     this.sandbox = sandbox;
-    this.choices = find("[data-choices]");
-    this.editor = find("[data-editor]");
-    this.begin({});
-    sandbox.tell = (beats) => this.#told(beats);
-    sandbox.addEventListener("beat", () => this.#onBeat());
-    this.editor.addEventListener("input", () => {
-      this.#edit();
+    this.editor = new Editor(find("[data-editor]"), (words) => {
+      this.#edit(words);
       onEdit();
     });
-    this.editor.addEventListener("submit", (event) => {
-      event.preventDefault();
-      this.toggleEditor(false);
-    });
+    this.begin({});
+    sandbox.tell = (beats) => this.#told(beats);
+    sandbox.addEventListener("beat", () => this.editor.isOpen && !this.isEditing && this.#fillEditor());
   }
 
   /** @param {string[]} [path] of the branch that the captions and questions belong to */
   begin({ title = "", about = "", captions = {}, questions = {} }, path = []) {
-    Object.assign(this, {
-      title,
-      about,
-      captions: { ...captions },
-      questions: { ...questions },
-      path,
-      answered: new Set(),
-    });
+    Object.assign(this, { title, about, captions: { ...captions }, questions: { ...questions }, path });
   }
 
   /** Once the visitor has done otherwise, the story's words no longer fit. */
@@ -48,72 +32,32 @@ export class Telling {
     });
   }
 
-  #onBeat() {
-    const { player } = this.sandbox;
-    const { question } = player.beats[player.index];
-    clearTimeout(this.timer);
-    show(this.choices, Boolean(question));
-    if (!this.editor.hidden && !this.isEditing) this.#fillEditor();
-    if (!question) return;
-    const goesOn = player.isPlaying;
-    if (!this.answered.has(question)) player.play(false);
-    this.choices.replaceChildren(
-      ...question.choices.map((choice, index) => {
-        const button = make("button", { type: "button", class: "button", "data-choice": "" }, choice);
-        button.addEventListener("click", () => this.#answer(question, index, goesOn));
-        return button;
-      }),
-    );
-  }
-
-  #answer(question, chosen, goesOn) {
-    this.answered.add(question);
-    for (const [index, button] of [...this.choices.children].entries()) {
-      const verdict = index === question.answer ? "right" : index === chosen && question.answer >= 0 ? "wrong" : "";
-      attribute(button, "data-choice", verdict);
-      text(button, `${{ right: "✓ ", wrong: "✗ " }[verdict] ?? ""}${question.choices[index]}`);
-    }
-    clearTimeout(this.timer);
-    if (goesOn) this.timer = setTimeout(() => this.sandbox.player.play(true), ANSWER_MS);
-  }
-
-  toggleEditor(isOpen) {
+  openEditor(opener) {
     this.sandbox.player.play(false);
-    show(this.editor, isOpen);
-    if (!isOpen) return;
     this.#fillEditor();
-    this.editor.elements.caption.focus();
+    this.editor.open(opener);
   }
 
   #fillEditor() {
-    const { title, caption, ask, choices } = this.editor.elements;
     const { player, beat } = this.sandbox;
     const isTold = player.index <= forkOf(this.path, pathOf(player.beats));
-    const question = isTold ? this.questions[player.index] : undefined;
-    title.value = this.title;
-    caption.value = (isTold && this.captions[player.index]) || beat.caption;
-    ask.value = question?.ask ?? "";
-    choices.value =
-      question?.choices.map((choice, index) => (index === question.answer ? `*${choice}` : choice)).join(" | ") ?? "";
+    this.editor.fill({
+      title: this.title,
+      caption: (isTold && this.captions[player.index]) || beat.caption,
+      question: isTold ? this.questions[player.index] : undefined,
+    });
   }
 
   /** The story is now that of the branch that is shown. */
-  #edit() {
-    const { title, caption, ask, choices } = this.editor.elements;
+  #edit({ title, caption, question }) {
     const { player, branches, beat } = this.sandbox;
     const path = pathOf(branches.current.beats);
     const fork = forkOf(this.path, path);
     const kept = (byBeat) =>
       Object.fromEntries(Object.entries(byBeat).filter(([index]) => index <= fork && Number(index) !== player.index));
-    Object.assign(this, {
-      path,
-      title: title.value.trim(),
-      captions: kept(this.captions),
-      questions: kept(this.questions),
-    });
-    if (caption.value.trim() && caption.value !== beat.caption) this.captions[player.index] = caption.value.trim();
-    if (ask.value.trim())
-      this.questions[player.index] = parseQuestion(`${ask.value.replaceAll("|", "/")}|${choices.value}`);
+    Object.assign(this, { path, title, captions: kept(this.captions), questions: kept(this.questions) });
+    if (caption && caption !== beat.caption) this.captions[player.index] = caption;
+    if (question) this.questions[player.index] = question;
     this.isEditing = true;
     this.sandbox.show(branches.current, player.index);
     this.isEditing = false;

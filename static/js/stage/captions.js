@@ -11,7 +11,11 @@ import { accountsText } from "./storycards.js";
 import { entryOf, messageLabel } from "./storyscene.js";
 
 const because = (why) => (why ? `: ${inWords(why)}` : "");
-const others = (moment, sends) => `cluster ${list(sends.map(({ to }) => clusterOf(moment, to)))}`;
+
+function others(moment, sends) {
+  const ids = sends.map(({ to }) => clusterOf(moment, to));
+  return `cluster${new Set(ids).size > 1 ? "s" : ""} ${list(ids)}`;
+}
 
 const MOVE_NEWS = {
   "move.reserve": "announces the batch to",
@@ -106,7 +110,7 @@ function chosen(moment) {
 }
 
 function appliedBulk({ story }, cluster, lock, result) {
-  if (lock) return `Cluster ${cluster} locks its accounts of the bulk, and keeps their balances in an undo record.`;
+  if (lock) return `Cluster ${cluster} locks its accounts of the bulk, and notes what an abort must undo.`;
   if (result.outcome !== "committed") return `In cluster ${cluster}, the bulk aborts as a whole${because(result.why)}.`;
   if (!("bulk" in result)) return `Cluster ${cluster} keeps the credits, and unlocks its accounts.`;
   return `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.`;

@@ -9,7 +9,7 @@ import { patch } from "./patch.js";
 import { wholeRunDrawing } from "./rundiagram.js";
 import { fileNameOf, save, titleOf } from "./save.js";
 
-const SLIDE = { width: 1280, height: 720, margin: 24, caption: 124, font: 28 };
+const SLIDE = { width: 1280, height: 720, margin: 24, caption: 124, choices: 56, font: 28 };
 
 let styled = null;
 
@@ -34,17 +34,36 @@ function linesOf(text) {
   return lines;
 }
 
+/** A question's choices in a row, which shrinks to fit the slide. The right one is not marked. */
+function choicesOf(choices) {
+  const { width, height, margin } = SLIDE;
+  const [font, padding, gap] = [24, 22, 14];
+  const widths = choices.map((choice) => widthOf(choice, font) + 2 * padding);
+  const leftOf = (index) => widths.slice(0, index).reduce((sum, each) => sum + each + gap, 0);
+  const scale = Math.min(1, (width - 2 * margin) / leftOf(choices.length));
+  return group(
+    "choices",
+    { x: margin + 4, y: height - SLIDE.choices - 12, scale },
+    { class: "slide-choices" },
+    ...choices.flatMap((choice, index) => [
+      box(`box ${index}`, leftOf(index), 0, widths[index], 44, 10),
+      words(`choice ${index}`, leftOf(index) + widths[index] / 2, 30, choice, "centred strong", font),
+    ]),
+  );
+}
+
 /** The same picture as on the stage, above its sentence. */
-function slideOf({ scene, caption, note }, title, drawing) {
+function slideOf({ scene, caption, note, question }, title, drawing) {
   const { width, height, margin, font } = SLIDE;
-  const top = height - SLIDE.caption;
+  const top = height - SLIDE.caption - (question ? SLIDE.choices : 0);
+  const label = question ? `${caption} ${question.choices.join(" / ")}` : caption;
   const lines = linesOf(caption);
-  const slide = svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": caption });
+  const slide = svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": label });
   patch(
     slide,
     [
       box("page", 0, 0, width, height, 0, "slide-page"),
-      box("foot", 0, top, width, SLIDE.caption, 0, "slide-foot"),
+      box("foot", 0, top, width, height - top, 0, "slide-foot"),
       group(
         "picture",
         { x: margin, y: margin },
@@ -63,6 +82,7 @@ function slideOf({ scene, caption, note }, title, drawing) {
           words(index, margin + 4, top + 72 + (index - (lines.length - 1) / 2) * 36, line, "", font),
         ),
       ),
+      question && choicesOf(question.choices),
       words("note", width - margin, height - 10, note, "ended note", 14),
     ].filter(Boolean),
   );

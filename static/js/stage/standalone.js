@@ -2,6 +2,7 @@
 
 import { find, make, text } from "../base/dom.js";
 import { shortcutOf } from "../base/keys.js";
+import { Asking } from "./asking.js";
 import { clockOf } from "./player.js";
 import { Stage } from "./stage.js";
 
@@ -9,6 +10,7 @@ import { Stage } from "./stage.js";
 export function start(root, beats, drawing = undefined) {
   const stage = new Stage(root);
   stage.picture.drawWith(drawing);
+  new Asking(stage.player);
   const clock = make("span", { class: "stage-clock" });
   find(".stage-bar", root).append(clock);
   stage.player.addEventListener("beat", () => text(clock, clockOf(stage.player) ?? ""));

@@ -20,6 +20,8 @@ _EXAMPLES: Final = {
     "kill": "kill 1",
     "restart": "restart 1",
 }
+VERBS: Final = tuple(_EXAMPLES)
+VERBS_OF_A_NODE: Final = ("prepare", "kill", "restart")
 
 
 def make(world: World, move: str) -> str:

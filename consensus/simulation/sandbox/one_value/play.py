@@ -72,8 +72,11 @@ class Step(NamedTuple):
         }
 
 
-def steps(size: str, made: Sequence[str], rule: str = "", ahead: int = 0) -> Generator[Step]:
-    """``ahead`` is how many beats may pass after the last move. The ``rule`` is off until this is closed."""
+def steps(size: str, made: Sequence[str], rule: str = "", ahead: int = 0, shown: int = 0) -> Generator[Step]:
+    """After the last move, ``ahead`` beats may pass, or as many as lead to the beat ``shown``.
+
+    The ``rule`` is off until this is closed.
+    """
     if size not in SIZES:
         raise RefusedError(f"One value is played by 3, 4 or 5 nodes, not by “{size[:20]}”.")
     off = rules.rules_in(rule)
@@ -81,15 +84,19 @@ def steps(size: str, made: Sequence[str], rule: str = "", ahead: int = 0) -> Gen
         world = World(int(size), off)
         step = Step(world, [])
         yield step
-        for move in (*made, str(ahead)):
+        count = 0
+        for given in (*made, None):
+            move = str(max(ahead, shown - count)) if given is None else given
             if not (move.isascii() and move.isdigit() and len(move) < 8):
                 first = len(world.events)
                 deed = moves.make(world, move)
                 yield (step := Step(world, facts_since(world, first), move, deed))
+                count += 1
                 continue
             for _ in range(int(move)):
                 if step.end:
                     break
                 first = len(world.events)
                 moves.play_on(world)
+                count += 1
                 yield (step := Step(world, facts_since(world, first)))

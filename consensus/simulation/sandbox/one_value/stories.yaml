@@ -13,7 +13,14 @@
     4: X was chosen the moment a majority had accepted it in one ballot. Only now, with n2’s answer, does n1 know that. In the table, its box turns solid.
     5: Every node is also a learner. n1 tells the others what is chosen, even n3, which took no part.
   questions:
-    3: {ask: "Who knows that X is chosen?", choices: ["n1 and n2", "Only n1", "No node"], answer: 2}
+    3:
+      ask: Who knows that X is chosen?
+      choices: ["n1 and n2", "Only n1", "No node"]
+      answer: 2
+      why:
+        - Each knows only of its own acceptance, and one acceptance is no majority.
+        - n1 will know when n2’s answer arrives. Until then, its Accept may as well have been lost.
+        - A majority has accepted X, so it is chosen. But no node has heard of both acceptances yet.
 
 - name: without-prepare
   title: Without Prepare
@@ -29,11 +36,17 @@
     3: n3 has heard nothing of that, and asks nobody. It sends Y, in the higher ballot (1, n3).
     4: n2 replaces X with Y, and Y is chosen too. A proposer must first find out what may have been chosen, and shut lower ballots out. That is what Prepare is for.
   questions:
-    3: {ask: "What does n2 do?", choices: ["It refuses Y", "It accepts Y"], answer: 1}
+    3:
+      ask: What does n2 do?
+      choices: ["It refuses Y", "It accepts Y"]
+      answer: 1
+      why:
+        - n2 does not know that X is chosen. It refuses only lower ballots, and (1, n3) is higher.
+        - An acceptor compares ballots, not values, and (1, n3) is above (1, n1).
 
 - name: chosen-stays
   title: A second proposer
-  about: It wants Y, and X is chosen.
+  about: It wants another value.
   one: "5"
   moves: [prepare 1 X 2.3, accept 1 2.3, prepare 5 Y, deliver 5-4 Prepare, deliver 5-3 Prepare, accept 5 3.4]
   card: 6
@@ -44,11 +57,17 @@
     5: Any two majorities share a node, here n3. Its promise reports X, so n5 must propose X in place of its own Y.
     6: X is chosen again. Once a value is chosen, every higher ballot can propose only that value.
   questions:
-    4: {ask: "Can it get one that does not report X?", choices: ["Yes", "No"], answer: 1}
+    4:
+      ask: Can it get one that does not report X?
+      choices: ["Yes", "No"]
+      answer: 1
+      why:
+        - Only n1, n2 and n3 are left to ask, and all three have accepted X.
+        - Three of the five nodes have accepted X, so any three nodes include one of them.
 
 - name: maybe-chosen
   title: The proposer crashes
-  about: Another finishes its work.
+  about: Two of five have accepted.
   one: "5"
   moves: [prepare 1 X 2.3, accept 1 3, kill 1, prepare 5 Y 4, deliver 5-3 Prepare, accept 5 3.4]
   card: 5
@@ -59,7 +78,13 @@
     5: n3 reports X. For all that n5 knows, n1, n2 and n3 may have chosen X. So it must propose X.
     6: X is chosen, in n5’s ballot. n5 has finished what n1 began.
   questions:
-    4: {ask: "What will n5 propose?", choices: ["X", "Y, since X is not chosen"], answer: 0}
+    4:
+      ask: What will n5 propose?
+      choices: ["X", "Y, since X is not chosen"]
+      answer: 0
+      why:
+        - n3’s promise will report X. A proposer may use its own value only if no promise reports one.
+        - You can see that, but n5 cannot. It hears of X from n3, and nothing from n1 and n2.
 
 - name: ballots
   title: Which ballot is higher?
@@ -75,7 +100,14 @@
     5: Now n2 refuses n3’s Accept. The two could outbid each other for ever. Paxos stays safe, but need not finish.
     6: n3 holds back, and X is chosen. That is why real systems let one leader propose, and wait for random times.
   questions:
-    3: {ask: "Which ballot would beat (1, n3)?", choices: ["(1, n2)", "(2, n1)", "None of n1"], answer: 1}
+    3:
+      ask: Which ballot would beat (1, n3)?
+      choices: ["(1, n2)", "(2, n1)", "None of n1"]
+      answer: 1
+      why:
+        - In the same round, the names decide, and n2 is below n3.
+        - Rounds are compared first. The names only break a tie.
+        - A low name loses only within a round, and any proposer can take a higher round.
 
 - name: two-reports
   title: Two values are reported
@@ -91,10 +123,17 @@
     6: The highest reported ballot wins. Had X been chosen in a lower ballot, (2, n2) would have proposed X. It proposed Y, so only Y can have been chosen.
     7: n1 replaces X with Y, and Y is chosen again. Had n3 taken X, two values would be chosen now.
   questions:
-    5: {ask: "What must n3 propose?", choices: ["X", "Y", "Z"], answer: 1}
+    5:
+      ask: What must n3 propose?
+      choices: ["X", "Y", "Z"]
+      answer: 1
+      why:
+        - X came first, but the highest ballot counts. Y may have been chosen in (2, n2), and here it was.
+        - A proposer takes the value of the highest reported ballot, and (2, n2) is above (1, n1).
+        - n3 may propose its own value only if no promise reports one.
 
 - name: forgotten-promise
-  title: A promise is forgotten
+  title: An acceptor restarts
   about: What must be on disk?
   one: "3"
   rule: promise-on-disk
@@ -107,10 +146,16 @@
     4: n2 accepts X in (1, n1), a ballot that it had promised to refuse. X is chosen.
     5: n2 accepts Y in the higher ballot, and Y is chosen too. A promise must be on disk before it is sent.
   questions:
-    3: {ask: "What will n2 do?", choices: ["Refuse X", "Accept X"], answer: 1}
+    3:
+      ask: What will n2 do?
+      choices: ["Accept X", "Refuse X"]
+      answer: 0
+      why:
+        - n2 remembers no higher ballot, so it has no reason to refuse (1, n1).
+        - It ought to, but its promise to n3 was only in memory, and the crash has erased it.
 
 - name: forgotten-value
-  title: A value is forgotten
+  title: Another restart
   about: What else must be on disk?
   one: "3"
   rule: accepted-on-disk
@@ -122,4 +167,10 @@
     4: n2 is the only node that both majorities share, and it reports nothing. So n3 proposes Y.
     5: Y is chosen too. The accepted value and its ballot must be on disk before a node answers an Accept.
   questions:
-    3: {ask: "Will n2’s promise report X?", choices: ["Yes", "No"], answer: 1}
+    3:
+      ask: What will n3 propose?
+      choices: ["X, since X is chosen", "Its own value, Y"]
+      answer: 1
+      why:
+        - n3 knows only what the promises report, and n2 no longer has X to report.
+        - Neither n2 nor n3 reports a value, so n3 concludes that none can have been chosen.

@@ -8,7 +8,7 @@
  * @property {object[]} events all so far; world.py describes them
  * @property {{from: number, to: number, kind: string, ballot: Ballot, cause: number, isNext: boolean}[]} flights the
  *   messages under way, sent by the event `cause`. Those that Play would deliver are next
- * @property {string[]} chosen likewise `possible`, which is null if a rule is off
+ * @property {string[]} chosen likewise `possible`, which is null if a rule is off, and in an exercise
  * @property {{title: string, without: string}[]} off the rules that are off, and what happens instead
  * @property {boolean} prepares false if proposers skip phase 1
  */

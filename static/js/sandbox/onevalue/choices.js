@@ -46,7 +46,10 @@ function offerOf(flight, { x, y, r }, grid) {
   return group(
     `${id} ${flight.cause}`,
     { x, y, scale },
-    { class: classes("one-offer", { "is-next": isNext }), "data-tint": tintOfValue(valueOf(flight, scene)) },
+    {
+      class: classes("one-offer", { "is-next": isNext, "is-pointed": flight.isPointed }),
+      "data-tint": tintOfValue(valueOf(flight, scene)),
+    },
     mark(
       "g",
       "plus",
@@ -117,6 +120,21 @@ function movesOfNode(id, scene) {
     { label: "Crash and restart", move: `restart ${id}`, isHarmful: true },
     ...waiting,
   ];
+}
+
+/** The scene with a mark on the messages that `move` delivers or loses, or else on its node. */
+export function pointedInOneValue(scene, move) {
+  const [verb, first, second = "", round] = move.split(" ");
+  const kind = { accept: "Accept", learn: "Chosen" }[verb];
+  const names = kind
+    ? second.split(".").map((to) => `${first}-${to} ${kind} `)
+    : [`${first} ${second} ${Number(round) || ""}`];
+  const pointed = names.map((name) => scene.flights.findLast((flight) => idOf(flight).startsWith(name)));
+  return {
+    ...scene,
+    flights: scene.flights.map((flight) => ({ ...flight, isPointed: pointed.includes(flight) })),
+    nodes: scene.nodes.map((node) => (!kind && node.id === Number(first) ? { ...node, tone: "pointed" } : node)),
+  };
 }
 
 /** The menu of a node, or of the message that has this id. */

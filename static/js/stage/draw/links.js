@@ -130,7 +130,7 @@ export function arcsOf(context) {
   return [...traffic, name, ...(scene.arcs ?? []).map((arc, index) => arcOf(arc, index, context))];
 }
 
-function arcOf({ from, to, label, fault, isHealed }, index, { layout, pick }) {
+function arcOf({ from, to, label, fault, isHealed }, index, { scene, layout, pick }) {
   const way = wayOf(layout, from, to);
   const middle = pointOn(way, 0.5);
   const [home, other] = [from, to].map((id) => layout.nodes.get(id).cluster.id);
@@ -149,7 +149,7 @@ function arcOf({ from, to, label, fault, isHealed }, index, { layout, pick }) {
     mark("path", "hit", { class: "hit", d: curve(way) }),
     mark("path", "line", { class: label ? "arc" : "line", d: curve(way) }),
     arcNote(fault, isHealed, middle, layout),
-    label && index === 0 && !layout.isPhone && arcLabel(label, middle, layout),
+    label && index === 0 && !layout.isPhone && arcLabel(label, scene.arcs, layout),
   );
 }
 
@@ -165,8 +165,9 @@ function arcNote(fault, isHealed, { x, y }, { isPhone }) {
   );
 }
 
-/** In the band, between the requests and the page's own buttons. */
-function arcLabel(whole, middle, layout) {
+/** Above the highest arc, between the requests and the page's own buttons. */
+function arcLabel(whole, arcs, layout) {
+  const [middle] = arcs.map(({ from, to }) => pointOn(wayOf(layout, from, to), 0.5)).sort((a, b) => a.y - b.y);
   const left = Math.max(0, ...[...layout.requests.values()].map(({ x, width }) => x + width));
   const right = layout.width * 0.7;
   const label =
@@ -176,7 +177,7 @@ function arcLabel(whole, middle, layout) {
   return words(
     "label",
     Math.max(left + half, Math.min(right - half, middle.x)),
-    Math.min(layout.apex, middle.y) - 28,
+    Math.max(12, Math.min(layout.apex, middle.y) - 28),
     label,
     "centred arc-label",
     16,

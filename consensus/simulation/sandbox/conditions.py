@@ -1,0 +1,236 @@
+"""The conditions of an exercise's goal, such as "Y is chosen". docs/howto/exercises.md lists them.
+
+A condition is one or more claims, joined by "and". A claim is a row of a table here, or its negation.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from consensus.protocol.types import NodeId
+from consensus.protocol.vocabulary import NO_OP
+from consensus.simulation.sandbox.bank import Bank
+from consensus.simulation.sandbox.client import Request
+from consensus.simulation.sandbox.one_value.outlook import may_be_chosen
+from consensus.simulation.sandbox.one_value.world import Event, World
+from consensus.simulation.sandbox.shape import RefusedError, Shape
+from consensus.simulation.scene import Deed, deeds_of, letter_of
+
+BROKEN: Final = "safety is broken"
+
+
+class BankAtBeat(NamedTuple):
+    bank: Bank
+    end: str
+
+
+State = World | BankAtBeat
+
+
+class _Kind(NamedTuple):
+    """A kind of claim. Its functions get the state, and what stands in the place of the example's names.
+
+    Attributes:
+        lasts: once it is true, it stays true.
+        obstacle: why it can no longer come true, where that is cheap to know.
+    """
+
+    example: str
+    holds: Callable[..., object]
+    lasts: bool = False
+    obstacle: Callable[..., str] = lambda *_: ""
+
+
+class Claim(NamedTuple):
+    """``text`` is without the negation."""
+
+    text: str
+    kind: _Kind
+    names: dict[str, Any]
+    is_negated: bool
+
+    def holds(self, state: State) -> bool:
+        return bool(self.kind.holds(state, **self.names)) != self.is_negated
+
+    def obstacle(self, state: State) -> str:
+        if self.holds(state):
+            return ""
+        if self.is_negated:
+            return f"“{self.text}” is true for good" if self.kind.lasts else ""
+        return self.kind.obstacle(state, *self.names.values())
+
+
+class Condition(NamedTuple):
+    text: str
+    claims: list[Claim]
+
+    def holds(self, state: State) -> bool:
+        return all(claim.holds(state) for claim in self.claims)
+
+    def obstacle(self, state: State) -> str:
+        """Why it cannot come true from now on. Empty if it can, or if that is not known."""
+        if self.holds(state) and all(claim.kind.lasts for claim in self.claims):
+            return f"“{self.text}” has come true too early"
+        return next(filter(None, (claim.obstacle(state) for claim in self.claims)), "")
+
+
+# --- One value -------------------------------------------------------------------------------
+
+
+def _attempt(world: World, node: NodeId, kind: str) -> list[Event]:
+    """The events of that kind in the node's latest attempt."""
+    ballots = [event.ballot for event in world.events if event.kind == "want" and event.node == node]
+    return [event for event in world.events if event.kind == kind and event.ballot in ballots[-1:]]
+
+
+def _has_in_attempt(kind: str) -> Callable[..., bool]:
+    return lambda world, node, value: any(event.value == value for event in _attempt(world, node, kind))
+
+
+def _value_is_held(world: World, value: str, count: int) -> bool:
+    return [disk.vote.value for disk in world.disks.values() if disk.vote].count(value) >= count
+
+
+def _why_never_chosen(world: World, value: str) -> str:
+    if world.off or may_be_chosen(world, [value]):
+        return ""
+    if world.chosen:
+        return f"{world.chosen[0]} is chosen, so {value} never will be"
+    return f"no majority of promises can let a node propose {value} any more"
+
+
+_OF_ONE_VALUE: Final = (
+    _Kind("X is accepted by 3 nodes", _value_is_held),
+    _Kind("X is chosen", lambda world, value: value in world.chosen, True, _why_never_chosen),
+    _Kind("a value is chosen", lambda world: world.chosen, True),
+    _Kind("n1 wants X", _has_in_attempt("want")),
+    _Kind("n1 proposes X", _has_in_attempt("propose")),
+    _Kind(
+        "n1 is refused",
+        lambda world, node: any(event.message == "Accept" for event in _attempt(world, node, "refuse")),
+    ),
+    _Kind(
+        "n1 knows X",
+        lambda world, node, value: world.members[node].knows == value,
+        obstacle=lambda world, _, value: _why_never_chosen(world, value),
+    ),
+    _Kind("n1 is down", lambda world, node: node in world.down),
+    _Kind(BROKEN, lambda world: len(world.chosen) > 1, True),
+)
+
+
+# --- the bank --------------------------------------------------------------------------------
+
+
+def _request(at: BankAtBeat, letter: str) -> Request | None:
+    return next((request for request in at.bank.client.requests if request.letter == letter), None)
+
+
+def _outcome(at: BankAtBeat, letter: str) -> str:
+    request = _request(at, letter)
+    if request is None or request.outcome is None:
+        return ""
+    return "aborted" if request.outcome.status else "committed"
+
+
+def _has_ended(at: BankAtBeat, letter: str) -> str:
+    return f"{letter} has {outcome}" if (outcome := _outcome(at, letter)) else ""
+
+
+def _chosen_deeds(at: BankAtBeat) -> Iterator[Deed]:
+    for history in at.bank.acceptances.values():
+        for choice in history.chosen.values():
+            yield from deeds_of(choice.value)
+            yield from deeds_of(choice.rival.value) if choice.rival else ()
+
+
+def _request_is_held(at: BankAtBeat, letter: str, count: int) -> bool:
+    def has_it(node: NodeId) -> bool:
+        cells = at.bank.cells_on_disk(node).values()
+        return any(deed["tx"] == letter for cell in cells for deed in cell.get("deeds", ()))
+
+    return sum(map(has_it, at.bank.nodes)) >= count
+
+
+def _is_blocked(at: BankAtBeat, letter: str) -> bool:
+    request = _request(at, letter)
+    holders = {letter_of(*tx) for state in at.bank.ahead.values() for tx in state.cross.locks.values()}
+    return at.end == "blocked" and request is not None and (request.is_open or letter in holders)
+
+
+def _is_locked(at: BankAtBeat, account: int) -> bool:
+    return any(at.bank.shape.account_named(account) in state.cross.locks for state in at.bank.ahead.values())
+
+
+def _is_owned(at: BankAtBeat, account: int, cluster: int) -> bool:
+    return at.bank.shape.account_named(account) in at.bank.ahead[cluster].accounts
+
+
+def _leads(at: BankAtBeat, node: NodeId) -> bool:
+    replica = at.bank.nodes[node].replica
+    return replica is not None and replica.leader is not None
+
+
+_OF_A_BANK: Final = (
+    _Kind("A is accepted by 3 nodes", _request_is_held),
+    _Kind("A is chosen", lambda at, letter: any(deed.tx == letter for deed in _chosen_deeds(at)), True),
+    _Kind("a no-op is chosen", lambda at: any(deed.word == NO_OP.word for deed in _chosen_deeds(at)), True),
+    _Kind("A commits", lambda at, letter: _outcome(at, letter) == "committed", True, _has_ended),
+    _Kind("A aborts", lambda at, letter: _outcome(at, letter) == "aborted", True, _has_ended),
+    _Kind("A is blocked", _is_blocked),
+    _Kind(
+        "a read returns an old balance",
+        lambda at: any(request.is_stale for request in at.bank.client.requests),
+        True,
+    ),
+    _Kind("account 1 is locked", _is_locked),
+    _Kind("account 1 is in cluster 2", _is_owned),
+    _Kind("n1 leads", _leads),
+    _Kind("n1 is down", lambda at, node: not at.bank.nodes[node].up),
+    _Kind(BROKEN, lambda at: at.end == "broken", True),
+)
+
+
+# --- reading ---------------------------------------------------------------------------------
+
+_COUNTS: Final = {"one": "1", "two": "2", "three": "3", "four": "4", "five": "5"}
+_PLACES: Final = {
+    "X": "(?P<value>[XYZ])",
+    "A": "(?P<letter>[A-Z])",
+    "n1": "n(?P<node>[0-9]{1,3})",
+    "3 nodes": "(?P<count>[0-9]{1,2}) nodes?",
+    "account 1": "account (?P<account>[0-9]{1,10})",
+    "cluster 2": "cluster (?P<cluster>[0-9]{1,3})",
+}
+_NEGATIONS: Final = {" is not ": " is ", r" does not (\w+)": r" \1s", "^nothing ": "a value "}
+
+
+def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
+    """Raises ``RefusedError`` if it is no condition, or names something that ``shape`` does not have."""
+    claims = [_claim_of(part, _OF_ONE_VALUE if is_one_value else _OF_A_BANK) for part in text.split(" and ")]
+    nodes = shape.topology.cluster_by_node
+    known = {"node": nodes, "cluster": shape.topology.cluster_by_id, "account": shape.names.values()}
+    for claim in claims:
+        for place, name in claim.names.items():
+            if place in known and name not in known[place]:
+                raise RefusedError(f"“{claim.text}”: there is no {place} {name}.")
+            if place == "count" and not 1 <= name <= len(nodes):
+                raise RefusedError(f"“{claim.text}”: the number must be from 1 to {len(nodes)}.")
+    return Condition(text, claims)
+
+
+def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:
+    plain = text
+    for negation, affirmation in _NEGATIONS.items():
+        if (plain := re.sub(negation, affirmation, text)) != text:
+            break
+    in_digits = " ".join(_COUNTS.get(word, word) for word in plain.split())
+    for kind in kinds:
+        pattern = re.sub("|".join(_PLACES), lambda place: _PLACES[place[0]], kind.example)
+        if found := re.fullmatch(pattern, in_digits):
+            names = {key: int(name) if name.isdigit() else name for key, name in found.groupdict().items()}
+            return Claim(plain, kind, names, plain != text)
+    examples = ", ".join(f"“{kind.example}”" for kind in kinds)
+    raise RefusedError(f"“{text[:60]}” is no condition. Here they look like {examples}.")

@@ -1,0 +1,133 @@
+"""An exercise, and the checks that show a teacher what is wrong with one."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+from urllib.parse import urlencode
+
+import msgspec
+
+from consensus.simulation.sandbox import moves as bank_moves
+from consensus.simulation.sandbox.one_value import moves as one_value_moves
+from consensus.simulation.sandbox.play import BEATS_MAX, Request, attempt, play, shape_for
+from consensus.simulation.sandbox.shape import RefusedError
+
+_CHARS_MAX: Final = {"name": 60, "title": 60, "task": 200, "level": 20}
+HINT_CHARS_MAX: Final = 200
+
+
+class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The ``solution`` goes on from the ``start``. With nothing in ``allowed``, every move is allowed."""
+
+    name: str
+    title: str
+    task: str
+    level: str = ""
+    bank: str = ""
+    one: str = ""
+    rule: str = ""
+    start: tuple[str, ...] = ()
+    allowed: tuple[str, ...] = ()
+    goal: tuple[str, ...]
+    hints: tuple[str, ...] = ()
+    solution: tuple[str, ...]
+    homework: bool = False
+
+    def request(self, moves: tuple[str, ...]) -> Request:
+        """``moves`` begin with the start. After them a bank runs on, but in One value nothing travels."""
+        return Request(
+            self.bank,
+            moves,
+            self.rule,
+            ahead=0 if self.one else BEATS_MAX + 1,
+            one=self.one,
+            start=self.start,
+            allowed=self.allowed,
+            goal=self.goal,
+        )
+
+    def published(self) -> Exercise:
+        """What students may see."""
+        return msgspec.structs.replace(self, hints=(), solution=()) if self.homework else self
+
+    def link_fields(self) -> dict[str, str]:
+        """All but the hints and the solution. Such a link opens in any playground."""
+        words = {name: getattr(self, name) for name in ("one", "bank", "rule", "title", "task")}
+        lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
+        return {"exercise": self.name} | words | lists
+
+
+def fragment_of(fields: dict[str, str]) -> str:
+    return "#" + urlencode({name: value for name, value in fields.items() if value}, safe=",:")
+
+
+def check(exercise: Exercise) -> None:
+    """Raises ``RefusedError``, whose text begins with the key that is wrong."""
+    _check_words(exercise)
+    if bool(exercise.bank) == bool(exercise.one):
+        raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3.")
+    if not exercise.goal:
+        raise RefusedError("goal: It needs a condition.")
+    request = Request(exercise.bank, one=exercise.one, ahead=0)
+    _check_plays("one" if exercise.one else "bank", request)
+    request = msgspec.structs.replace(request, rule=exercise.rule)
+    _check_plays("rule", request)
+    _check_plays("goal", msgspec.structs.replace(request, goal=exercise.goal))
+    _check_allowed(exercise)
+    _check_moves("start", request, exercise.start)
+    request = exercise.request(exercise.start)
+    _check_moves("solution", msgspec.structs.replace(request, ahead=0), exercise.solution)
+    solved = attempt(exercise.request(exercise.start + exercise.solution))
+    if not solved.is_solved:
+        raise RefusedError(f"solution: It misses the goal. {solved.reason}")
+    if attempt(msgspec.structs.replace(request, ahead=BEATS_MAX)).is_solved:
+        raise RefusedError("goal: It comes true without any move, if the student only presses Play.")
+
+
+def _check_words(exercise: Exercise) -> None:
+    if not re.fullmatch("[a-z0-9]+([-_][a-z0-9]+)*", exercise.name):
+        raise RefusedError("name: It must be small letters, digits and hyphens, such as week-3.")
+    for key, most in _CHARS_MAX.items():
+        text = getattr(exercise, key)
+        if len(text) > most or not (text or key == "level"):
+            raise RefusedError(f"{key}: It must have 1 to {most} characters.")
+    if not all(0 < len(hint) <= HINT_CHARS_MAX for hint in exercise.hints):
+        raise RefusedError(f"hints: Each must have 1 to {HINT_CHARS_MAX} characters.")
+
+
+def _check_plays(key: str, request: Request) -> None:
+    if refused := play(request).refused:
+        raise RefusedError(f"{key}: {refused}")
+
+
+def _check_allowed(exercise: Exercise) -> None:
+    moves = one_value_moves if exercise.one else bank_moves
+    nodes = shape_for(exercise.request(())).topology.cluster_by_node
+    known = {*moves.VERBS, *(f"{verb} {node}" for verb in moves.VERBS_OF_A_NODE for node in nodes)}
+    for kind in exercise.allowed:
+        if kind not in known:
+            raise RefusedError(
+                f"allowed: “{kind[:40]}” is no kind of move. The kinds are {', '.join(moves.VERBS)}. "
+                f"The number of a node may follow {', '.join(moves.VERBS_OF_A_NODE)}."
+            )
+
+
+def _check_moves(key: str, before: Request, moves: tuple[str, ...]) -> None:
+    """A sandbox passes over two kinds of mistakes, so that the same moves play with any rules."""
+    first = len(play(before).beats) - 1
+    steps: list[str] = []
+    for number, move in enumerate(moves, 1):
+        answer = play(msgspec.structs.replace(before, moves=before.moves + moves[:number], first=first))
+        problem = answer.refused
+        if not problem:
+            old, new = answer.beats[0], answer.beats[-1]
+            first += len(answer.beats) - 1
+            steps += [step for beat in answer.beats for step in beat.steps]
+            events = new.scene["events"][len(old.scene["events"]) :] if before.one else []
+            if any(event.kind == "absent" for event in events):
+                problem = new.caption
+            elif move.startswith("until ") and move.removeprefix("until ") not in steps:
+                problem = "The run ends without that step."
+        if problem:
+            raise RefusedError(f"{key}: Move {number}, “{move[:60]}”, is impossible. {problem}")

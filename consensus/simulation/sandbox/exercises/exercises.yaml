@@ -1,0 +1,160 @@
+# The exercises of Learn, in the order of its chapters. docs/howto/exercises.md has the format.
+- name: one-is-missing
+  title: One node is missing
+  level: easy
+  task: Get X chosen while n3 is down. Then let n3 learn it.
+  one: 3
+  start: [kill 3]
+  goal: [X is chosen and n3 is down, n3 knows X]
+  hints:
+    - Click n1 and propose X. Each + then delivers a message.
+    - Two of three are a majority. The proposer’s Chosen waits until you restart n3.
+  solution: [prepare 1 X, deliver 1-2 Prepare, accept 1 2, restart 3, learn 1 3]
+
+- name: head-start
+  title: A head start
+  level: easy
+  task: n1 and n2 have accepted X. Get Y chosen.
+  one: 5
+  start: [prepare 1 X 2.3, accept 1 2]
+  goal: [Y is chosen]
+  hints:
+    - A proposer keeps its own value only if no promise reports one.
+    - Which three nodes have accepted nothing?
+  solution: [prepare 5 Y, deliver 5-4 Prepare, deliver 5-3 Prepare, accept 5 4, accept 5 3]
+
+- name: against-its-will
+  title: Against its will
+  level: medium
+  task: Make n5, which wants Y, propose X, although nothing is chosen yet.
+  one: 5
+  goal: [n5 wants Y and n5 proposes X and nothing is chosen]
+  hints:
+    - n5 cannot tell whether a value that is reported to it is chosen.
+    - Let one other node accept X first. Then let n5’s Prepare reach that node.
+  solution: [prepare 1 X, deliver 1-2 Prepare, deliver 1-3 Prepare, prepare 5 Y, deliver 5-1 Prepare, deliver 5-4 Prepare]
+
+- name: livelock
+  title: Livelock
+  level: medium
+  task: Get an Accept of n1 refused, then one of n3, then one of n1’s next ballot, with nothing chosen.
+  one: 3
+  allowed: [prepare 1, prepare 3]
+  goal: [n1 is refused, n3 is refused, n1 is refused and nothing is chosen]
+  hints:
+    - A node refuses an Accept if it has promised a higher ballot in the meantime.
+    - Both need n2. Let each one’s Prepare reach it just before the other’s Accept.
+  solution: [prepare 1 X 2, prepare 3 Y 2, accept 1 2, prepare 1 X 2, accept 3 2, prepare 3 Y 2, accept 1 2]
+
+- name: majority-is-not-chosen
+  title: Three of five
+  level: exam
+  task: Let three of five nodes hold X at once, and still get Y chosen.
+  one: 5
+  goal: [X is accepted by 3 nodes, Y is chosen]
+  hints:
+    - A value is chosen only if a majority accepts it in one ballot. Spread X over two.
+    - Between the two ballots of X, let one node accept Y.
+    - The last proposer must hear of Y, and of no X from a higher ballot.
+  solution: [prepare 1 X 4.5, prepare 2 Y 4.5, prepare 3 Z 1.4, accept 3 4, prepare 5 Y 1.2, accept 5 1.2]
+
+- name: one-ballot-on-disk
+  title: Only one ballot on disk
+  level: exam
+  task: These nodes do not store the ballot in which they accepted. Get X chosen, and then Y too.
+  one: 3
+  rule: accepted-ballot
+  goal: [X is chosen, Y is chosen]
+  hints:
+    - After a restart, an old value can look newer than the chosen one.
+    - Let one node accept Y, and the others choose X. Then let the first promise again, and restart.
+  solution: [prepare 1 Y 2, prepare 2 X 3, accept 2 3, prepare 3 Z 1 lost, restart 1, prepare 1 Y 2, accept 1 2]
+
+- name: old-balance
+  title: An old balance
+  level: easy
+  task: Without any fault, read the old balance of account 1 after A has committed.
+  bank: 1x3
+  start: [pay 1 1-2 5]
+  allowed: [read, peek]
+  goal: [A commits, a read returns an old balance]
+  hints:
+    - Go forward beat by beat. Who has applied A when the client is told?
+    - At that beat, ask a follower for its own copy.
+  solution: [2, peek 2 1]
+
+- name: two-leaders
+  title: Two leaders
+  level: medium
+  task: Let n2 lead and commit a transfer, while n1 believes that it still leads.
+  bank: 1x3
+  goal: [n1 leads and n2 leads, A commits and n1 leads and n2 leads]
+  hints:
+    - A leader steps down when it hears of a higher ballot. So n1 must hear nothing.
+    - Cut n1 off, fire n2’s timer, and send n2 a transfer as soon as it leads.
+  solution: [isolate 1, stand 2, until 1 NEW-VIEW chosen, pay 2 1-2 5]
+
+- name: no-op
+  title: Nothing in a slot
+  level: exam
+  task: A is on its way. Get a second transfer chosen before it, and then a no-op, without a crash.
+  bank: 1x3
+  start: [pay 1 1-2 5]
+  allowed: [pay, deliver, hold, drop, stand]
+  goal: [B is chosen and A is not chosen, a no-op is chosen]
+  hints:
+    - A new leader proposes a no-op for a gap for which no promise reports a value.
+    - Keep A from n2 and n3. Then let one of them win an election without n1’s promise.
+  solution: [hold 1-2 Accept, hold 1-3 Accept, pay 1 1-2 3, 1, stand 2, drop 2-1 Prepare]
+
+- name: yes-and-abort
+  title: A yes is not enough
+  level: easy
+  task: Let cluster 2 lock account 6 and vote yes, and still make A abort.
+  bank: 2x1
+  start: [pay 1 1-6 5]
+  allowed: [deliver, hold, drop, cut, mend]
+  goal: [account 6 is locked, A aborts]
+  hints:
+    - Until it has decided, a coordinator may always abort.
+    - It asks again if a vote is lost, but it does not wait for ever.
+  solution: [until 2 vote, cut 1-2]
+
+- name: both-leaders-die
+  title: Both leaders die
+  level: medium
+  task: Kill the leaders of both clusters while A holds both locks, and let A commit all the same.
+  bank: 2x3
+  start: [pay 1 1-6 5]
+  allowed: [kill, stand]
+  goal: [account 1 is locked and account 6 is locked, n1 is down and n4 is down, A commits]
+  hints:
+    - A lock is an entry of its cluster’s log, so the next leader finds it.
+    - Go forward until cluster 2 votes. Leave each cluster a majority.
+  solution: [until 2 vote, kill 1, kill 4]
+
+- name: committed-and-blocked
+  title: Committed, yet blocked
+  level: exam
+  task: Let the client hear that A has committed, and leave account 6 locked for good. Cluster 2 stays up.
+  bank: 2x3
+  start: [pay 1 1-6 5]
+  allowed: [kill 1, kill 2, kill 3, drop]
+  goal: [A commits, A is blocked]
+  hints:
+    - The client is told before cluster 2 is.
+    - Cluster 2 asks for a decision that was lost. See to it that no node can answer.
+  solution: [until 1 commit chosen, drop 1-4 TxDecision, kill 1, kill 2, kill 3]
+
+- name: last-act
+  title: The old owner dies
+  level: medium
+  task: Account 1 is moving. Kill n1 before cluster 2 owns the account, but so that it still arrives.
+  bank: 2x1
+  start: [move 1 2]
+  allowed: [kill, deliver, hold]
+  goal: [n1 is down, account 1 is in cluster 2]
+  hints:
+    - A copy is not enough. Cluster 2 waits until cluster 1 has given the account up.
+    - A message that has left still arrives when its sender dies.
+  solution: [until 1 flip chosen, kill 1]

@@ -1,0 +1,161 @@
+/**
+ * An exercise above the picture: its task, a tick for each condition, and its hints. The engine judges the attempt;
+ * consensus/simulation/sandbox/exercises/exercise.py has the format.
+ */
+
+import { attribute, find, make, show, text } from "../base/dom.js";
+import { PASS, movesOf, pathOf } from "./branches.js";
+
+/** What a link needs to open the same exercise. */
+const LINKED = ["exercise", "one", "bank", "rule", "title", "task", "start", "allowed", "goal"];
+
+/** The exercise that a link holds, or names. A puzzle is named by its rule. */
+export function exerciseOf(link, { exercises, puzzles, board }) {
+  if (board) return puzzles.find(({ name }) => name === board.rule);
+  if (link.exercise && link.goal) {
+    const { exercise: name, one, bank, rule, title = "", task = "", start = [], allowed = [], goal } = link;
+    return { name, one, bank, rule, title, task, start, allowed, goal, hints: [], solution: [] };
+  }
+  if (link.exercise) return [...exercises, ...puzzles].find(({ name }) => name === link.exercise);
+  return link.one || link.story ? undefined : puzzleOf(link, puzzles);
+}
+
+/** A puzzle's link may also have a bank or a first move of its own, to which the solution does not apply. */
+function puzzleOf({ rule, bank, moves, tried }, puzzles) {
+  const puzzle = puzzles.find(({ name }) => name === rule);
+  if (!puzzle) return undefined;
+  const hasItsStart = [moves ?? puzzle.start, ...tried].every(([first]) => first === puzzle.start[0]);
+  if (hasItsStart && [undefined, puzzle.bank].includes(bank)) return puzzle;
+  return { ...puzzle, bank: bank ?? puzzle.bank, opening: puzzle.start, start: [], solution: [] };
+}
+
+/** The beat at which the start is over, and the student takes over. */
+export const firstTurnIn = ({ beats }) =>
+  Math.max(
+    0,
+    beats.findIndex(({ reached }) => reached !== undefined),
+  );
+
+export const exerciseFieldsOf = (link) => Object.fromEntries(LINKED.map((name) => [name, link[name]]));
+
+export class ExerciseBanner {
+  /** @param {(words?: string, action?: () => void) => void} offerLead */
+  constructor(sandbox, shelf, offerLead) {
+    Object.assign(this, { sandbox, shelf, offerLead, root: find("[data-exercise-banner]") });
+    const names = ["title", "task", "rule", "goal", "status"];
+    this.parts = Object.fromEntries(names.map((name) => [name, find(`.exercise-${name}`, this.root)]));
+    this.button = find("button", this.root);
+  }
+
+  /** Without an exercise, the banner is hidden. */
+  begin(exercise) {
+    const { parts, shelf } = this;
+    Object.assign(this, { exercise, hintsRead: 0, advice: "" });
+    show(this.root, Boolean(exercise));
+    if (!exercise) return;
+    text(parts.title, [this.#kind(), exercise.title].filter(Boolean).join(" · "));
+    text(parts.task, exercise.task);
+    text(parts.rule, this.#rulesOff());
+    parts.goal.replaceChildren(...exercise.goal.map((words) => make("li", {}, make("span", { role: "img" }), words)));
+    show(this.button, exercise.solution.length > 0 && !shelf.board);
+  }
+
+  /** The picture of One value has room for a single rule. */
+  #rulesOff() {
+    const { exercise, shelf } = this;
+    const rules = exercise.one ? shelf.one_value_rules : shelf.bank_rules;
+    const off = exercise.rule ? exercise.rule.split(",").map((name) => rules[name].without) : [];
+    if (off.length <= (exercise.one ? 1 : 0)) return "";
+    const instead = off.join(" ").replace(/^./, (first) => first.toLowerCase());
+    return `${off.length > 1 ? "Rules are" : "A rule is"} off. Instead, ${instead}`;
+  }
+
+  #kind() {
+    const { exercise } = this;
+    if (exercise.homework) return "Homework";
+    if (exercise.name === exercise.rule) return "Puzzle";
+    return `Exercise ${exercise.number ?? ""}`.trim();
+  }
+
+  /** A board has no referee, but it ends with the damage that its puzzle asks for. */
+  get reached() {
+    const { reached, end } = this.sandbox.beat;
+    return this.shelf.board ? Number(end === "broken") : reached;
+  }
+
+  get isSolved() {
+    return Boolean(this.exercise) && this.reached === this.exercise.goal.length;
+  }
+
+  showBeat() {
+    if (!this.exercise) return;
+    for (const [index, item] of [...this.parts.goal.children].entries()) {
+      attribute(item, "data-reached", index < this.reached ? "" : null);
+      attribute(item.firstChild, "aria-label", index < this.reached ? "done:" : "open:");
+    }
+    attribute(this.button, "aria-disabled", this.isSolved ? "true" : null);
+    text(this.button, this.hintsRead > 0 && this.hintsRead === this.exercise.hints.length ? "Show me" : "Hint");
+    text(find("[data-ticks]", this.root), `${this.reached ?? 0} of ${this.exercise.goal.length} conditions`);
+    this.#say(...this.#status());
+  }
+
+  #status() {
+    const { obstacle } = this.sandbox.beat;
+    const { allowed, homework } = this.exercise;
+    if (this.isSolved) return ["solved", homework ? "Solved. Copy your answer, and hand that link in." : "Solved."];
+    if (obstacle) return ["lost", `Out of reach: ${obstacle}. Go back.`];
+    if (this.reached === undefined) return ["", "This is part of the given start."];
+    if (this.advice) return ["hint", this.advice];
+    return ["", allowed.length > 0 ? "The menus offer only the allowed moves." : ""];
+  }
+
+  #say(tone, words) {
+    attribute(this.root, "data-exercise-banner", tone);
+    text(this.parts.status, words);
+  }
+
+  /** First the hints in words, one by one. After them, the next move of a solution. */
+  async hint() {
+    const { hints } = this.exercise;
+    if (this.isSolved) return;
+    if (this.hintsRead === hints.length) return this.#showNextMove();
+    this.advice = hints[this.hintsRead++];
+    this.showBeat();
+    this.#say("hint", this.advice);
+  }
+
+  async #showNextMove() {
+    const { sandbox, exercise } = this;
+    sandbox.player.play(false);
+    const { path, beat, branches, player } = sandbox;
+    const moves = this.reached === undefined ? exercise.start : movesOf(path, true);
+    const request = { ...sandbox.setup, moves, first: path.length, ahead: 0, solution: exercise.solution };
+    const { hint, refused } = await sandbox.engine(request);
+    if (refused) throw new Error(refused);
+    if (sandbox.beat !== beat) return;
+    const [kept, move] = hint;
+    sandbox.show(branches.current, kept);
+    if (kept < path.length) text(player.parts.note, "The hint goes back to here");
+    sandbox.point(move);
+    this.offerLead(move === PASS ? "Let a beat pass" : "Make that move", () => {
+      // A quick second click must not make the same move again.
+      this.offerLead();
+      return sandbox.make(move).then(() => this.hint());
+    });
+  }
+
+  /** The branch that is shown, up to the beat that solves it or as far as it was played, and how it stands there. */
+  answer() {
+    const { beats, seen } = this.sandbox.branches.current;
+    const total = this.exercise.goal.length;
+    const played = Math.max(
+      Number.isFinite(seen) ? seen : this.sandbox.player.index,
+      beats.findLastIndex(({ move }) => move),
+    );
+    const solving = beats.findIndex(({ reached }) => reached === total);
+    // A bank runs on by itself, also when it is marked.
+    const isSolved = solving >= 0 && (solving <= played || !this.exercise.one);
+    const at = isSolved ? solving : played;
+    return { moves: movesOf(pathOf(beats).slice(0, at), true), at, isSolved };
+  }
+}
