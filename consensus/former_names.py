@@ -520,7 +520,6 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "restore_move": "restore_migration_row",
     },
     "consensus.core.bank.rules": {"judge": "check_balances_and_conditions"},
-    "consensus.core.bank.state": {"StateCapture.keep": "copy_before_change"},
     "consensus.core.bank.twophase": {
         "moved": "moved_vote",
         "no": "no_vote",

@@ -1,7 +1,8 @@
 """Carries out user actions on nodes and links: faults, healing and resets.
 
 The REST views and the forms both call these functions. Each action is written to the action log before it
-runs, and is shown on the live pages afterwards.
+runs, and is shown on the live pages afterwards. A healed link or a resumed process is dated to the moment
+at which the site asked for it, because the nodes may have caught up before a busy site reads the answer.
 
 The parameter ``actor`` is the name of whoever requested the action. If a scenario (a scripted series of
 steps) requested it, ``scenario`` is the title of that scenario; otherwise it is "".
@@ -51,20 +52,26 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
         operation = partial(processes.act, action, node)
     else:
         operation = partial(connections().call, node, action)
+    asked_us = _now_us()
     await _run_logged(actor, action, {"node": node}, operation, scenario)
     if action in ("kill", "restart"):
         faults.forget_links(node)
-    _show_effect(node, NODE_ACTIONS[action])
+    _show_effect(node, NODE_ACTIONS[action], asked_us)
     return f"Node {node} {NODE_ACTIONS[action].words.result}."
 
 
-def _show_effect(node: NodeId, action: NodeAction) -> None:
+def _now_us() -> int:
+    return time.time_ns() // 1_000
+
+
+def _show_effect(node: NodeId, action: NodeAction, asked_us: int) -> None:
     if not action.is_on_process:
         # Pages then show the new state before the node's next report.
         connections().nodes[node].status |= {"state": action.state}
     elif action.fault.name != "kill":
         # A stopped process cannot report. A death shows by itself, as the end of its connection.
-        connections().on_event({"k": action.event, "n": node})
+        at_us = asked_us if action.name == "resume" else _now_us()
+        connections().on_event({"k": action.event, "n": node, "ts": at_us})
 
 
 async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> str:
@@ -79,6 +86,7 @@ async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> 
 
 async def _set_links(links: list[FaultyLink]) -> None:
     for links_set, link in enumerate(links):
+        asked_us = _now_us()
         try:
             await connections().call(link.source, "link", to=link.target, **link.fault.arguments())
         except Problem as problem:
@@ -88,13 +96,13 @@ async def _set_links(links: list[FaultyLink]) -> None:
                 "unconfirmed", f"only {links_set} of {len(links)} links are set: {problem}"
             ) from None
         faults.note_link(link)
-        connections().on_event(_link_event(link))
+        connections().on_event(_link_event(link, asked_us))
 
 
-def _link_event(link: FaultyLink) -> dict[str, Any]:
+def _link_event(link: FaultyLink, asked_us: int) -> dict[str, Any]:
     endpoints = {"a": link.source, "b": link.target}
     if link.is_healthy:
-        return {"k": "link.heal", **endpoints}
+        return {"k": "link.heal", "ts": asked_us, **endpoints}
     fault = link.fault
     loss = 1.0 if fault.cut else fault.loss
     return {"k": "link.cut", **endpoints, "delay": fault.delay_ms, "loss": loss, "what": str(fault)}
@@ -129,27 +137,29 @@ async def _confirm_all(commands: Iterable[Awaitable[Any]]) -> None:
 
 
 async def _revive(node: NodeId, action: NodeAction) -> None:
+    asked_us = _now_us()
     await processes.act(action.name, node)
-    _show_effect(node, action)
+    _show_effect(node, action, asked_us)
     if action.name == "restart":
-        _report_links_healed(node)  # a new process has no link faults
+        _report_links_healed(node, asked_us)  # a new process has no link faults
     elif any(link.source == node for link in faults.links()):
         await _heal_node(node)
 
 
 async def _heal_node(node: NodeId, ending: NodeAction | None = None) -> None:
+    asked_us = _now_us()
     await connections().call(node, "heal")
-    _report_links_healed(node)
+    _report_links_healed(node, asked_us)
     if ending is not None:
         await connections().call(node, ending.name)
-        _show_effect(node, ending)
+        _show_effect(node, ending, asked_us)
 
 
-def _report_links_healed(node: NodeId) -> None:
+def _report_links_healed(node: NodeId, asked_us: int) -> None:
     healed = [link for link in faults.links() if link.source == node]
     faults.forget_links(node)
     for link in healed:
-        connections().on_event(_link_event(link._replace(fault=LinkFault())))
+        connections().on_event(_link_event(link._replace(fault=LinkFault()), asked_us))
 
 
 async def reset(actor: str, scenario: str = "") -> str:
@@ -221,7 +231,7 @@ async def _log_and_run(
     """Log an action, carry it out, and then report its result to the live pages and the action log."""
     # The action's event is emitted last, after the events of its effects. It is stamped with the start time,
     # so that pages still list it before them.
-    started_at_us = time.time_ns() // 1_000
+    started_at_us = _now_us()
     log_entry = await action_log.begin(actor, command, arguments)
     result = "ok"
     try:

@@ -63,8 +63,9 @@ class Execution:
         moves = [AccountMove(*move[:3]) for move in plan["moves"]]
         self._clusters = {cluster for move in moves for cluster in (move.source, move.target)}
         self.mover = Mover(
-            topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0
-        )
+            topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0,
+            load="expected" if row.own_traffic else "unknown",
+        )  # fmt: skip
         if row.status == PAUSED:
             self.mover.pause()
         elif row.status == ABORTED:

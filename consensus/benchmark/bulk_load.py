@@ -118,7 +118,7 @@ class BulkClient(Client):
         if run.measuring:
             crosses = np.zeros(len(result), dtype=np.bool_)
             for attempt in result.runs:
-                crosses[attempt.rows] = len(attempt.result.clusters) > 1
+                crosses[attempt.rows] = np.asarray(attempt.destinations) != attempt.result.clusters[0]
             codes = np.frombuffer(result.codes, dtype=np.uint8)
             for is_cross in (False, True):
                 for code, count in enumerate(np.bincount(codes[crosses == is_cross]).tolist()):

@@ -168,6 +168,5 @@ def _compare(load: Load, commit: str, results: Mapping[str, Any]) -> Iterator[Fi
     ):
         bank_ms = bank["latency_ms"][percentile] or 0.0
         ratio = bank_ms / floor_ms if floor_ms else 0.0
-        yield Figure(
-            f"{percentile} over the floor's", ratio, target, details={"bank ms": bank_ms, "floor": floor_ms}
-        )
+        details = {"bank ms": bank_ms, "floor": floor_ms}
+        yield Figure(f"{percentile} over the floor's", ratio, target, details=details, is_answered=ratio > 0)

@@ -105,4 +105,5 @@ def _compare_latencies(results: Mapping[str, Any]) -> Iterator[Figure]:
         bulks / singles if singles else 0.0,
         PROBE_P99_TIMES,
         details=details,
+        is_answered=bool(singles and bulks),
     )

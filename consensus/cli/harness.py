@@ -35,6 +35,7 @@ class Figure(NamedTuple):
     Attributes:
         target: an upper bound, or a lower bound if ``is_minimum`` is set; None if there is no target.
         details: further values, by name, that help to interpret the metric.
+        is_answered: false for the latency of a load that got no answer, which meets no target.
     """
 
     name: str
@@ -42,6 +43,7 @@ class Figure(NamedTuple):
     target: float | None = None
     is_minimum: bool = False
     details: Mapping[str, float] = {}
+    is_answered: bool = True
 
 
 class Group(NamedTuple):
@@ -75,6 +77,7 @@ class Row:
         self.target = first_figure.target
         self.is_minimum = first_figure.is_minimum
         self.values = [figure.value for figure in rounds]
+        self.is_answered = all(figure.is_answered for figure in rounds)
         self.value = median(self.values)
         self.details = {
             name: median(figure.details[name] for figure in rounds) for name in first_figure.details
@@ -87,7 +90,7 @@ class Row:
         if self.target is None:
             return None
         is_better = self.value > self.target if self.is_minimum else self.value < self.target
-        return is_better or math.isclose(self.value, self.target)
+        return self.is_answered and (is_better or math.isclose(self.value, self.target))
 
     @property
     def is_too_close_to_call(self) -> bool:

@@ -284,8 +284,9 @@ async def _measure_rest_api(seconds: float) -> list[Figure]:
         "per second": load_result.tps,
         "failed": load_result.failed,
     }
+    p95_ms = load_result.latency["p95"] or 0.0
     return [
-        Figure(f"{title}: p95 ms", load_result.latency["p95"] or 0.0, target=25.0, details=latency),
+        Figure(f"{title}: p95 ms", p95_ms, target=25.0, details=latency, is_answered=p95_ms > 0),
         Figure("processor ms of one", sum(cpu_ms.values()), target=2.5, details=cpu_ms),
     ]
 
@@ -299,7 +300,8 @@ async def _measure_watchers(seconds: float) -> list[Figure]:
             await run_bench(topology, bank.secret, bench)
     frames, byte_count, age_ms = reader_totals
     details = {"frames": frames, "MB": byte_count / 1e6}
-    return [Figure(f"age of what {SOCKETS} open pages see, s", age_ms / 1e3, target=1.0, details=details)]
+    title = f"age of what {SOCKETS} open pages see, s"
+    return [Figure(title, age_ms / 1e3, target=1.0, details=details, is_answered=age_ms > 0)]
 
 
 async def _measure_one_click(seconds: float) -> list[Figure]:

@@ -83,13 +83,14 @@ def figures(sizes: tuple[Size, ...], results: Mapping[str, Any]) -> Iterator[Fig
         ratio_to_first = tps / first_size_tps
         details = {
             "of the first": ratio_to_first,
-            "p50 ms": latency["p50"],
-            "p99": latency["p99"],
+            "p50 ms": latency["p50"] or 0.0,
+            "p99": latency["p99"] or 0.0,
             "start s": startup_s,
         }
         yield Figure(f"{size.title}, per second", tps, details=details)
         if size.rate:
-            yield Figure(f"{size.title}, p99 ms", latency["p99"], FIXED_RATE_P99_MAX_MS)
+            p99_ms = latency["p99"] or 0.0
+            yield Figure(f"{size.title}, p99 ms", p99_ms, FIXED_RATE_P99_MAX_MS, is_answered=p99_ms > 0)
         if size.accounts == MILLION:
             yield Figure(
                 f"{size.title}, throughput over the first",

@@ -30,9 +30,10 @@ from consensus.verification.nemesis.outcome import RestCounters
 from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
-ACCOUNTS: Final = 360
+ACCOUNTS: Final = 900
 """The number of accounts. It includes spares: after a payment with an unknown outcome, a REST client switches
-to unused accounts, so that the checker can attribute each change of a balance to one payment.
+to unused accounts, so that the checker can attribute each change of a balance to one payment. Most
+of the accounts are there to make moves large.
 """
 BALANCE: Final = 1_000
 DURATION_MAX_S: Final = 3_600

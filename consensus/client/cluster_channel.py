@@ -20,7 +20,7 @@ from consensus.client.outage import Outage
 from consensus.client.routing import Leadership
 from consensus.client.session import Pending, Session
 from consensus.protocol import codec, session_rules
-from consensus.protocol.messages.bulk import BULK_LEVEL, SubmitBulk
+from consensus.protocol.messages.bulk import BulkRequest, level_of
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
@@ -231,10 +231,10 @@ class ClusterChannel:
         if session is not None and items:
             link.send(codec.encode(Submit(session.id, session.settled_below, items)))
 
-    def send_bulk(self, session: Session, bulk: SubmitBulk) -> bool:
+    def send_bulk(self, session: Session, bulk: BulkRequest) -> bool:
         """Send a bulk to the leader, unless that is an older node, which would close the connection."""
         link = self.leader_link
-        if link is None or link.welcome is None or link.welcome.feature_level < BULK_LEVEL:
+        if link is None or link.welcome is None or link.welcome.feature_level < level_of(bulk):
             return False
         return link.send(codec.encode(replace(bulk, settled_below=session.settled_below)))
 

@@ -17,6 +17,7 @@ from consensus.client.results import IN_DOUBT, NEVER_ARRIVED, TxResult
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Outcome, Status
+from consensus.protocol.messages.packed_arrays import highest, lowest
 from consensus.protocol.types import ClusterId, Slot
 
 _FINAL = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, Status.INVALID)
@@ -25,8 +26,8 @@ _FINAL = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, S
 def decision_of(flight: Flight, slot: Slot) -> Decision:
     """``slot`` is in the log of ``flight.cluster``."""
     rows = np.asarray(flight.rows)
-    first = int(rows.min())
-    is_included = np.zeros(rows.max() - first + 1, np.bool_)
+    first = lowest(rows)
+    is_included = np.zeros(highest(rows) - first + 1, np.bool_)
     is_included[rows - first] = True
     row_bits = np.packbits(is_included).tobytes()
     return Decision(flight.id, flight.cluster, flight.payer, slot, first, row_bits, is_located=True)
@@ -38,8 +39,7 @@ def rows_of(decision: Decision) -> NDArray[np.int64]:
 
 def statuses_of(flight: Flight, outcome: Outcome) -> NDArray[np.uint8]:
     """The code of each row of ``flight``."""
-    codes = np.full(len(flight.rows), NOT_RUN, np.uint8)
-    codes[: len(outcome.statuses)] = np.frombuffer(outcome.statuses, np.uint8)
+    codes = np.frombuffer(bytearray(outcome.statuses).ljust(len(flight.rows), bytes([NOT_RUN])), np.uint8)
     if flight.payer and outcome.status in _FINAL:
         codes[0] = outcome.status
     return codes

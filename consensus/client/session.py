@@ -16,7 +16,7 @@ import msgspec
 from consensus.client.errors import ClientError
 from consensus.client.results import TxResult
 from consensus.protocol import session_rules
-from consensus.protocol.messages.bulk import SubmitBulk
+from consensus.protocol.messages.bulk import BulkRequest
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SESSION_BYTES, ClusterId, NodeId, SessionId, TxId
@@ -61,7 +61,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
     refusal: int = 0
     queued: bool = True
     done: bool = False
-    bulk: SubmitBulk | None = None
+    bulk: BulkRequest | None = None
 
 
 class Unsettled(msgspec.Struct, gc=False):

@@ -28,9 +28,10 @@ from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import CrossPrepared, PartDecided, PartPrepared
 from consensus.core.bank.twophase_state import Unfinished
 from consensus.protocol.messages import entries
-from consensus.protocol.messages.bulk import Bulk
+from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.messages.migration import STEP_NAMES
+from consensus.protocol.messages.packed import Flat
 from consensus.protocol.messages.txn import VoteRow
 from consensus.protocol.types import KEPT_PREFIX, AccountId, Ballot, ClusterId, SessionId, Slot, TxId
 from consensus.protocol.vocabulary import ENTRIES, NO_OP
@@ -166,7 +167,7 @@ class Tracer:
             elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
                 if self.included_rows(entry.rows):
                     return True
-            elif isinstance(entry, (entries.Abort, Bulk)):
+            elif isinstance(entry, (entries.Abort, AnyBulk)):
                 if self.includes(entry.session, entry.number):
                     return True
             elif self.level > 0 and _is_traced_move(entry):
@@ -186,7 +187,7 @@ class Tracer:
         for item in self._included_items(session, items):
             self._emit_submit(session, item)
 
-    def submitted_bulk(self, bulk: Bulk) -> None:
+    def submitted_bulk(self, bulk: AnyBulk) -> None:
         if self.includes(bulk.session, bulk.number):
             sender, receiver = bulk.parties(1)
             first = (sender, -bulk.amounts[0], receiver, bulk.amounts[0])
@@ -250,11 +251,11 @@ class Tracer:
         named = (account for legs in self._legs(state, batch) for account in legs[::2] if account in accounts)
         return {account: accounts[account].balance for account in islice(named, ACCOUNTS_MAX)}
 
-    def _legs(self, state: BankState, batch: entries.Batch) -> Iterator[tuple[int, ...]]:
+    def _legs(self, state: BankState, batch: entries.Batch) -> Iterator[Flat]:
         for entry in batch.entries:
             if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
                 yield from (item.legs for item in self._included_items(entry.session, entry.items))
-            elif isinstance(entry, Bulk) and entry.amounts and self.includes(entry.session, entry.number):
+            elif isinstance(entry, AnyBulk) and entry.amounts and self.includes(entry.session, entry.number):
                 named = dict.fromkeys(entry.parties(ACCOUNTS_MAX))
                 yield from ((account, 0) for account in named)
             elif isinstance(entry, entries.PartPrepare):
@@ -378,6 +379,6 @@ def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
             tx_count += len(entry.items)
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
             tx_count += len(entry.rows)
-        elif isinstance(entry, Bulk):
+        elif isinstance(entry, AnyBulk):
             tx_count += len(entry.amounts)
     return {"has": list(names) or [NO_OP.traced], "count": tx_count}

@@ -20,6 +20,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+# A node does no linear algebra, but importing NumPy would start a thread for it on every core.
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+
 from consensus.net import control, descriptors
 from consensus.net.reconnect import Target
 from consensus.net.secret import SECRET_VARIABLE as SECRET_VARIABLE  # programs import it from here

@@ -260,6 +260,7 @@ class CommandHandler:
             "snapshot_rows": (_SnapshotRowsArgs, self._snapshot_rows),
             "restore": (_RestoreArgs, self._restore),
             "move": (_MoveArgs, self._move),
+            "move_room": (_Args, self._move_room),
             "batches": (_Args, lambda args, wire: inspect.batches(node.replica)),
             "map": (
                 _MapArgs,
@@ -480,6 +481,15 @@ class CommandHandler:
             "leads": leads,
             "incarnation": replica.incarnation,
             **inspect.part(replica, plan, args.part),
+        }
+
+    def _move_room(self, args: _Args, wire: Wire) -> dict[str, Any]:
+        replica = self._node.replica
+        return {
+            "cluster": replica.ctx.cluster.id,
+            "leads": replica.established and not replica.frozen,
+            "accounts": replica.source.room,
+            "quiet_ms": self._node.access.quiet_ms(),
         }
 
     def _cut_accounts(self, args: _CutAccountsArgs, wire: Wire) -> dict[str, Any]:

@@ -34,7 +34,7 @@ from consensus.node.latency import Latencies
 from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
-from consensus.protocol.messages.bulk import SubmitBulk
+from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Read, ReadRefused, ReadReplies, Refused, Replies, Submit
 from consensus.protocol.messages.control import Place
 from consensus.protocol.messages.paxos import PreVote
@@ -404,7 +404,7 @@ class Node:
                 self.telemetry.replies.submitted(message, now_us)
                 if is_leader:
                     self.access.expect(connection, message.session, message.items)
-            elif type(message) is SubmitBulk and is_leader:
+            elif isinstance(message, AnyBulk) and is_leader:
                 self.access.expect(connection, message.session, (message,))
             elif type(message) is Read:
                 self.access.read(message.items, now_us)

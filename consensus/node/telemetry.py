@@ -75,6 +75,16 @@ class Watcher:
         self.is_put_off = False
         """Whether the next message waits for ``ROUTINE_PERIOD_S``."""
 
+    def send(self, status: dict[str, Any], events: list[dict[str, Any]], dropped: int) -> None:
+        """Send one message, or several if the events exceed a frame, as those of large migrations can."""
+        frame = codec.encode(TelemetryMessage(self.seq + 1, status, events, dropped))
+        if len(frame) > codec.FRAME_BYTES_MAX and (half := len(events) // 2):
+            self.send(status, events[:half], dropped)
+            self.send(status, events[half:], 0)
+        else:
+            self.seq += 1
+            self.wire.send(frame)
+
 
 class Telemetry:
     """The telemetry of one node.
@@ -222,9 +232,7 @@ class Telemetry:
         status = self._read_status()
         # At least one message is sent, because it carries the status.
         for start in range(0, max(1, len(events)), MESSAGE_EVENTS_MAX):
-            watcher.seq += 1
-            chunk = events[start : start + MESSAGE_EVENTS_MAX]
-            watcher.wire.send(codec.encode(TelemetryMessage(watcher.seq, status, chunk, dropped)))
+            watcher.send(status, events[start : start + MESSAGE_EVENTS_MAX], dropped)
             dropped = 0
 
     def _report_on_time(self, watcher: Watcher) -> None:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from consensus.protocol.messages import entries, migration, paxos, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.bulk import Bulk
+from consensus.protocol.messages.bulk import Bulk, PackedBulk
 
 # --- log entries -------------------------------------------------------------------------------------------
 
@@ -70,6 +70,7 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.EvictSessions: SESSION,
     entries.Transact: TRANSFER,
     Bulk: TRANSFER._replace(traced="bulk"),
+    PackedBulk: TRANSFER._replace(traced="bulk"),
     entries.Abort: ABORT,
     entries.Resolve: ABORT._replace(traced="resolve"),
     entries.NewView: EntryWords("NEW-VIEW", "new view", "a new leader's first entry of its own"),

@@ -20,7 +20,13 @@ import msgspec
 
 from consensus.protocol import session_rules
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.bulk import NOT_RUN, SubmitBulk, changed_accounts
+from consensus.protocol.messages.bulk import (
+    NOT_RUN,
+    BulkRequest,
+    SubmitBulk,
+    SubmitPackedBulk,
+    changed_accounts,
+)
 from consensus.protocol.messages.client import (
     Leads,
     Level,
@@ -253,7 +259,7 @@ class Transaction(msgspec.Struct):
     place: Place
     resolving: bool = False
     again_us: int = 0
-    bulk: SubmitBulk | None = None
+    bulk: BulkRequest | None = None
     unanswered: int = 0
 
 
@@ -419,12 +425,21 @@ class SimClient:
         return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
 
     def _new_bulk(self, now_us: int) -> Transaction:
-        """The first transfer decides the two clusters, so the others may name accounts that have moved."""
-        transfers, self._left_out = self._left_out or self._generator.generate_transfers(), []
+        """The first transfer decides where it goes, so the others may name accounts that have moved."""
+        is_packed = bool(self.habits.packed) and self._rng.chance(self.habits.packed)
+        transfers, self._left_out = self._left_out or self._generator.generate_transfers(is_packed), []
         senders, receivers, amounts = zip(*transfers, strict=True)
         number, to = self._next_number, self._routes.place_of(receivers[0]).cluster.id
         self._next_number += 1
-        bulk = SubmitBulk(self.session, 0, number, to, now_us + 1).with_transfers(senders, receivers, amounts)
+        bulk: BulkRequest
+        if is_packed:
+            bulk = SubmitPackedBulk(self.session, 0, number, now_us + 1).with_transfers(
+                senders, receivers, amounts, lambda account: self._routes.place_of(account).cluster.id
+            )
+        else:
+            bulk = SubmitBulk(self.session, 0, number, to, now_us + 1).with_transfers(
+                senders, receivers, amounts
+            )
         return Transaction(Item(number, ()), now_us, now_us, self._routes.place_of(senders[0]), bulk=bulk)
 
     def _resend_due(self, now_us: int, new_txs: list[Transaction], frames: list[Frame]) -> None:
@@ -563,7 +578,7 @@ class SimClient:
         if tx.resolving:
             self.resolved += 1
 
-    def _bulk_outcome(self, now_us: int, bulk: SubmitBulk, outcome: Outcome) -> None:
+    def _bulk_outcome(self, now_us: int, bulk: BulkRequest, outcome: Outcome) -> None:
         accounts = changed_accounts(bulk.senders, bulk.receivers, outcome.statuses)
         self.checker.record_seen_versions(tuple(accounts), outcome.legs, now_us)
         self.committed += bool(accounts)

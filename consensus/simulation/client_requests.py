@@ -56,6 +56,8 @@ class Habits(msgspec.Struct, frozen=True):
     It needs a ``window`` of 1 and a run without faults, and checks that no transaction aborts over a lock.
     """
     bulks: float = 0.0
+    packed: float = 0.0
+    """Share of the bulks that are packed. The others are as a client of release 0.4 sends them."""
 
 
 class ClientRequests:
@@ -110,13 +112,15 @@ class ClientRequests:
         flat_legs = [value for leg in zip(accounts, [payer_delta, *deltas], strict=True) for value in leg]
         return Item(number, tuple(flat_legs), conditions, first_attempt_us)
 
-    def generate_transfers(self) -> list[tuple[AccountId, AccountId, int]]:
-        """Transfers for bulks, from the home cluster to one cluster. Some name no account."""
+    def generate_transfers(self, anywhere: bool = False) -> list[tuple[AccountId, AccountId, int]]:
+        """Transfers for bulks, from the home cluster to one cluster or to any. Some name no account."""
         rng, habits = self._rng, self._habits
         crosses = self._other_clusters and rng.chance(habits.cross)
         to = rng.pick(self._other_clusters) if crosses else self._home_cluster
         transfers = []
         for _ in range(rng.pick((1, 3, 8, 8, 70))):  # across clusters, 70 do not fit the smallest slot
+            if crosses and anywhere:
+                to = rng.pick((self._home_cluster, *self._other_clusters))
             sender, receiver, amount = self.account(), self.account(to), rng.between(1, 40)
             if sender == receiver or rng.chance(habits.odd / 4):
                 receiver = _MISSING_ACCOUNT

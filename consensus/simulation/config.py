@@ -63,6 +63,8 @@ class Config(msgspec.Struct, frozen=True):
     """Whether the final liveness check first runs with a minority of the nodes down, then with all up."""
     lazy: bool = False
     """Whether nodes defer idle heartbeats until they have other work (ADR 78)."""
+    large_move_every: int = 0
+    """One migration in this many is of all accounts, between all pairs of clusters at once; 0 for none."""
 
 
 def topology_of(

@@ -20,6 +20,7 @@ from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Level, Outcome, ReadItem, ReadResult, Status
+from consensus.protocol.messages.packed import Flat
 from consensus.protocol.messages.paxos import (
     Accept,
     Accepted,
@@ -69,7 +70,7 @@ class ReplyChecker:
         self.acknowledged: dict[TxId, Outcome] = {}
 
     def check_outcome(self, session: SessionId, number: int, outcome: Outcome) -> None:
-        tx = TxId(session, number)
+        tx, outcome = TxId(session, number), outcome.unpacked()
         verdict = self.bank.verdict_by_tx.get(tx)  # the outcome according to the model
         if verdict is None:
             raise Violation("no outcome without a chosen entry", f"{tx}: {outcome}")
@@ -88,9 +89,7 @@ class ReplyChecker:
             except WholeBankError as error:
                 raise Violation("one outcome per transaction", str(error)) from error
 
-    def record_seen_versions(
-        self, accounts: tuple[AccountId, ...], values: tuple[int, ...], now_us: int
-    ) -> None:
+    def record_seen_versions(self, accounts: tuple[AccountId, ...], values: Flat, now_us: int) -> None:
         """Record versions that a client has received; later linearizable reads must not return older ones.
 
         ``values`` is a flat tuple of (version, balance) pairs.
@@ -520,7 +519,7 @@ def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
     expected = bank.held_at(state.slot)  # what the model held after the replica's last applied slot
     two_phase = state.cross
     actual_prepared = {
-        tx: (prepared.coordinator, prepared.attempt_slot, prepared.legs)
+        tx: (prepared.coordinator, prepared.attempt_slot, tuple(prepared.legs))
         for tx, prepared in two_phase.prepared.items()
     }
     if actual_prepared != expected.prepared:
@@ -556,7 +555,7 @@ def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
     for session_id, session in state.sessions.items():
         model_session = bank.sessions[session_id]
         outcomes = {
-            number: (outcome.status, outcome.slot, outcome.legs)
+            number: (outcome.status, outcome.slot, tuple(outcome.legs))
             for number, outcome in session.outcomes.items()
         }
         if (session.settled_below, outcomes) != (model_session.settled_below, model_session.verdicts):

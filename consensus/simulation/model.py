@@ -9,7 +9,7 @@ transaction locks accounts, but changes no balance before its decision.
 
 from __future__ import annotations
 
-from consensus.protocol.messages.bulk import NOT_RUN, Bulk
+from consensus.protocol.messages.bulk import NOT_RUN, Bulk, BulkEntry, PackedBulk
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import (
     Abort,
@@ -79,7 +79,7 @@ class Bank(ModelState):
                     self._apply_two_phase(entry, changed_accounts)
                 except WholeBankError as error:
                     raise ModelError(str(error)) from error
-            elif isinstance(entry, Bulk):
+            elif isinstance(entry, BulkEntry):
                 self._bulk(entry, changed_accounts)
             elif isinstance(entry, OpenSession):
                 if entry.session in self.sessions:
@@ -220,7 +220,7 @@ class Bank(ModelState):
 
     # --- bulks ---------------------------------------------------------------------------
 
-    def _bulk(self, bulk: Bulk, changed_accounts: set[AccountId]) -> None:
+    def _bulk(self, bulk: BulkEntry, changed_accounts: set[AccountId]) -> None:
         session = self._touch_session(bulk.session)
         if session is None:
             return
@@ -235,27 +235,31 @@ class Bank(ModelState):
         for sender, receiver, amount in committed:
             legs[sender] -= amount
             legs[receiver] += amount
-        if bulk.to == self.cluster_id or not committed:
+        if all(account in self.balances for account in legs):
             self._apply_deltas(legs, changed_accounts, even_zero=True)
             self.statuses_by_bulk[tx] = statuses
             verdict = Verdict(Status.COMMITTED, self.slot, self._versions_and_balances(legs))
             self._record_outcome(bulk.session, session, bulk.number, verdict)
             return
-        local_legs = {account: delta for account, delta in legs.items() if delta < 0}
-        homes = tuple(self.cluster_id if account in local_legs else bulk.to for account in legs)
+        local_legs = {account: delta for account, delta in legs.items() if account in self.balances}
+        destinations = _destinations(bulk)
+        homes = tuple(self.cluster_id if account in local_legs else destinations[account] for account in legs)
+        is_packed = isinstance(bulk, PackedBulk)
         self.held[tx] = Held(
-            self.cluster_id, self.slot, _flatten(local_legs), _flatten(legs), homes, statuses
+            self.cluster_id, self.slot, _flatten(local_legs), _flatten(legs), homes, statuses, is_packed
         )
-        self.whole.prepared(self.cluster_id, tx, self._prepared_part(local_legs))
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(local_legs, even_zero=True))
 
-    def _run_bulk(self, bulk: Bulk) -> tuple[bytes, list[tuple[AccountId, AccountId, int]]]:
+    def _run_bulk(self, bulk: BulkEntry) -> tuple[bytes, list[tuple[AccountId, AccountId, int]]]:
         """The status of each transfer, and the transfers that commit."""
-        is_local = bulk.to == self.cluster_id
+        destinations = _destinations(bulk)
         balances = dict(self.balances)
         left_out: set[AccountId] = set()
         statuses: list[int] = []
         committed = []
         for sender, receiver, amount in zip(bulk.senders, bulk.receivers, bulk.amounts, strict=True):
+            is_local = destinations[receiver] == self.cluster_id
+            is_misplaced = isinstance(bulk, PackedBulk) and destinations[sender] != self.cluster_id
             needed = (sender, receiver) if is_local else (sender,)
             if not all(1 <= account <= self.accounts_total for account in (sender, receiver)):
                 statuses.append(Status.UNKNOWN_ACCOUNT)
@@ -263,6 +267,7 @@ class Bank(ModelState):
                 any(account not in self.balances or account in left_out for account in needed)
                 or self.busy(dict.fromkeys(needed, 0))
                 or (receiver in self.balances) != is_local
+                or is_misplaced
             ):
                 statuses.append(NOT_RUN)
                 left_out |= {sender, receiver}
@@ -343,7 +348,11 @@ class Bank(ModelState):
         tx = TxId(row.session, row.number)
         held = self.held.get(tx)
         if held is not None:
-            if held.coordinator == coordinator and held.legs == row.legs and row.attempt_slot > held.at:
+            if (
+                held.coordinator == coordinator
+                and held.legs == tuple(row.legs)
+                and row.attempt_slot > held.at
+            ):
                 # A later attempt of the same transaction takes over the locks.
                 self.held[tx] = held._replace(at=row.attempt_slot)
             return
@@ -354,14 +363,14 @@ class Bank(ModelState):
         if any(account not in self.balances for account in legs) or self.busy(legs):
             return
         if self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
-            self.held[tx] = Held(coordinator, row.attempt_slot, row.legs)
+            self.held[tx] = Held(coordinator, row.attempt_slot, tuple(row.legs))
             self.whole.prepared(self.cluster_id, tx, self._prepared_part(legs))
 
-    def _prepared_part(self, legs: dict[AccountId, int]) -> Part:
+    def _prepared_part(self, legs: dict[AccountId, int], even_zero: bool = False) -> Part:
         """This cluster's legs, with the version and balance that each account would have after a commit."""
         states_after_commit: list[int] = []
         for account, delta in legs.items():
-            version = self.versions[account] + (1 if delta else 0)
+            version = self.versions[account] + (1 if delta or even_zero else 0)
             states_after_commit += (version, self.balances[account] + delta)
         return Part(_flatten(legs), tuple(states_after_commit))
 
@@ -378,29 +387,34 @@ class Bank(ModelState):
         parts = self.whole.decided(
             self.cluster_id, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster
         )
+        states = reported = tuple(row.legs)
         if row.status == Status.COMMITTED:
-            expected_states = self._in_leg_order(
+            states = expected_states = self._in_leg_order(
                 held.all_legs, held.homes, {cluster: part.after for cluster, part in parts.items()}
             )
-            if row.legs != expected_states:
+            if held.is_packed:  # the decision has only the participants' states
+                others = sorted(parts.keys() - {self.cluster_id})
+                expected_states = tuple(value for cluster in others for value in parts[cluster].after)
+            if reported != expected_states:
                 raise ModelError(f"{tx} reports {row.legs}, not {expected_states}")
-            self._commit(held.legs, changed_accounts)
-        else:
+            self._commit(held.legs, changed_accounts, even_zero=bool(held.statuses))
+        elif not held.is_packed:
             local_legs = _legs_in(held.all_legs, held.homes, self.cluster_id)
-            reported_states = zip(held.homes, _pairs(row.legs), strict=True)
+            reported_states = zip(held.homes, _pairs(reported), strict=True)
             local_states = [state for home, state in reported_states if home == self.cluster_id]
             if local_states != _pairs(self._versions_and_balances(local_legs)):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
         if session is not None and session.in_window(row.number):
-            states = row.legs
             if held.statuses:
                 self.statuses_by_bulk[tx] = bytes(NOT_RUN if row.status else s for s in held.statuses)
                 states = () if row.status else states
             self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, states))
 
-    def _commit(self, legs: tuple[int, ...], changed_accounts: set[AccountId]) -> None:
-        self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed_accounts)
+    def _commit(
+        self, legs: tuple[int, ...], changed_accounts: set[AccountId], even_zero: bool = False
+    ) -> None:
+        self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed_accounts, even_zero)
         self.total += sum(legs[1::2])
 
     def _decide_as_participant(
@@ -456,6 +470,11 @@ class Bank(ModelState):
             values = remaining_states.get(home)
             ordered_states += (values.pop(0), values.pop(0)) if values else (-1, -1)
         return tuple(ordered_states)
+
+
+def _destinations(bulk: BulkEntry) -> dict[AccountId, ClusterId]:
+    """For each account, the cluster to which the bulk would send a payment."""
+    return dict.fromkeys(bulk.accounts, bulk.to) if isinstance(bulk, Bulk) else bulk.home_by_account
 
 
 def _legs_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> dict[AccountId, int]:

@@ -49,6 +49,7 @@ class Held(NamedTuple):
     all_legs: tuple[int, ...] = ()
     homes: tuple[ClusterId, ...] = ()
     statuses: bytes = b""
+    is_packed: bool = False
 
 
 class Snapshot(NamedTuple):

@@ -17,6 +17,8 @@ MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
 RESTART_PROBABILITIES: Final = (0.0, 0.0, 0.01, 0.05)
 FIRST_BULK_SEED: Final = 32
 """From here on, two seeds in three have bulks. Stored regressions rely on the runs of the others."""
+LARGE_MOVE_ACCOUNTS: Final = 160
+"""The accounts of each cluster in a run with large moves, which one in eight of those later seeds has."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
 """Faults that restart nodes. Most runs have at least one of these kinds."""
 BATCH_BYTES_MIN: Final = 2_048
@@ -32,11 +34,15 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
         config = replace(
             config, move_every_us=SeededRandom(seed, "moves").pick(MOVES_EVERY_US), habits=habits
         )
+        if seed >= FIRST_BULK_SEED and seed % 8 == 6:
+            config = _with_large_moves(config)
     else:
         config = draw_config(seed, schedule)
     if seed < FIRST_BULK_SEED or seed % 3 == 1:
         return config
-    return replace(config, habits=replace(config.habits, bulks=SeededRandom(seed, "bulks").pick((0.1, 0.5))))
+    bulks = SeededRandom(seed, "bulks").pick((0.1, 0.5))
+    packed = SeededRandom(seed, "packed").pick((1.0, 0.0, 0.5, 1.0))
+    return replace(config, habits=replace(config.habits, bulks=bulks, packed=packed))
 
 
 def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
@@ -75,6 +81,18 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         habits=client_habits,
         audit_every_us=rng.pick((20_000, 100_000)),
     )
+
+
+def _with_large_moves(config: Config) -> Config:
+    replace, rng, small = msgspec.structs.replace, SeededRandom(config.seed, "large moves"), config.topology
+    topology = topology_of(
+        len(small.clusters[0].members),
+        LARGE_MOVE_ACCOUNTS,
+        small.initial_balance,
+        replace(small.limits, batch_bytes=rng.pick((BATCH_BYTES_MIN, 8_192, 16_384, Limits().batch_bytes))),
+        len(small.clusters),
+    )
+    return replace(config, topology=topology, large_move_every=rng.pick((2, 4, 10)))
 
 
 def draw_for_clusters(

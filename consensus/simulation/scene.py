@@ -17,7 +17,7 @@ from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries, migration, paxos, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.bulk import Bulk
+from consensus.protocol.messages.bulk import AnyBulk, Bulk
 from consensus.protocol.types import AccountId, NodeId, SessionId, Slot
 from consensus.protocol.vocabulary import ENTRIES, MESSAGES, NO_OP, word_of_decision
 from consensus.simulation.chosen import Choice
@@ -74,8 +74,8 @@ def _deeds_of_entry(entry: entries.Entry) -> Iterator[Deed]:
             yield Deed(word, letter_of(entry.session, entry.number))
         case entries.NewView():
             yield Deed(word, leader=entry.ballot.node)
-        case Bulk():
-            yield _deed_of_bulk(entry.amounts)
+        case AnyBulk():
+            yield _deed_of_bulk(list(entry.amounts))
         case _:
             yield Deed(word)
 

@@ -508,6 +508,9 @@ class World:
             self.whole.moved or all(client.draining for client in self.clients.values())
         ):
             return
+        large_every = self.config.large_move_every
+        if large_every and part % large_every == 0 and not self.injector.ended:
+            self._move_everything(part)
         rng, clusters = self._migration_rng, self.config.topology.clusters
         source, destination = rng.pick(clusters), rng.pick(clusters)
         # If the same cluster was picked twice, nothing migrates this time.
@@ -526,3 +529,17 @@ class World:
                 )
                 break
         self.push(self.now_us + self.config.move_every_us, self._move, part + 1)
+
+    def _move_everything(self, part: int) -> None:
+        """Each leader deals out its accounts to all other clusters, with a plan for each destination."""
+        for node in self.nodes.values():
+            replica = node.replica
+            if replica is None or not replica.leads or replica.frozen:
+                continue
+            others = [each.id for each in self.config.topology.clusters if each.id != replica.ctx.cluster.id]
+            dealt: dict[int, list[int]] = {}
+            for account in sorted(replica.machine.state.accounts):
+                dealt.setdefault(self._migration_rng.pick(others), []).append(account)
+            for destination, accounts in dealt.items():
+                if node.replica is replica:  # a step may crash it
+                    self.step(node, Move(PLAN + bytes([destination]), part, destination, tuple(accounts)))

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries
-from consensus.protocol.messages.bulk import Bulk
+from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.types import KEPT_PREFIX, TxId
 from consensus.protocol.vocabulary import DECISION, ENTRIES, LOCK, NO_OP, SESSION, TRANSFER, word_of_decision
 
@@ -61,7 +61,7 @@ def _counts(entry: entries.Entry) -> dict[str, int]:
     word = ENTRIES[type(entry)].word
     if isinstance(entry, entries.Transact | entries.CrossPrepare):
         return {word: len(entry.items)}
-    if isinstance(entry, Bulk):
+    if isinstance(entry, AnyBulk):
         return {word: len(entry.amounts)} if entry.amounts else {SESSION.word: 1}
     if isinstance(entry, entries.PartPrepare):
         return {word: len(entry.rows)}
@@ -75,7 +75,7 @@ def _is_kept(tx: TxId) -> bool:
 
 
 def _has_kept(entry: Any) -> bool:
-    if isinstance(entry, entries.Transact | entries.CrossPrepare | Bulk):
+    if isinstance(entry, entries.Transact | entries.CrossPrepare | AnyBulk):
         return entry.session.startswith(KEPT_PREFIX)
     return any(row.session.startswith(KEPT_PREFIX) for row in entry.rows)
 
@@ -83,7 +83,7 @@ def _has_kept(entry: Any) -> bool:
 def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
     if isinstance(entry, entries.Transact):
         return ((TxId(entry.session, item.number), _transfer(item.legs)) for item in entry.items)
-    if isinstance(entry, Bulk):
+    if isinstance(entry, AnyBulk):
         size = len(entry.amounts)
         word = f"{entry.senders[0]}→{entry.receivers[0]}" if size == 1 else f"{size:,} transfers"
         return iter([(TxId(entry.session, entry.number), word)] if size else [])

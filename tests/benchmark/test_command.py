@@ -11,6 +11,7 @@ import json
 import socket
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -183,14 +184,16 @@ def test_floor_comparison_runs_all_loads_unless_options_define_one() -> None:
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
-async def test_floor_comparison_reports_met_and_missed_targets(capsys: pytest.CaptureFixture[str]) -> None:
+async def test_floor_comparison_reports_met_and_missed_targets(capsys, monkeypatch) -> None:
+    # The bank runs for a number of transfers, because a busy machine may finish none in a short time.
+    monkeypatch.setattr(against_floor, "BenchOptions", partial(BenchOptions, transactions=40))
     # The first load has a throughput target that it cannot miss, and a p99 target that it cannot meet.
     loads = (
         against_floor.Load("small", 4, clusters=1, nodes=1, share=0.0001, p99_times=0.0),
         against_floor.Load("across", 4, cross_pct=100.0, clusters=2, nodes=1),
     )
     report = await against_floor.against_floor(
-        accounts=9_000, balance=1_000, duration_s=0.3, loads=loads, rounds=1, site=False
+        accounts=9_000, balance=1_000, duration_s=1.0, loads=loads, rounds=1, site=False
     )
     throughput_row, p50_row, p99_row, *cross_shard_rows = report.rows
     rates = throughput_row.details

@@ -18,7 +18,7 @@ from urllib.request import urlopen
 import pytest
 
 from consensus.benchmark.options import BenchOptions
-from consensus.cli import against_floor, live_bench, memory_bench, rest_bench, sizes_bench
+from consensus.cli import against_floor, bulk_bench, live_bench, memory_bench, rest_bench, sizes_bench
 from consensus.cli.harness import ROUNDS_FACTOR_MAX, Figure, Group, Report, run_program
 from consensus.cli.served_bank import ServedBank, served_bank
 from consensus.cli.sizes_bench import MILLION, Size
@@ -168,6 +168,17 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         monkeypatch.setattr(rest_bench, "KEYED_LOADS", keyed_loads)
         monkeypatch.setattr(rest_bench, "RATE", 40.0)
         await check_rest_bench(topology)
+
+
+@pytest.mark.parametrize(("p99_ms", "missed"), [(5.0, 0), (None, 1)])
+async def test_a_load_without_answers_misses_its_latency_target(p99_ms, missed):
+    async def on_new_bank(_):
+        return {"latency_ms": {"p99": p99_ms}, "beside_tps": 1.0}
+
+    *_, beside_bulks = bulk_bench.groups(on_new_bank, BenchOptions())
+    report = Report()
+    await report.measure(beside_bulks, rounds=1)
+    assert report.missed == missed
 
 
 async def check_site_is_ready(served: ServedBank) -> None:

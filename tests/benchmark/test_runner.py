@@ -144,7 +144,7 @@ async def test_each_client_can_have_a_separate_socket(
 async def test_read_only_load_submits_no_transactions(
     bank: FakeBank, admin_replies: FakeAdminReplies
 ) -> None:
-    options = BenchOptions(clients=4, duration_s=0.1, warmup_s=0.05, read_pct=100)
+    options = BenchOptions(clients=4, transactions=60, warmup_s=0.0, read_pct=100)
     result = await run_bench(bank.topology, SECRET, options)
     assert result["reads"] > 0
     assert result["committed"] == 0

@@ -6,9 +6,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from consensus.core.bank import bulk, machine, twophase
+from consensus.core.bank import bulk, bulk_loops, machine
+from consensus.core.bank.twophase_state import TwoPhaseState
 from consensus.core.replica.admission import Admission
-from consensus.protocol.messages.bulk import SubmitBulk
+from consensus.protocol.messages.bulk import BulkRequest
 from consensus.protocol.messages.client import Outcome
 from tests.mutations.cluster import Mutation, Patch
 
@@ -19,7 +20,7 @@ def a_bulk_runs_again(patch: Patch) -> None:
     def propose_again(
         self: Admission, state: Any, connection: int, tx: Any, outcome: Any, entry: Any
     ) -> None:
-        if type(entry) is SubmitBulk and outcome.slot < state.slot:
+        if isinstance(entry, BulkRequest) and outcome.slot < state.slot:
             self.bulks.add(entry)
         else:
             original_reply(self, state, connection, tx, outcome, entry)
@@ -36,12 +37,14 @@ def a_bulk_runs_again(patch: Patch) -> None:
 
 def a_bulk_ignores_moving_accounts(patch: Patch) -> None:
     """A bulk changes an account whose copy is already on its way to another cluster."""
-    patch.setattr(bulk, "_blocked", lambda state: set(state.cross.locks))
+    patch.setattr(
+        bulk_loops, "_is_free", lambda state, id: id in state.accounts and id not in state.cross.locks
+    )
 
 
 def transfers_overtake_one_that_is_left_out(patch: Patch) -> None:
     """A transfer runs although an earlier one of the same account was not run."""
-    patch.setattr(bulk, "_hold_back", lambda *_: None)
+    patch.setattr(bulk_loops, "_hold_back", lambda *_: None)
 
 
 def an_aborted_bulk_keeps_its_statuses(patch: Patch) -> None:
@@ -51,11 +54,17 @@ def an_aborted_bulk_keeps_its_statuses(patch: Patch) -> None:
         stored = Outcome(*fields, **named)
         return replace(stored, statuses=bytes(len(stored.statuses))) if stored.status else stored
 
-    patch.setattr(twophase, "Outcome", outcome)
+    patch.setattr(bulk, "Outcome", outcome)
+
+
+def a_restored_bulk_holds_nothing(patch: Patch) -> None:
+    """A node that starts from a checkpoint forgets the locks of the packed bulks that are prepared in it."""
+    patch.setattr(TwoPhaseState, "rebuild_holds", lambda self: None)
 
 
 MUTATIONS: tuple[Mutation, ...] = (
     a_bulk_runs_again,
+    a_restored_bulk_holds_nothing,
     a_bulk_ignores_moving_accounts,
     transfers_overtake_one_that_is_left_out,
     an_aborted_bulk_keeps_its_statuses,

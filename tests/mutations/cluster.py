@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
+from consensus.core.bank.accounts import Accounts
 from consensus.core.bank.sessions import Session
-from consensus.core.bank.state import BankState, StateCapture
+from consensus.core.bank.state import BankState
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.learner import Learner, Lives
 from consensus.core.paxos.paxos import Catchup, Paxos
@@ -182,7 +183,8 @@ def settled_numbers_run_again(patch: Patch) -> None:
 
 def checkpoint_of_a_moving_state(patch: Patch) -> None:
     """Defect 10: a checkpoint picks up changes that are made to accounts while it is being written."""
-    patch.setattr(StateCapture, "copy_before_change", lambda self, account: None)
+    rows = Accounts.rows
+    patch.setattr(Accounts, "rows", lambda self, ids: (next(rows(self, [id])) for id in list(ids)))
 
 
 def gaps_above_the_own_watermark(patch: Patch) -> None:

@@ -58,7 +58,6 @@ def abort_takes_back_what_was_never_taken(patch: Patch) -> None:
                 legs_to_undo = legs_by_tx.pop((id(self), tx), ())
                 # The legs are a flat tuple: account, delta, account, delta, ...
                 for account, delta in zip(legs_to_undo[::2], legs_to_undo[1::2], strict=True):
-                    self.state.before_change(self.state.accounts[account])
                     self.state.accounts[account].balance -= delta
         return original_decide(self, entry)
 
@@ -70,10 +69,11 @@ def abort_keeps_the_deltas(patch: Patch) -> None:
     """Defect 21: an abort drops the locks and undo records, but does not undo the balance changes."""
     original_settle = TwoPhase._settle
 
-    def settle_without_undo(self: TwoPhase, tx: TxId, prepared: Any, commit: bool) -> None:
-        if commit:
-            original_settle(self, tx, prepared, commit)
+    def settle_without_undo(self: TwoPhase, tx: TxId, prepared: Any, commit: bool, freed: list[int]) -> None:
+        if commit or tx in self.state.cross.bulks:
+            original_settle(self, tx, prepared, commit, freed)
         else:
+            freed.extend(prepared.legs[::2])
             self.state.cross.release(tx, prepared)
 
     patch.setattr(TwoPhase, "_settle", settle_without_undo)

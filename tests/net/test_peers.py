@@ -23,7 +23,7 @@ from consensus.net.control import Control, parse_url
 from consensus.net.peers import Peers
 from consensus.net.server import Server
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, CommandReply, Hello, Role
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, CommandReply, Hello, Place, Role
 from consensus.protocol.messages.paxos import Nack
 from consensus.protocol.topology import Node
 from consensus.protocol.types import Ballot
@@ -77,6 +77,14 @@ async def test_lost_connection_is_dialled_again() -> None:
         await until(lambda: 2 in node.server.peers and node.server.peers[2][0] != old_name)
         peers.send(1, NACK)
         await node.owner.wait_for_events("peer frame")
+
+
+async def test_peer_that_moves_while_it_is_dialled_is_reached_at_its_new_address() -> None:
+    async with listening_node() as old, listening_node() as new, dialling(old.port) as (_, peers, _):
+        await asyncio.sleep(0)  # the first attempt has begun
+        peers.move(Place(1, 1, "127.0.0.1", new.port))
+        await until(lambda: 2 in new.server.peers)
+        assert not old.owner.events_of("incarnation")
 
 
 async def test_peer_that_starts_late_gets_connected(caplog: pytest.LogCaptureFixture) -> None:
@@ -172,7 +180,7 @@ async def test_node_connects_to_the_site_as_operator_and_receives_commands() -> 
             f"Bearer {SECRET}",
             "/ws/worker/",
             3,  # the incarnation, which precedes the messages of each frame
-            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=3),
+            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=4),
             3,
             CommandReply(1, True, {}),
         ]

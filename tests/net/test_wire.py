@@ -52,7 +52,7 @@ async def connect_as_peer(node: StubNode) -> tuple[Dialler, Wire]:
     wire = await dialler.dial(node)
     wire.incarnation = 3
     wire.send(HELLO)
-    await until(lambda: dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True, feature_level=3)])])
+    await until(lambda: dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True, feature_level=4)])])
     return dialler, wire
 
 

@@ -130,7 +130,6 @@ async def test_forced_restore_reports_the_money_that_is_there(admin, tmp_path):
     contents = backup_file.read(torn)
     state = contents.states[1]
     state.accounts[2].balance += 68
-    state.touched_accounts.add(2)
     stream = backup.OutgoingTransfer(state.capture(everything=True), 0).next_chunk(0)
     rewritten(torn, {"cluster-1": stream.rows, "cut.json": None})
     assert (await backup.restore(admin, torn, quiet, force=True)).total == 6_068

@@ -86,7 +86,9 @@ async def test_each_transfer_gets_its_status_in_the_order_given(bank: LocalBank)
         result = await client.transfer_many(np.array(senders), array("i", receivers), amounts, deadline_s=30)
         assert result.statuses == list(statuses)
         assert result.versions == {1: 1, 2: 1, 3: 1, 4: 1, 21: 1}
-        assert sorted(run.result.clusters for run in result.runs if run.is_bulk) == [(1,), (1, 2), (3,)]
+        assert sorted(run.result.clusters for run in result.runs if run.is_bulk) == [(1, 2), (3,)]
+        assert sorted(list(run.destinations) for run in result.runs) == [[1], [1, 1, 1, 2, 2, 2]]
+        assert type(result.runs) is list and {type(run.result.stored.legs) for run in result.runs} == {tuple}
         for account, balance in {1: 0, 2: 0, 3: 3_000, 4: 0, 21: 2_000}.items():
             read = await client.read([account], Level.RYW, versions=[result.versions[account]])
             assert read.values == {account: (1, balance)}
@@ -153,7 +155,7 @@ async def test_a_call_ends_with_its_client_or_its_bank(bank: LocalBank, reason: 
 
 @pytest.fixture
 def small_bulks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With these, 15,000 transfers need two bulks in each lane."""
+    """With these, 15,000 transfers need several bulks in each lane."""
     monkeypatch.setattr(bulk_call, "BULK_MAX", 1_300)
 
 
@@ -260,6 +262,21 @@ async def test_bulks_beside_singles_moves_and_a_killed_leader(bank: LocalBank) -
         await check_replicas_agree(bank, cluster.members)
 
 
+@pytest.mark.parametrize("accounts", [600, 30_000])
+async def test_callers_that_share_turns_outlive_a_killed_cluster(new_bank, accounts):
+    bank = await new_bank(3, 1, accounts, 1_000)
+    books = Books(bank)
+    async with BankClient(bank.topology, bank.secret) as client:
+        while len((await books.pay(client, 60)).runs) > 3:
+            pass
+        calls = [asyncio.create_task(books.pay(client, 900)) for _ in range(8)]
+        await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+        bank.kill(1)
+        bank.spawn(1)
+        await asyncio.gather(*calls)
+    await books.check()
+
+
 async def test_a_stopped_cluster_leaves_a_call_to_be_resumed(new_bank: NewBank) -> None:
     bank = await new_bank(2, 1, 20, 1_000)
     books = Books(bank)
@@ -274,6 +291,22 @@ async def test_a_stopped_cluster_leaves_a_call_to_be_resumed(new_bank: NewBank) 
         assert first.statuses[0] == "unknown" and first.statuses[1] in ("unknown", "not_run")
         books.enter(columns, await client.transfer_many(*columns, deadline_s=SETTLE_S, resume=first.progress))
     await books.check()
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+async def test_transfers_among_the_other_clusters_commit_while_one_is_down(new_bank: NewBank, fault) -> None:
+    bank = await new_bank(3, 1, 30, 1_000)
+    async with BankClient(bank.topology, bank.secret) as client, asyncio.timeout(SETTLE_S):
+        while len((await client.transfer_many([1] * 3, [2, 11, 21], [1] * 3)).runs) > 1:
+            pass
+        getattr(bank, fault)(3)
+        call = asyncio.create_task(client.transfer_many([3, 4, 5], [22, 6, 12], [7] * 3, deadline_s=SETTLE_S))
+        while await client.balances([6, 12], deadline_s=SETTLE_S) != {6: 1_007, 12: 1_007}:  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+        assert not call.done()
+        (bank.spawn if fault == "kill" else bank.resume)(3)
+        assert (await call).committed == 3
+        assert await client.balances([3, 4, 5, 22]) == {3: 993, 4: 993, 5: 993, 22: 1_007}
 
 
 async def test_a_progress_pays_its_rest_once_whoever_resumes_it(bank: LocalBank) -> None:
@@ -340,14 +373,19 @@ async def test_bulks_wait_until_every_node_has_announced_its_level(new_bank: New
 
 @pytest.mark.deep
 @pytest.mark.timeout(300)
-async def test_a_bank_of_release_0_2_is_upgraded_under_load_and_then_takes_bulks(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("commit", "has_bulks"), [("826920b7", False), ("66c66e5a", True)], ids=["0.2", "0.4"]
+)
+async def test_an_older_bank_is_upgraded_under_load_and_then_takes_packed_bulks(
+    tmp_path: Path, commit: str, has_bulks: bool
+) -> None:
     released = tmp_path / "released"
     released.mkdir()
     archive = subprocess.run(
-        ["git", "archive", "826920b7", "consensus"], cwd=ROOT, capture_output=True, check=False
+        ["git", "archive", commit, "consensus"], cwd=ROOT, capture_output=True, check=False
     )
     if archive.returncode:
-        pytest.skip("this checkout lacks the commit of release 0.2")
+        pytest.skip(f"this checkout lacks the commit {commit}")
     subprocess.run(["tar", "x"], cwd=released, input=archive.stdout, check=True)
     upgraded: set[int] = set()
 
@@ -362,17 +400,22 @@ async def test_a_bank_of_release_0_2_is_upgraded_under_load_and_then_takes_bulks
     ):
         books = Books(bank)
         for node in (1, 4, 2, 3, 5, 6):
-            assert not any(run.is_bulk for run in (await books.pay(client, 60)).runs)
+            async with asyncio.timeout(SETTLE_S):
+                while has_bulks and len((await books.pay(client, 60)).runs) != 4:  # one for each pair
+                    pass
+            runs = (await books.pay(client, 60)).runs
+            assert any(run.is_bulk for run in runs) == has_bulks
+            assert all(len(set(run.destinations)) == 1 for run in runs)
             for cluster in bank.topology.clusters:  # old and new nodes hash the same
                 await check_replicas_agree(bank, cluster.members)
-            load = asyncio.create_task(books.pay(client, 200))
+            load = asyncio.create_task(books.pay(client, 200_000 if has_bulks else 200))
             await asyncio.sleep(0.05)
             upgraded.add(node)
             bank.restart(node)
             await load
             await bank.wait_ready()
         async with asyncio.timeout(SETTLE_S):
-            while not all(run.is_bulk for run in (await books.pay(client, 60)).runs):
+            while len((await books.pay(client, 60)).runs) != 2:  # one for each paying cluster
                 pass
         await books.pay(client, 5_000)
         await books.check()

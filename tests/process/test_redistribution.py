@@ -66,6 +66,7 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         assert levels["events"] and levels["snapshot"]["vertices"]
 
         plan_id = plan["id"]
+        send_community_transfers(bank, traffic, 200)  # an idle bank would be done before the pause
         assert bank.rest("POST", f"redistributions/{plan_id}/apply/")[0] == 200
         assert bank.rest("POST", f"redistributions/{plan_id}/apply/")[0] == 409
         assert bank.rest("POST", f"redistributions/{plan_id}/pause/")[0] == 200

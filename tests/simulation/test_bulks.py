@@ -5,12 +5,21 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from consensus.core.bank import bulk_arrays
 from consensus.core.replica.inspect import document
 from consensus.core.step_io import Requests
 from consensus.protocol import codec
-from consensus.protocol.messages.bulk import ACCOUNTS_MAX, BULK_MAX, NOT_RUN, Bulk, SubmitBulk
+from consensus.protocol.messages.bulk import (
+    ACCOUNTS_MAX,
+    BULK_MAX,
+    NOT_RUN,
+    Bulk,
+    SubmitBulk,
+    SubmitPackedBulk,
+)
 from consensus.protocol.messages.client import Refusal, Replies, ResolveRequest, Submit
 from consensus.protocol.messages.entries import Item, Transact
+from consensus.protocol.messages.packed import pack
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import AMOUNT_MAX
 from consensus.simulation.config import topology_of
@@ -25,6 +34,13 @@ SEEDS = (32, 33, 35, 36, 38, 39)
 
 def bulk(number: int, size: int = 2, to: int = 1, receiver: int = 2) -> SubmitBulk:
     return SubmitBulk(SESSION, 0, number, to, 0).with_transfers([1] * size, [receiver] * size, [1] * size)
+
+
+def packed(number: int, senders=(1, 1), receivers=(2, 2), amounts=(1, 1), accounts: int = 10):
+    """``accounts`` is the number in each cluster."""
+    return SubmitPackedBulk(SESSION, 0, number, 0).with_transfers(
+        senders, receivers, amounts, lambda account: (account - 1) // accounts + 1
+    )
 
 
 def opened(
@@ -70,13 +86,15 @@ def test_bulks_are_admitted_by_size_and_leave_room_for_single_transfers() -> Non
     assert statuses(cluster) == [(2, []), (0, [0] * 60)]
 
 
-def test_a_cluster_takes_its_first_bulk_only_once_every_node_has_the_level() -> None:
+@pytest.mark.parametrize(("kind", "level"), [(bulk, 3), (packed, 4)])
+def test_a_cluster_takes_bulks_only_while_every_node_has_the_level(kind, level) -> None:
     cluster = opened()
-    for number, bank_level in enumerate((2, 3, 0)):
-        cluster.step(1, Requests(1, [bulk(number)], bank_level))
+    for number, bank_level in enumerate((level - 1, level, 0, level - 1)):
+        cluster.step(1, Requests(1, [kind(number)], bank_level))
         cluster.run(50)
     assert [(refusal.numbers, refusal.reason) for refusal in cluster.refusals(1)] == [
-        ([0], Refusal.UNSUPPORTED)
+        ([0], Refusal.UNSUPPORTED),
+        ([3], Refusal.UNSUPPORTED),
     ]
     assert statuses(cluster) == [(1, [0, 0]), (2, [0, 0])]
 
@@ -90,6 +108,8 @@ def test_a_cluster_takes_its_first_bulk_only_once_every_node_has_the_level() -> 
         replace(bulk(0, 1), pairs=bytes([0, 0, 2, 0])),
         bulk(0).with_transfers([1, 2], [2, 2], [1, 1]),
         bulk(0, to=7),
+        packed(0, receivers=(2, 70)),
+        replace(packed(0), packed_amounts=b""),
         replace(bulk(2**63), settled_below=2**63),
         replace(bulk(0), session=b"short"),
     ],
@@ -99,6 +119,42 @@ def test_a_malformed_bulk_is_refused(request_: SubmitBulk) -> None:
     cluster.request(1, request_)
     cluster.run(50)
     assert [refusal.reason for refusal in cluster.refusals(1)] == [Refusal.UNSUPPORTED]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        *({"packed_amounts": pack(row)} for row in ([], [1], [1, 0], [1, -1], [1, AMOUNT_MAX + 1])),
+        *({"packed_accounts": pack(ids)} for ids in ([], [1], [1, 1], [2, 1])),
+        *(
+            {name: data}
+            for name in ("packed_accounts", "packed_amounts")
+            for data in (b"", b"\1\2\0", b"\1\2\4")
+        ),
+        *({"pairs": bytes([0, 0, 1, 0, *last])} for last in ([0], [0, 0, 2, 0], [1, 0, 1, 0])),
+        *({"clusters": ids} for ids in ((), (1, 1), (2, 1), tuple(range(300)))),
+        {"homes": b"\0\1"},
+        {"packed_accounts": pack([1, 2, 3]), "homes": bytes(3)},
+    ],
+)
+def test_loop_and_arrays_find_a_packed_bulk_malformed(fields: dict) -> None:
+    request = replace(packed(0), **fields)
+    assert (request.is_well_formed(), bulk_arrays.is_well_formed(request)) == (False, False)
+    assert packed(0).is_well_formed()
+
+
+@pytest.mark.parametrize("batch_bytes", [2_048, Limits().batch_bytes])
+def test_a_packed_bulk_is_cut_so_that_its_decision_fits_a_slot(batch_bytes: int) -> None:
+    size = batch_bytes // 24
+    cluster = opened(Limits(batch_bytes=batch_bytes), clusters=3, accounts=size, balance=2**48)
+    cluster.request(1, packed(0, [1] * 2 * size, range(size + 1, 3 * size + 1), [2**32] * 2 * size, size))
+    cluster.run(50)
+    cluster.request(1, ResolveRequest(SESSION, [0]))
+    cluster.run(20)
+    (first,), (resolved,) = [reply.outcomes for reply in cluster.replies(1, Replies)]
+    assert size < len(first.statuses) == first.statuses.count(0) < 2 * size
+    assert resolved.legs == tuple(first.legs), "an older client can read the answer to a resolve"
+    assert max(map(len, cluster.checker.chosen.values())) <= batch_bytes
 
 
 @pytest.mark.parametrize("amount", [0, -1, AMOUNT_MAX + 1])
@@ -118,6 +174,52 @@ def test_a_bulk_whose_participant_is_down_runs_nothing_and_stays_so() -> None:
     cluster.run(1_000)
     assert statuses(cluster) == [(0, [NOT_RUN] * 2)] * 2
     assert cluster.replica(1).machine.state.accounts[1].balance == 100
+
+
+def wide(number, first_sender=1, first_receiver=201):
+    senders, receivers = (range(first, first + 70) for first in (first_sender, first_receiver))
+    return packed(number, senders, receivers, [1] * 70, accounts=200)
+
+
+@pytest.mark.parametrize("second", [wide(1), wide(1, 101, 270)], ids=["all shared", "one receiver shared"])
+def test_a_wide_bulk_is_proposed_with_the_decision_of_the_one_before(second):
+    cluster = opened(clusters=2, accounts=200)
+    cluster.hold(4, 1)
+    cluster.request(1, wide(0), second)
+    cluster.run(5)
+    cluster.deliver(4, 1)
+    cluster.wake(1)
+    in_flight = cluster.replica(1).leader.in_flight.values()
+    assert [type(proposal.batch.entries[0]).__name__ for proposal in in_flight] == ["Decide", "PackedBulk"]
+    cluster.heal()
+    cluster.run(20)
+    assert statuses(cluster) == [(0, [0] * 70), (1, [0] * 70)]
+
+
+def test_a_bulks_prepare_is_sent_after_the_decision_that_frees_its_accounts():
+    cluster = opened(clusters=2, accounts=200)
+    cluster.stopped.add(3)
+    cluster.hold(4, 1)
+    cluster.request(1, wide(0), wide(1))
+    cluster.run(5)
+    cluster.stuck.add(1)  # so that one sync of the leader chooses both slots
+    cluster.hold(1, 4)
+    cluster.deliver(4, 1)
+    cluster.run(1)
+    cluster.sync(1)
+    sent = [flight.message for flight in cluster.in_flight if (flight.source, flight.target) == (1, 4)]
+    assert [type(message).__name__ for message in sent] == ["TxDecision", "TxPrepare"]
+
+
+@pytest.mark.parametrize(("first_receiver", "waits"), [(401, False), (370, True)])
+def test_a_missing_vote_holds_up_the_queue_only_for_its_cluster_and_not_for_long(first_receiver, waits):
+    cluster = opened(clusters=3, accounts=200)
+    cluster.stopped |= {4, 5, 6}
+    cluster.request(1, wide(0), wide(1, 101, first_receiver), packed(2, [199], [200], [1], accounts=200))
+    cluster.run(5)
+    assert (statuses(cluster) == []) == waits
+    cluster.run(2 * cluster.topology.timings.lock_wait_ms)
+    assert (2, [0]) in statuses(cluster)
 
 
 def test_the_largest_bulks_fit_slots_and_frames() -> None:

@@ -206,6 +206,21 @@ def test_stored_outcomes_move_with_their_payer_in_chunks() -> None:
     assert clusters.replica(DESTINATION).machine.state.accounts[1].balance == 40
 
 
+@pytest.mark.parametrize(("batch_bytes", "taken"), [(2_048, 64), (8_192, 91), (49_152, 512)])
+def test_a_large_batch_with_many_outcomes_fits_its_slots(batch_bytes: int, taken: int) -> None:
+    clusters = ManualCluster(topology=topology_of(3, 520, 100, Limits(batch_bytes=batch_bytes), clusters=2))
+    clusters.run_due_events()
+    submit = Submit(SESSION, 0, [Item(number, (1 + number, -1, 520, 1)) for number in range(taken)])
+    for request in (Open(SESSION), submit):
+        clusters.request(SOURCE, request, connection=SOURCE)
+        clusters.run(20)
+    start_move(clusters, *range(1, 513))
+    clusters.run(100)
+    assert (owners_of(clusters, taken), owners_of(clusters, taken + 1)) == ([2], [1])
+    assert len(clusters.replica(DESTINATION).machine.state.sessions[SESSION].outcomes) == taken
+    assert max(map(len, clusters.checkers[2].chosen.values())) <= batch_bytes
+
+
 def test_reply_to_an_earlier_leader_acknowledges_no_chunk_of_the_current_leader() -> None:
     """The earlier leader may have split the data differently, so its reply could make this one skip data."""
     clusters = create_three_clusters()

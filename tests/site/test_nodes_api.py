@@ -6,6 +6,7 @@ The ``workers`` fixture connects six fake nodes. Nodes 1 to 3 form cluster 1, an
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -389,6 +390,39 @@ async def test_heal_removes_all_faults(site: Site, workers: Workers, supervisor:
     assert workers[2].received("recover")
     assert supervisor.states[3] == supervisor.states[5] == ("running", "up")
     assert faults.active() == []
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "kinds"),
+    [
+        ("/api/links/", {"from": 1, "to": 2}, {"link.heal"}),
+        ("/api/nodes/3/resume/", None, {"node.up"}),
+        ("/api/faults/heal/", None, {"link.heal", "node.up"}),
+    ],
+)
+async def test_the_end_of_a_fault_is_dated_before_its_effects(
+    site, workers, supervisor, monkeypatch, path, body, kinds
+):
+    from bankweb.orchestration import processes
+    from bankweb.orchestration.node_connections import connections
+
+    await _wait_for_reports(workers)
+    await site.post("/api/links/", {"from": 1, "to": 2, "cut": True})
+    await site.post("/api/nodes/3/pause/")
+    took_effect_us, dated_us = {}, {}
+
+    def noting(kind, command):
+        async def run(*args, **kwargs):
+            took_effect_us[kind] = time.time_ns() // 1_000
+            return await command(*args, **kwargs)
+
+        return run
+
+    monkeypatch.setattr(processes, "act", noting("node.up", processes.act))
+    monkeypatch.setattr(connections(), "call", noting("link.heal", connections().call))
+    monkeypatch.setattr(connections(), "on_event", lambda event: dated_us.update({event["k"]: event["ts"]}))
+    assert (await site.post(path, body)).status == 200
+    assert all(dated_us[kind] <= took_effect_us[kind] for kind in kinds)
 
 
 async def test_reset_succeeds_only_if_every_running_node_confirms(

@@ -54,6 +54,8 @@ class Nodes:
     async def ask(self, node: int, name: str, **arguments: Any) -> Any:
         from bankweb.redistribution.traffic import gatherer
 
+        if name != "move":
+            return None
         self.requests += 1
         placement, accounts = gatherer().placement, arguments["accounts"]
         for account in accounts if self.flips else ():

@@ -130,10 +130,10 @@ class OnBank:
         async def on_batch(_batch: MoveBatch) -> None:
             stall.reschedule(asyncio.get_running_loop().time() + STALL_S)
 
-        # No transfer is waiting, so the mover is told a steady latency, at which it reaches full speed.
+        # Beside somebody else's load, a steady latency lets the throttle reach its full speed.
         mover = Mover(
             self._admin.topology, secrets.token_hex(16), moves, self._admin.ask_one, on_batch,
-            p99_ms=lambda: 1.0, incarnation=self._client.incarnation,
+            p99_ms=lambda: 1.0, incarnation=self._client.incarnation, load="ended",
         )  # fmt: skip
         try:
             async with asyncio.timeout(STALL_S) as stall:
@@ -152,14 +152,16 @@ class OnBank:
             raise OperatorError(
                 f"the bank did not run all transfers of an epoch: {result.detail or result.reason}"
             )
-        last_run = np.zeros(len(pairs), dtype=np.int64)
-        for number, run in enumerate(result.runs):
-            last_run[run.rows] = number
-        counts = np.bincount(256 * last_run + np.frombuffer(result.codes, np.uint8))
-        for key in np.flatnonzero(counts).tolist():
-            clusters, count = result.runs[key // 256].result.clusters, int(counts[key])
+        homes, destinations = np.zeros((2, len(pairs)), dtype=np.int64)
+        for run in result.runs:  # the last run of a transfer counts
+            homes[run.rows], destinations[run.rows] = run.result.clusters[0], run.destinations
+        shape = (homes.max() + 1, destinations.max() + 1, 256)
+        keys = np.ravel_multi_index((homes, destinations, np.frombuffer(result.codes, np.uint8)), shape)
+        keys, counts = np.unique(keys, return_counts=True)
+        for home, to, code, count in np.column_stack((*np.unravel_index(keys, shape), counts)).tolist():
+            clusters = (home,) if home == to else (home, to)
             self._answers[clusters] += count
-            self.tally.record_many(STATUS_NAMES[key % 256], count, len(clusters) > 1, result.latency_ms)
+            self.tally.record_many(STATUS_NAMES[code], count, len(clusters) > 1, result.latency_ms)
         self._latencies.merge({int(result.latency_ms * 1e3): len(pairs)})
 
     async def _send_one(self, pairs: Ints, amounts: Ints) -> None:

@@ -247,7 +247,7 @@ def _command_text(command: dict[str, Any]) -> str:
         first_legs = transactions[0]["legs"] if transactions and isinstance(transactions[0], dict) else []
         suffix = f", first {first_legs}" if first_legs else ""
         return f"{len(transactions)} transactions of session {session_prefix}…{suffix}"
-    if kind == "Bulk":
+    if kind in ("Bulk", "PackedBulk"):
         return f"bulk of {len(command['senders'])} transfers of session {session_prefix}…"
     if kind == "NewView":
         return f"NEW-VIEW ballot {tuple(command['ballot'])}, {len(command['slots'])} slots"

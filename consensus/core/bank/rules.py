@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from consensus.core.bank.state import Account
+from consensus.core.bank.accounts import Account
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Condition, Item
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, LEGS_MIN, AccountId, ClusterId

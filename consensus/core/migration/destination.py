@@ -162,9 +162,9 @@ class Destination:
         """As a new leader, add migrated accounts to the shard map, and schedule queries for open batches."""
         cluster_id = self._ctx.cluster.id
         state = self._state()
-        for account in state.accounts.values():
-            if account.epoch:  # the account has migrated at least once
-                self._shards.update(account.id, cluster_id, account.epoch)
+        for account, epoch in zip(state.accounts.ids, state.accounts.epochs, strict=True):
+            if epoch:  # the account has migrated at least once
+                self._shards.update(account, cluster_id, epoch)
         for batch, incoming_batch in state.moves.incoming.items():
             if incoming_batch.step in OPEN_STEPS:
                 self._query_at_us[batch] = self._ctx.now_us + self._ctx.resend_us

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_right
-from itertools import islice
+from itertools import compress, islice
 from typing import Any, Final
 
 from msgspec import Struct
 
+from consensus.core.bank.accounts import Account
 from consensus.core.bank.migration_state import Phase
-from consensus.core.bank.state import Account, BankState
+from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
 from consensus.protocol.messages.migration import Step
+from consensus.protocol.messages.packed import Pairs
 from consensus.protocol.types import AccountId, Slot, parse_tx_id
 
 # Limits on the number of accounts, log slots, outcomes and rows of the shard map in one answer.
@@ -111,7 +114,7 @@ def accounts(
         }
     limit = max(1, min(limit, ACCOUNTS_MAX))
     if changed:
-        sorted_ids = sorted(a.id for a in state.accounts.values() if a.version and a.id > after)
+        sorted_ids = sorted(id for id in compress(state.accounts.ids, state.accounts.versions) if id > after)
         start = 0
     else:
         sorted_ids = sorted(state.accounts)
@@ -128,7 +131,8 @@ def _account_row(state: BankState, account: Account) -> list[int]:
 
 def summary(replica: Replica, first: AccountId, last: AccountId) -> dict[str, Any]:
     state = replica.machine.state
-    balances = [state.committed_balance(a) for a in state.accounts.values() if first <= a.id <= last]
+    column, places, undo = state.accounts.balances, state.accounts.places, dict(state.cross.undo)
+    balances = [column[place] - undo.get(id, 0) for id, place in places.items() if first <= id <= last]
     return {
         "applied": state.slot,
         "count": len(balances),
@@ -373,6 +377,20 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
         "Bulk",
         ("session", "settled_below", "number", "to", "age_us", "senders", "receivers", "amounts"),
     ),
+    bulk.PackedBulk: (
+        "PackedBulk",
+        (
+            "session",
+            "settled_below",
+            "number",
+            "age_us",
+            "clusters",
+            "homes",
+            "senders",
+            "receivers",
+            "amounts",
+        ),
+    ),
     # Rows: the structs that are nested inside entries.
     entries.Item: ("Item", ("number", "legs", "conditions", "age_us")),
     entries.ViewSlot: ("ViewSlot", ("slot", "accepted", "size_bytes")),
@@ -397,7 +415,7 @@ def document(entry: Struct) -> dict[str, Any]:
 
 def _printed_fields(struct: Struct) -> dict[str, Any]:
     _, printed_names = KINDS[type(struct)]
-    attributes = printed_names if isinstance(struct, bulk.Bulk) else struct.__struct_fields__  # unpacked
+    attributes = printed_names if isinstance(struct, bulk.AnyBulk) else struct.__struct_fields__  # unpacked
     return {
         printed_name: _to_json_value(getattr(struct, attribute))
         for printed_name, attribute in zip(printed_names, attributes, strict=True)
@@ -407,6 +425,8 @@ def _printed_fields(struct: Struct) -> dict[str, Any]:
 def _to_json_value(value: Any) -> Any:
     if isinstance(value, bytes):
         return value.hex()
+    if isinstance(value, (Pairs, array)):
+        return list(value)
     if isinstance(value, Struct):
         return _printed_fields(value)
     if isinstance(value, (list, tuple)):

@@ -14,11 +14,11 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
-FEATURE_LEVEL = 3
+FEATURE_LEVEL = 4
 """The feature set that this release supports. It matters when the nodes of a bank run different releases.
 
 Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3
-has bulks.
+has bulks, and level 4 packed bulks.
 """
 
 

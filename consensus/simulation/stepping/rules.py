@@ -243,12 +243,18 @@ class Hint(NamedTuple):
 
 
 def hint(rule: str, moves: list[str], breaks: Callable[[list[str]], bool]) -> Hint:
+    return hint_towards(SOLUTIONS[rule], moves, breaks)
+
+
+def hint_towards(solution: list[str], moves: list[str], wins: Callable[[list[str]], bool]) -> Hint:
     """Go on with the moves of the solution that are still missing if that wins. Otherwise go back to it."""
-    solution = SOLUTIONS[rule]
-    missing = [move for move in solution if move not in moves]
+    missing = list(solution)
+    for move in moves:
+        if move in missing:
+            missing.remove(move)
     dropped = {move.replace("drop", "deliver") for move in moves if move.startswith("drop ")}
     is_on_board = not any(move.removesuffix(" crash") in dropped for move in missing)
-    if missing and is_on_board and breaks([*moves, *missing]):
+    if missing and is_on_board and wins([*moves, *missing]):
         return Hint(len(moves), missing[0])
     kept = 0
     while kept < min(len(moves), len(solution) - 1) and moves[kept] == solution[kept]:

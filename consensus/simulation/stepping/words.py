@@ -118,7 +118,9 @@ def describe_message(sent_message: Message) -> str:
         case Chosen():
             return f"Chosen: {_describe_values(sent_message.entries)}."
         case TxPrepare():
-            return f"Can you commit {'; '.join(_describe_legs(row.legs) for row in sent_message.rows)}?"
+            return (
+                f"Can you commit {'; '.join(_describe_legs(tuple(row.legs)) for row in sent_message.rows)}?"
+            )
         case TxVote():  # a nonzero status is the reason to vote no
             return " ".join("No, I cannot." if row.status else "Yes, I can." for row in sent_message.rows)
         case TxDecision():

@@ -48,7 +48,7 @@ class Probe:
         self._recorder = recorder
         self._accounts = accounts
 
-    async def run(self, stop: asyncio.Event) -> None:
+    async def run(self, stop: asyncio.Event, pause_s: float = PAUSE_S) -> None:
         """Send transfers until ``stop`` is set. The time after the last commit counts as a gap too."""
         self.last_commit_s = time.monotonic()
         sender, receiver = self._accounts
@@ -57,7 +57,7 @@ class Probe:
             sender, receiver = receiver, sender
             if result.outcome == COMMITTED:
                 self._record_gap()
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(pause_s)
         self._record_gap()
 
     def _record_gap(self) -> None:

@@ -1,6 +1,6 @@
 """Runs a bank under load and faults, and collects the history for the checker.
 
-Accounts move between the clusters, and these clients run during the faults:
+Accounts move between the clusters, in small batches and large. These clients run during the faults:
 
 * Load clients send random reads and transfers, and one more sends bulks.
 * One probe per cluster sends transfers continuously, to measure how long the cluster is unavailable.
@@ -14,7 +14,7 @@ import itertools
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from random import Random
 from typing import Any, Final
@@ -22,6 +22,7 @@ from typing import Any, Final
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
+from consensus.core.migration.source import ACCOUNTS_MAX
 from consensus.protocol.types import AccountId, NodeId
 from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
@@ -73,6 +74,9 @@ AMOUNT_MAX: Final = 300
 BULK_SIZE: Final = 60
 BULK_INTERVAL_S: Final = 0.05
 MOVE_INTERVAL_S: Final = 0.5
+LARGE_MOVE_INTERVAL_S: Final = 3.0
+LOADED_ACCOUNTS: Final = 120
+"""The load clients keep to this many accounts of each cluster, so that they meet. The others only move."""
 SETTLE_S: Final = 30.0
 """Timeout for the bank to become ready, and for the final read of one account."""
 READ_ATTEMPTS_MAX: Final = 10
@@ -175,6 +179,7 @@ class _Run:
                     self._send_bulks(recorder, shared_accounts, Random(self._random.random()))
                 )
                 group.create_task(self._move_accounts(admin, movable_accounts, Random(self._random.random())))
+                group.create_task(self._move_many(admin, movable_accounts, Random(f"{self._seed}/moves")))
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
                 for payer in rest_payers:
@@ -218,7 +223,7 @@ class _Run:
         for cluster in self._bank.topology.clusters:
             first_account = cluster.first_account + 2  # the probe has the first two accounts
             if self._site is None:
-                last_account = cluster.last_account
+                last_account = min(cluster.last_account, cluster.first_account + LOADED_ACCOUNTS - 1)
             else:
                 last_account = cluster.first_account + SHARED_ACCOUNTS - 1  # the payers have the rest
             accounts += range(first_account, last_account + 1)
@@ -263,6 +268,26 @@ class _Run:
             chosen = random.sample(accounts, min(len(accounts), 6))
             for node in source.members:  # only the leader acts
                 await admin.ask_one(node, "move", plan=plan, part=part, to=destination.id, accounts=chosen)
+
+    async def _move_many(self, admin: AdminClient, movable: list[AccountId], random: Random) -> None:
+        """Start large batches between all pairs of clusters, as a mover does just before a load begins."""
+        clusters, plan, parts = self._bank.topology.clusters, random.randbytes(16).hex(), itertools.count()
+        accounts = list(movable)
+        for cluster in clusters:
+            accounts += range(cluster.first_account + LOADED_ACCOUNTS, cluster.last_account + 1)
+        while True:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stop.wait(), LARGE_MOVE_INTERVAL_S)
+                return
+            random.shuffle(accounts)
+            requests, others = [], len(clusters) - 1
+            for index, (source, destination) in enumerate(itertools.permutations(clusters, 2)):
+                part, chosen = next(parts), accounts[index % others :: others][:ACCOUNTS_MAX]
+                requests += [
+                    admin.ask_one(node, "move", plan=plan, part=part, to=destination.id, accounts=chosen)
+                    for node in source.members
+                ]
+            await asyncio.gather(*requests)
 
     # --- audits ------------------------------------------------------------------------
 

@@ -9,7 +9,6 @@ legs are (version, balance) pairs. Conditions are (account, kind, value) triples
 
 from __future__ import annotations
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -55,7 +54,6 @@ def are_ten_accounts_untouched(machine: Machine) -> bool:
 
 def set_balance(machine: Machine, account: int, balance: int) -> None:
     machine.state.accounts[account].balance = balance
-    machine.state.touched_accounts.add(account)
 
 
 # --- OpenSession, EvictSessions --------------------------------------------------------
@@ -255,7 +253,7 @@ def test_a_transaction_may_have_two_to_sixteen_legs(leg_count: int) -> None:
     machine = Machine(copy_of(make_machine()).state, 1)
     state = machine.state
     for account in range(11, 31):  # make this cluster own all 30 accounts
-        state.accounts[account] = msgspec.structs.replace(state.accounts[1], id=account)
+        state.accounts.add(account, BALANCE, 0, 0)
     flat_legs = [1, 1 - leg_count]  # account 1 pays 1 to each of the other accounts
     for account in range(2, leg_count + 1):
         flat_legs += [account, 1]
@@ -441,10 +439,7 @@ def test_the_fast_path_for_transfers_agrees_with_the_general_path(
     account_2_balance: int,
     is_account_3_locked: bool,
 ) -> None:
-    """The fast path, ``_run_simple_transfer``, is skipped while a capture (a state snapshot) is open.
-
-    The test applies the same entry to two machines, only one of which has an open capture.
-    """
+    """The same entry goes to two machines, one of which lacks the fast path."""
     debit, credit = amounts
     if credit is None:
         credit = debit
@@ -454,8 +449,7 @@ def test_the_fast_path_for_transfers_agrees_with_the_general_path(
         set_balance(machine, 2, account_2_balance)
         if is_account_3_locked:
             apply(machine, cross_prepare_entry(0, pay(3, 11, 1)))
-    capture = machines[1].state.capture(everything=True)
-    assert machines[1].state.captures == [capture]
+    machines[1]._run_simple_transfer = lambda *_: None
     fast_result, general_result = [apply_single_entry(machine, entry) for machine in machines]
     assert fast_result == general_result
     assert balances(machines[0]) == balances(machines[1])

@@ -216,7 +216,6 @@ def test_a_capture_holds_the_state_at_its_slot_despite_later_changes(chunk_size:
         round_number += 1
     assert encoded_row_set(captured_rows) == expected_rows and len(captured_rows) == len(expected_rows)
     assert BankState.restore(captured_rows).digest() == capture.state_hash
-    assert not machine.state.captures, "a fully read capture is released"
 
 
 def test_captures_do_not_disturb_each_other() -> None:
@@ -236,7 +235,7 @@ def test_a_closed_capture_returns_no_rows_and_can_be_closed_again() -> None:
     machine = populated_machine()
     capture = machine.state.capture(everything=True)
     capture.close()
-    assert capture.take(10) == [] and not machine.state.captures
+    assert capture.take(10) == []
     capture.close()
 
 

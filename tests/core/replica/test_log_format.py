@@ -7,7 +7,7 @@ import typing
 import msgspec
 
 from consensus.core.replica.inspect import KINDS, document
-from consensus.protocol.messages import entries, txn
+from consensus.protocol.messages import entries, packed, txn
 from consensus.protocol.types import Ballot
 
 
@@ -25,7 +25,7 @@ def collect_structs(kind, struct_types):
 
 
 def test_every_entry_and_row_type_has_a_printed_name_for_each_field():
-    entry_structs = collect_structs(entries.Entry, set())
+    entry_structs = collect_structs(entries.Entry, set()) - {packed.Pairs}  # printed as a list
     assert set(KINDS) == entry_structs
     # The second element of each value in KINDS holds the printed names of the fields.
     assert all(len(KINDS[kind][1]) == len(kind.__struct_fields__) for kind in entry_structs)
@@ -40,3 +40,9 @@ def test_printed_names_are_stable():
         "rows": [{"session": "0102", "number": 7, "at": 40, "commit": True}],
     }
     assert document(entries.NewView(Ballot(3, 1), 8, [], 0))["ballot"] == [3, 1]
+
+
+def test_packed_legs_are_printed_like_others():
+    legs = (11, 5, 12, 300)
+    rows = [txn.PrepareRow(b"", 7, 40, 1, each) for each in (legs, packed.Pairs.of(legs))]
+    assert document(rows[1]) == document(rows[0])

@@ -7,8 +7,11 @@ current state. A chunk with slot 0 is a refusal.
 
 from __future__ import annotations
 
+from weakref import WeakSet
+
 import pytest
 
+from consensus.core.bank import accounts
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context
@@ -22,6 +25,20 @@ from consensus.simulation.config import topology_of
 
 TOPOLOGY = topology_of(nodes=5, accounts=400, balance=100)
 ALICE = b"a" * 16
+
+
+@pytest.fixture
+def copies(monkeypatch: pytest.MonkeyPatch) -> WeakSet:
+    """The copies of the accounts that captures still keep in memory."""
+    alive = WeakSet()
+
+    class WatchedCopy(accounts._Copy):
+        def __init__(self, original: accounts.Accounts) -> None:
+            super().__init__(original)
+            alive.add(self)
+
+    monkeypatch.setattr(accounts, "_Copy", WatchedCopy)
+    return alive
 
 
 @pytest.fixture(autouse=True)
@@ -102,14 +119,14 @@ def begin_transfer() -> tuple[Endpoint, Endpoint, ChangingBank]:
     return source, receiver, bank
 
 
-def test_receiver_gets_the_state_as_of_its_first_request() -> None:
+def test_receiver_gets_the_state_as_of_its_first_request(copies: WeakSet) -> None:
     source, receiver, bank = begin_transfer()
     slot, digest = bank.state.slot, bank.state.digest()
     assert receiver.transfer.active
     state = finish_transfer(source, receiver, bank)
     assert (state.slot, state.digest()) == (slot, digest) and bank.state.slot > slot + 10
     assert not receiver.transfer.active and receiver.take_sent() == []
-    assert bank.state.captures == [], "the source has released its capture"
+    assert not copies, "the source has released its capture"
 
 
 def test_lost_chunk_is_resent_unchanged() -> None:
@@ -164,12 +181,12 @@ def test_receiver_starts_over_when_the_source_has_restarted() -> None:
     assert finish_transfer(restarted_source, receiver, bank).slot == slot
 
 
-def test_new_initial_request_replaces_the_capture() -> None:
+def test_new_initial_request_replaces_the_capture(copies: WeakSet) -> None:
     source, _, bank = begin_transfer()
     first_chunk = source.serve_chunk(2, StateRequest(0, 0), bank.state)
     bank.pay()
     fresh_chunk = source.serve_chunk(2, StateRequest(0, 0), bank.state)
-    assert fresh_chunk.slot == first_chunk.slot + 1 and len(bank.state.captures) == 1
+    assert fresh_chunk.slot == first_chunk.slot + 1 and len(copies) == 1
     assert source.serve_chunk(2, StateRequest(first_chunk.slot, 1), bank.state).slot == 0, (
         "the old capture is gone"
     )
@@ -235,15 +252,15 @@ def test_receiver_switches_to_another_source_if_the_first_dies_midway() -> None:
     assert finish_transfer(other_source, receiver, bank).slot <= bank.state.slot
 
 
-def test_source_limits_concurrent_transfers_and_drops_idle_ones() -> None:
+def test_source_limits_concurrent_transfers_and_drops_idle_ones(copies: WeakSet) -> None:
     source, _, bank = begin_transfer()
     for node in range(2, 2 + OUTGOING_TRANSFERS_MAX):
         source.serve_chunk(node, StateRequest(0, 0), bank.state)
     source.transfer.on_request(5, StateRequest(0, 0), bank.state)
-    assert source.take_sent() == [] and len(bank.state.captures) == OUTGOING_TRANSFERS_MAX
+    assert source.take_sent() == [] and len(copies) == OUTGOING_TRANSFERS_MAX
     source.ctx.now_us += SEND_IDLE_US
     assert source.serve_chunk(3, StateRequest(bank.state.slot, 1), bank.state).slot == bank.state.slot
     source.ctx.now_us += 1
     assert source.serve_chunk(5, StateRequest(0, 0), bank.state).slot == bank.state.slot
-    assert len(bank.state.captures) == OUTGOING_TRANSFERS_MAX, "node 2 was idle for too long, node 3 was not"
+    assert len(copies) == OUTGOING_TRANSFERS_MAX, "node 2 was idle for too long, node 3 was not"
     assert source.serve_chunk(2, StateRequest(bank.state.slot, 1), bank.state).slot == 0

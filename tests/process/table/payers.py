@@ -159,7 +159,8 @@ class SingleOnThePage(Payer):
 
 
 class InBulk(Payer):
-    routes = ((1, 2), (1, 1), (2, 2))
+    routes = ((1, 2), (3, 3), (2, 2), (1, 1))
+    """The first and the last share a bulk, which waits for cluster 2 while the others are paid."""
 
 
 class BulkByFolder(InBulk):

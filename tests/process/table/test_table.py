@@ -53,7 +53,7 @@ class Table:
             await self._ended(await self._redistribute())
 
     async def begin_to_pay(self) -> list[Payer]:
-        """Returns when every payer is waiting for cluster 2, and its transfers within cluster 1 have run."""
+        """Returns when every payer is waiting for cluster 2, and its second transfer, if any, has run."""
         if self.redistributes:
             await self._redistribute()
         payers = self._start("during")
@@ -231,6 +231,11 @@ async def moves(table: Table) -> None:
     await table.world.move((payer.transfers[0][0] for payer in payers), 1, 3)
 
 
+async def large_moves(table: Table) -> None:
+    await hold_and_pay(table)
+    await asyncio.gather(all_move_in_large_batches(table), table.world.release())
+
+
 async def dead_cluster(table: Table) -> None:
     await hold_and_pay(table)
     table.world.kill_cluster(2)
@@ -272,6 +277,7 @@ Change = Callable[[Table], Awaitable[None]]
 QUICK = (restore, restore_of_what_was_in_flight, site_ends_beside_a_dead_cluster, grow)
 CHANGES = (
     *QUICK, reset, replace, moves, dead_cluster, killed_site, site_stops_beside_a_dead_cluster, dead_database,
+    large_moves,
 )  # fmt: skip
 
 
@@ -324,6 +330,10 @@ async def all_payers_move_to_a_new_cluster(table: Table) -> None:
     await table.world.gather((each[0] for payer in table.payers for each in payer.transfers), target)
 
 
+async def all_move_in_large_batches(table: Table) -> None:
+    await table.world.scatter(one for payer in table.payers for each in payer.transfers for one in each[:2])
+
+
 async def restore_of_the_present(table: Table) -> None:
     await table.world.back_up()
     await table.world.restore()
@@ -355,7 +365,7 @@ KINDS: tuple[tuple[Change, ...], ...] = (
         site_stops_beside_a_dead_cluster,
         dead_cluster,
     ),
-    (all_payers_move, all_payers_move_to_a_new_cluster),
+    (all_payers_move, all_payers_move_to_a_new_cluster, all_move_in_large_batches),
     (
         restore_of_the_present,
         restore_of_the_past,

@@ -174,6 +174,18 @@ class World:
         for account in wanted:
             await eventually(partial(self.get, f"accounts/{account}/"))
 
+    async def scatter(self, accounts: Iterable[int]) -> None:
+        """Move ``accounts`` and hundreds of unused ones, between all pairs of clusters at once."""
+        clusters, wanted = self.bank.topology.clusters, set(accounts)
+        for each in clusters:
+            wanted.update(range(each.first_account, each.last_account + 1)[-200:])
+        rows, moves = await eventually(self.accounts), []
+        for source in clusters:
+            owned = [row["id"] for row in rows if row["cluster"] == source.id and row["id"] in wanted]
+            targets = [each.id for each in clusters if each is not source]
+            moves += [self.move(owned[at :: len(targets)], source.id, to) for at, to in enumerate(targets)]
+        await asyncio.gather(*moves)
+
     def kill_cluster(self, cluster: int) -> None:
         for node in self.bank.topology.cluster_by_id[cluster].members:
             self.bank.kill(node)

@@ -1,0 +1,135 @@
+"""The accounts of one cluster, in columns.
+
+Each account has a *place*, its index in every column, for as long as the cluster owns it. A bulk can so
+change thousands of balances in one array operation. Code that is not in a hurry uses :class:`Account`.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Iterable, Iterator, KeysView, Mapping
+from typing import Any
+
+from consensus.protocol.messages.rows import Row
+from consensus.protocol.types import AccountId
+
+
+class Accounts(Mapping[AccountId, "Account"]):
+    """Whoever writes to ``balances`` or ``versions`` must also set ``is_touched``."""
+
+    def __init__(self, ids: range = range(0), balance: int = 0) -> None:
+        self.places = dict(zip(ids, range(len(ids)), strict=True))
+        self.ids = array("q", ids)
+        """A vacant place has the id 0, and the balance 0."""
+        self.balances = array("q", [balance]) * len(ids)
+        self.versions = array("q", [0]) * len(ids)
+        self.epochs = array("q", [0]) * len(ids)
+        self.is_touched = bytearray([True]) * len(ids)
+        """Whether the account has changed since :meth:`take_touched`."""
+        self.is_held = bytearray(len(ids))
+        """Whether a prepared packed bulk has locked the account."""
+        self.place_table: Any = None
+        """``places`` as ``bulk_arrays.py`` has cached it; None after an account has come or gone."""
+        self._vacant: list[int] = []
+        self._removed: list[AccountId] = []
+
+    def __getitem__(self, id: AccountId) -> Account:
+        return Account(self, id)
+
+    def __contains__(self, id: object) -> bool:
+        return id in self.places
+
+    def __iter__(self) -> Iterator[AccountId]:
+        return iter(self.places)
+
+    def __len__(self) -> int:
+        return len(self.places)
+
+    def keys(self) -> KeysView[AccountId]:
+        return self.places.keys()
+
+    def add(self, id: AccountId, balance: int, version: int, epoch: int) -> None:
+        self.place_table = None
+        if self._vacant:
+            place = self.places[id] = self._vacant.pop()
+            self._write(place, id, balance, version, epoch)
+            self.is_touched[place] = True
+            return
+        self.places[id] = len(self.ids)
+        self.ids.append(id)
+        self.balances.append(balance)
+        self.versions.append(version)
+        self.epochs.append(epoch)
+        self.is_touched.append(True)
+        self.is_held.append(False)
+
+    def remove(self, id: AccountId) -> None:
+        self.place_table = None
+        place = self.places.pop(id)
+        self._write(place, 0, 0, 0, 0)
+        self.is_touched[place] = False
+        self._vacant.append(place)
+        self._removed.append(id)
+
+    def _write(self, place: int, *values: int) -> None:
+        self.ids[place], self.balances[place], self.versions[place], self.epochs[place] = values
+
+    def take_touched(self) -> array[AccountId]:
+        """The accounts that have changed, come or gone since the last call."""
+        flags, self.is_touched = self.is_touched + b"\0", bytearray(len(self.ids))
+        touched, self._removed = array("q", self._removed), []
+        stop = 0
+        while (start := flags.find(True, stop)) >= 0:
+            stop = flags.find(False, start)
+            touched += self.ids[start:stop]
+        return touched
+
+    def rows(self, ids: Iterable[AccountId]) -> Iterator[Row]:
+        """The rows of ``ids`` as they are now, however late they are read. Copying the columns is cheap."""
+        ids = list(ids)
+        places = list(map(self.places.get, ids))
+        return map(_Copy(self).row, ids, places)
+
+
+class _Copy:
+    def __init__(self, accounts: Accounts) -> None:
+        self._columns = accounts.balances[:], accounts.versions[:], accounts.epochs[:]
+
+    def row(self, id: AccountId, place: int | None) -> Row:
+        if place is None:
+            return Row("accounts", id, None)
+        balances, versions, epochs = self._columns
+        return Row("accounts", id, (balances[place], versions[place], epochs[place]))
+
+
+class Account:
+    """A view of one account in the columns. It is valid until the account leaves the cluster."""
+
+    __slots__ = ("_accounts", "_place", "id")
+
+    def __init__(self, accounts: Accounts, id: AccountId) -> None:
+        self._accounts = accounts
+        self._place = accounts.places[id]
+        self.id = id
+
+    @property
+    def balance(self) -> int:
+        return self._accounts.balances[self._place]
+
+    @balance.setter
+    def balance(self, balance: int) -> None:
+        self._accounts.balances[self._place] = balance
+        self._accounts.is_touched[self._place] = True
+
+    @property
+    def version(self) -> int:
+        return self._accounts.versions[self._place]
+
+    @version.setter
+    def version(self, version: int) -> None:
+        self._accounts.versions[self._place] = version
+        self._accounts.is_touched[self._place] = True
+
+    @property
+    def epoch(self) -> int:
+        return self._accounts.epochs[self._place]

@@ -1,0 +1,131 @@
+"""The steps of a bulk as plain loops. They define its result, which ``bulk_arrays.py`` only gets faster.
+
+*Legs* are (account, delta) pairs in ascending order of the accounts, and *values* are (version, balance)
+pairs. A commit raises the version of every account in the legs, even if its delta is 0.
+
+No balance can overflow, because the whole bank holds at most ``BALANCE_MAX``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import chain
+from operator import length_hint
+
+from consensus.core.bank.accounts import Accounts
+from consensus.core.bank.state import BankState
+from consensus.protocol.messages.bulk import NOT_RUN, PackedBulk, changed_accounts
+from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.packed import Pairs, unpack
+from consensus.protocol.types import AccountId, ClusterId
+
+
+def is_well_formed(bulk: PackedBulk) -> bool:
+    return bulk.is_well_formed()
+
+
+def commit_whole(state: BankState, bulk: PackedBulk) -> Pairs | None:
+    """A short cut for ``run`` and ``apply``, where no transfer of a bulk within this cluster can fail.
+
+    Returns the values, or None if it has changed nothing. The loops always go the long way.
+    """
+    return None
+
+
+def run(
+    state: BankState, own: ClusterId, bulk: PackedBulk, pays_here: bool = True
+) -> tuple[bytes, dict[ClusterId, Pairs]]:
+    """The status of each transfer, and the legs of the committed ones in each cluster. Changes nothing.
+
+    Without ``pays_here``, transfers to accounts of this cluster are not run.
+    """
+    places, column, ids = state.accounts.places, state.accounts.balances, bulk.accounts
+    homes = [bulk.clusters[index] for index in bulk.homes]
+    can_pay = [home == own and _is_free(state, id) for id, home in zip(ids, homes, strict=True)]
+    can_receive = [
+        (is_free and pays_here) if home == own else (id not in places and 1 <= id <= state.accounts_total)
+        for id, home, is_free in zip(ids, homes, can_pay, strict=True)
+    ]
+    before = [column[places[id]] if is_free else 0 for id, is_free in zip(ids, can_pay, strict=True)]
+    balances = before.copy()
+    statuses = run_transfers(bulk, state.accounts_total, can_pay, can_receive, balances)
+    indexes = bulk.indexes()
+    legs: dict[ClusterId, list[int]] = {}
+    for i in changed_accounts(indexes[::2], indexes[1::2], statuses):
+        legs.setdefault(homes[i], []).extend((ids[i], balances[i] - before[i]))
+    return statuses, {cluster: Pairs.of(legs[cluster]) for cluster in sorted(legs)}
+
+
+def run_transfers(
+    bulk: PackedBulk, accounts_total: int, can_pay: list[bool], can_receive: list[bool], balances: list[int]
+) -> bytes:
+    """Move the money within ``balances``, in order, and return the statuses.
+
+    The lists follow ``bulk.accounts``. For an account of another cluster, ``balances`` adds up the credits.
+    """
+    ids, insufficient_funds = bulk.accounts, int(Status.INSUFFICIENT_FUNDS)
+    statuses = bytearray(len(bulk.amounts))  # 0 is COMMITTED
+    indexes, amounts = iter(bulk.indexes()), iter(bulk.amounts.tolist())
+    for sender, receiver, amount in zip(indexes, indexes, amounts, strict=True):
+        if can_pay[sender] and can_receive[receiver] and (rest := balances[sender] - amount) >= 0:
+            balances[sender] = rest
+            balances[receiver] += amount
+            continue
+        row = -1 - length_hint(amounts)  # counting all rows would add a fifth to the loop
+        if can_pay[sender] and can_receive[receiver]:
+            statuses[row] = insufficient_funds
+        elif 1 <= ids[sender] <= accounts_total and 1 <= ids[receiver] <= accounts_total:
+            statuses[row] = NOT_RUN
+            _hold_back(can_pay, can_receive, sender, receiver)
+        else:
+            statuses[row] = Status.UNKNOWN_ACCOUNT
+    return bytes(statuses)
+
+
+def _hold_back(can_pay: list[bool], can_receive: list[bool], *parties: int) -> None:
+    """A later transfer that changes one of these balances here must not overtake the one left out."""
+    for party in parties:
+        if can_pay[party]:
+            can_pay[party] = can_receive[party] = False
+
+
+def _is_free(state: BankState, id: AccountId) -> bool:
+    return id in state.accounts.places and id not in state.cross.locks and id not in state.moves.migrating
+
+
+def are_free(state: BankState, legs: Pairs) -> bool:
+    """Whether all accounts are here, and neither locked nor migrating."""
+    return all(_is_free(state, id) for id in legs[::2])
+
+
+def apply(accounts: Accounts, legs: Pairs, *, commit: bool, hold: bool = False) -> Pairs:
+    """Add the deltas, for good or provisionally. Returns the values after a commit."""
+    values: list[int] = []
+    for id, delta in zip(unpack(legs.firsts), unpack(legs.seconds), strict=True):
+        place = accounts.places[id]
+        accounts.balances[place] += delta
+        values += (accounts.versions[place] + 1, accounts.balances[place])
+        accounts.versions[place] += commit
+        accounts.is_touched[place], accounts.is_held[place] = True, hold
+    return Pairs.of(values)
+
+
+def settle(accounts: Accounts, legs: Pairs, *, commit: bool) -> None:
+    """Commit or undo provisional deltas, and let the accounts go."""
+    for id, delta in zip(unpack(legs.firsts), unpack(legs.seconds), strict=True):
+        if commit:
+            accounts[id].version += 1
+        else:
+            accounts[id].balance -= delta
+        accounts.is_held[accounts.places[id]] = False
+
+
+def join(parts: Sequence[Pairs]) -> Pairs:
+    return Pairs.of([*chain(*parts)])
+
+
+def in_account_order(legs: Sequence[Pairs], values: Sequence[Pairs]) -> Pairs:
+    """The values of several clusters' legs, merged into ascending order of the accounts."""
+    all_values = join(values)
+    rows = sorted(zip(join(legs)[::2], all_values[::2], all_values[1::2], strict=True))
+    return Pairs.of([value for _, *pair in rows for value in pair])

@@ -1,0 +1,80 @@
+"""Columns of integers as bytes, so that the thousands of numbers of a bulk need no Python objects.
+
+A *packed column* is signed little-endian integers of one width, followed by one byte with that width. Nodes
+use the smallest width that fits, so that equal columns have equal bytes and the replicas' hashes agree.
+"""
+
+from __future__ import annotations
+
+import struct
+from array import array
+from collections.abc import Iterator, Sequence
+from typing import Final, overload
+
+import msgspec
+
+_TYPECODES: Final = {1: "b", 2: "h", 4: "i", 8: "q"}
+IS_BIG_ENDIAN: Final = array("h", [1]).tobytes() == b"\0\1"
+
+
+def width_for(lowest: int, highest: int) -> int:
+    bits = max(highest, ~lowest).bit_length()
+    return 1 if bits < 8 else 2 if bits < 16 else 4 if bits < 32 else 8
+
+
+def pack(values: Sequence[int]) -> bytes:
+    width = width_for(min(values, default=0), max(values, default=0))
+    return struct.pack(f"<{len(values)}{_TYPECODES[width]}B", *values, width)
+
+
+def is_column(data: bytes) -> bool:
+    return bool(data) and data[-1] in _TYPECODES and (len(data) - 1) % data[-1] == 0
+
+
+def unpack(column: bytes) -> array[int]:
+    values = array(_TYPECODES[column[-1]], column[:-1])
+    if IS_BIG_ENDIAN:
+        values.byteswap()
+    return values
+
+
+class Pairs(msgspec.Struct, frozen=True, gc=False):
+    """Two packed columns that read like the flat tuple (first, second, first, second, …).
+
+    In a packed bulk's two-phase commit, it takes the place of the tuples of (account, delta) and of
+    (version, balance). It is encoded as a map, so an older node fails to decode it and cannot misread it.
+    """
+
+    firsts: bytes
+    seconds: bytes
+
+    @classmethod
+    def of(cls, flat: Sequence[int]) -> Pairs:
+        return cls(pack(flat[::2]), pack(flat[1::2]))
+
+    def __len__(self) -> int:
+        return 2 * (len(self.firsts) - 1) // self.firsts[-1]
+
+    def __iter__(self) -> Iterator[int]:
+        flat = [0] * len(self)
+        flat[::2], flat[1::2] = unpack(self.firsts).tolist(), unpack(self.seconds).tolist()
+        return iter(flat)
+
+    @overload
+    def __getitem__(self, index: int) -> int: ...
+
+    @overload
+    def __getitem__(self, index: slice) -> tuple[int, ...]: ...
+
+    def __getitem__(self, index: int | slice) -> int | tuple[int, ...]:
+        if isinstance(index, int):
+            return unpack(self.seconds if index % 2 else self.firsts)[index // 2]
+        if index.step != 2:
+            return tuple(self)[index]
+        wanted = range(len(self))[index]
+        column, start = unpack(self.seconds if wanted.start % 2 else self.firsts), wanted.start // 2
+        return tuple(column[start : start + len(wanted)].tolist())
+
+
+Flat = tuple[int, ...] | Pairs
+"""Flattened pairs, in either form."""

@@ -1,0 +1,69 @@
+"""Finds out whether a bank is idle, and how many accounts a batch of moves may then have."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from typing import Final, Literal
+
+from consensus.client.admin_client import Ask
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
+
+QUIET_S: Final = 1.0
+"""A bank is idle if no node has been busy for this long."""
+ANSWER_S: Final = 0.25
+"""A bank whose leaders take longer to answer is not idle."""
+REGROWTH: Final = 1.25
+
+Load = Literal["unknown", "ended", "expected"]
+"""What a caller knows that the nodes cannot: its own load has just ended, or may begin at any moment."""
+
+
+class IdlePace:
+    def __init__(self, topology: Topology, ask: Ask, load: Load) -> None:
+        self._topology, self._ask = topology, ask
+        self._load_ended_s = time.monotonic() if load == "ended" else -math.inf
+        self._next_look_s = math.inf if load == "expected" else -math.inf
+        self._size_max = math.inf
+
+    async def size(self) -> int:
+        """The size of the next batches; 0 unless the leader of every cluster says that it is idle."""
+        if time.monotonic() < self._next_look_s:
+            return 0
+        room = await self._room()
+        if not room:
+            self._next_look_s = time.monotonic() + QUIET_S
+            return 0
+        return int(min(room, self._size_max))
+
+    def adjust(self, rolled_back_sizes: list[int]) -> None:
+        """After a round of batches. One with too many outcomes to copy in time would fail again as it is."""
+        if rolled_back_sizes:
+            self._size_max = max(1, max(rolled_back_sizes) // 2)
+        else:
+            self._size_max *= REGROWTH
+
+    async def _room(self) -> int:
+        quiet_ms = 1_000 * min(QUIET_S, time.monotonic() - self._load_ended_s)
+        rooms: dict[ClusterId, int] = {}
+        questions = [asyncio.ensure_future(self._ask(node, "move_room")) for node in self._topology.nodes]
+        try:
+            for next_answer in asyncio.as_completed(questions, timeout=ANSWER_S):
+                answer = await next_answer
+                if answer is None:  # the node is down, or of a release up to 0.4
+                    continue
+                if answer["quiet_ms"] is not None and answer["quiet_ms"] < quiet_ms:
+                    return 0
+                if answer["leads"]:
+                    rooms[answer["cluster"]] = answer["accounts"]
+                if len(rooms) == len(self._topology.clusters):
+                    return min(rooms.values())
+        except TimeoutError:
+            return 0
+        finally:
+            for question in questions:
+                question.cancel()
+            await asyncio.gather(*questions, return_exceptions=True)
+        return 0
