@@ -18,6 +18,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.bulks import decode_progress, encode_progress
 from consensus.protocol.topology import Node
 from consensus.protocol.types import AMOUNT_MAX
+from consensus.supervisor import backup
 from consensus.supervisor.launcher import LocalBank
 from tests.process.conftest import NewBank
 from tests.process.load import SETTLE_S, check_replicas_agree, leader_of
@@ -274,6 +275,43 @@ async def test_callers_that_share_turns_outlive_a_killed_cluster(new_bank, accou
         bank.kill(1)
         bank.spawn(1)
         await asyncio.gather(*calls)
+    await books.check()
+
+
+@pytest.mark.deep
+async def test_callers_that_share_turns_learn_what_a_restore_has_left(new_bank, tmp_path):
+    bank = await new_bank(3, 1, 600, 100_000)
+    books, calls = Books(bank), []
+    async with (
+        BankClient(bank.topology, bank.secret) as client,
+        AdminClient(bank.topology, bank.secret) as admin,
+    ):
+        while len((await books.pay(client, 60)).runs) > 3:
+            pass
+        incarnation = client.incarnation
+
+        async def pay():
+            columns = books.draw(900)
+            calls.append((columns, await client.transfer_many(*columns, deadline_s=SETTLE_S)))
+
+        async def pay_until_restored():
+            while client.incarnation == incarnation:
+                await pay()
+
+        async with asyncio.TaskGroup() as callers:
+            for _ in range(4):
+                callers.create_task(pay_until_restored())
+            await pay()
+            await backup.save(admin, tmp_path / "bank.zip", print)
+            await pay()
+            await backup.restore(admin, tmp_path / "bank.zip", print)
+        seen = set()
+        for columns, result in calls:
+            statuses = (await client.resolve_many(result.progress, deadline_s=SETTLE_S)).statuses
+            seen.update(statuses)
+            paid = np.array(columns)[:, np.array(statuses) == "committed"]
+            books.enter(paid.tolist(), BulkResult(bytes(paid.shape[1])))
+    assert seen == {"committed", "not_run"}
     await books.check()
 
 
