@@ -67,3 +67,8 @@ def test_a_hundred_seeds_cover_every_event_and_every_kind_of_fault() -> None:
 def test_moves_do_not_overload_a_slow_cluster_for_ever() -> None:
     """It has one slot of two entries in flight, and was asked for a batch every few milliseconds."""
     assert run_seed(844_523_086, small=False).failure is None
+
+
+@pytest.mark.deep
+def test_aborts_do_not_starve_the_prepares_that_cause_them() -> None:
+    assert run_seed(876_633_944, small=False).failure is None

@@ -7,6 +7,8 @@ participant's side. A *finish* lets the coordinator delete a decision that all p
 
 from __future__ import annotations
 
+import pytest
+
 from consensus.core import proposal_queue as queue_module
 from consensus.core.proposal_queue import Group, ProposalQueue
 from consensus.protocol.messages.entries import (
@@ -260,3 +262,20 @@ def test_longest_prepare_fits_into_the_smallest_batch_along_with_transactions() 
         QUEUED_AT_US,
     )
     assert [type(entry) for entry in take_batch(queue)] == [Transact, CrossPrepare]
+
+
+@pytest.mark.parametrize("rows", [1, 2, 8])
+def test_no_kind_starves_while_every_kind_could_fill_each_batch(rows: int) -> None:
+    queue, batches = ProposalQueue(Limits(batch_transactions=rows)), []
+    for batch in range(60):
+        for number in range(batch * rows, (batch + 1) * rows):
+            queue.add_part_decide(2, DecisionRow(BOB, number, attempt_slot=3, commit=False), QUEUED_AT_US)
+            queue.add_transactions(group(ALICE, number))
+            queue.add_cross(ALICE, 0, cross_item(number), QUEUED_AT_US)
+            queue.add_part(2, prepare_row(number), QUEUED_AT_US)
+            queue.add_control(OpenSession(number.to_bytes(16)))
+        batches.append({type(entry) for entry in take_batch(queue)})
+    for start in range(48):
+        kinds = set().union(*batches[start : start + 12])
+        assert kinds == {PartDecide, Transact, CrossPrepare, PartPrepare, OpenSession}
+    assert batches.count({PartDecide}) >= 30
