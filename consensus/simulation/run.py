@@ -22,7 +22,7 @@ from consensus.simulation.multi_cluster import draw_run
 from consensus.simulation.network import QUIET
 from consensus.simulation.node import FAR_US
 from consensus.simulation.scenarios import scenario_config
-from consensus.simulation.schedule import Fault, shrink, to_plain
+from consensus.simulation.schedule import TRIES_MAX, Fault, shrink, to_plain
 from consensus.simulation.small_limits import tightened
 from consensus.simulation.tracing import Tracer, tracing
 from consensus.simulation.whole_bank import WholeBankError
@@ -36,6 +36,8 @@ COMMITS: Final = 100
 COMMIT_SPANS: Final = 60
 SHRINK_SLACK_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
+SHRINK_STEPS_MAX: Final = 3_000_000
+"""About how many steps all tries may take. A run that lacks liveness can take a million."""
 _GC_THRESHOLD: Final = 50_000
 """The garbage collector's threshold. It can be high, because a run creates few reference cycles."""
 
@@ -313,7 +315,8 @@ def _shrink_schedule(
         world, violation = candidate_world, candidate_violation
         return True
 
-    return shrink(faults, still_fails), world, violation
+    tries_max = min(TRIES_MAX, SHRINK_STEPS_MAX // max(1, world.steps))
+    return shrink(faults, still_fails, tries_max), world, violation
 
 
 def run_seeds(

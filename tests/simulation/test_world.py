@@ -14,6 +14,7 @@ import pytest
 from bankweb.orchestration.management.commands.simulate import Command
 from consensus.simulation import schedule
 from consensus.simulation.config import Config, draw_config, topology_of
+from consensus.simulation.invariants import Violation
 from consensus.simulation.network import Network, Profile
 from consensus.simulation.node import Clock
 from consensus.simulation.run import COMMITS, STEPS, play, run_seed, run_seeds, settle
@@ -184,6 +185,20 @@ def test_failing_schedule_is_shrunk_and_still_fails(
     assert 0 < len(failure.schedule) < len(unshrunk_failure.schedule)
     replayed_run = run_seed(run.seed, steps, msgspec.convert(failure.schedule, list[Fault]), small=False)
     assert replayed_run.failure is not None and replayed_run.failure.invariant == failure.invariant
+
+
+@pytest.mark.parametrize(("steps", "tries"), [(1_000_000, 3), (4_000_000, 0)])
+def test_a_long_failure_is_reported_after_few_tries_to_shrink_it(monkeypatch, steps, tries):
+    played = []
+
+    def fail_late(config, *_, **__):
+        played.append(world := World(config))
+        world.steps, world.now_us = steps, 120_000_000
+        return world, Violation("liveness", "no commits") if len(played) == 1 else None
+
+    monkeypatch.setattr("consensus.simulation.run.play", fail_late)
+    assert run_seed(35).failure.invariant == "liveness"
+    assert len(played) == 1 + tries
 
 
 def test_shrink_keeps_only_the_faults_that_cause_the_failure() -> None:
