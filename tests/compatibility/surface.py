@@ -116,6 +116,27 @@ def python_lines() -> Iterator[str]:
                 yield path
 
 
+def tuple_lines() -> Iterator[str]:
+    """The fields of each named tuple that a public module of :data:`LIBRARY` defines or imports."""
+    for name in _public_modules():
+        if " " in name or not is_in_library(name) or not inspect.ismodule(module := find(name)):
+            continue
+        for obj in vars(module).values():
+            if inspect.isclass(obj) and issubclass(obj, tuple) and hasattr(obj, "_fields"):
+                path = f"{obj.__module__}.{obj.__name__}"
+                if obj.__module__ in _public_modules() and "._" not in path:
+                    yield " ".join([path, *obj._fields])
+
+
+def tuple_breaks(released: Iterable[str]) -> Iterator[str]:
+    """Programs unpack tuples, so even a further field with a default breaks them."""
+    for line in released:
+        path, *old_fields = line.split(" ")
+        fields = list(getattr(find(path), "_fields", ()))
+        if fields != old_fields:
+            yield f"{path}: the fields were {old_fields}, and are {fields}"
+
+
 def site_lines() -> Iterator[str]:
     """Every public module of the site, except for the settings, which need an environment of their own."""
     for file in Path("bankweb").rglob("*.py"):
@@ -421,6 +442,7 @@ def json_member_paths(value: Any, path: str = "") -> Iterator[str]:
 
 PARTS: dict[str, Callable[[], Iterable[str]]] = {
     "python": python_lines,
+    "tuples": tuple_lines,
     "site": site_lines,
     "commands": command_lines,
     "make": make_lines,

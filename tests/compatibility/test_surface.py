@@ -12,6 +12,7 @@ import yaml
 
 from consensus import renamed
 from consensus.protocol import topology_file
+from consensus.simulation.sandbox.exercises.files import exercises_in
 from playground.shelf import own_stories
 from tests.compatibility import surface
 
@@ -50,6 +51,10 @@ def test_released_commands_events_and_routes_still_exist(tmp_path):
 
 def test_library_calls_still_work():
     assert list(surface.python_breaks(released_lines("python"))) == []
+
+
+def test_released_tuples_have_not_grown():
+    assert list(surface.tuple_breaks(released_lines("tuples"))) == []
 
 
 def test_modules_with_released_functions_are_still_listed_as_library():
@@ -96,6 +101,12 @@ def test_released_story_files_are_still_read(name):
     assert (question["ask"], question["choices"][question["answer"]]) == ("Can a transfer commit?", "Yes")
 
 
+@pytest.mark.long
+def test_released_exercise_files_are_still_read_and_solved():
+    exercises = exercises_in(RELEASED / "0.5" / "exercises.yaml")
+    assert [(each.name, each.homework) for each in exercises] == [("unfinished", True), ("in-doubt", False)]
+
+
 # The remaining tests use made-up lines to check that the comparisons detect breaking changes.
 
 
@@ -110,6 +121,14 @@ def test_python_breaks_detects_removals_and_new_required_arguments():
     ]
     assert list(surface.python_breaks(["consensus.protocol.types.nothing"])) == [
         "consensus.protocol.types.nothing: gone"
+    ]
+
+
+def test_tuple_breaks_detects_a_further_field():
+    path = "consensus.protocol.types.Ballot"
+    assert list(surface.tuple_breaks([f"{path} round node"])) == []
+    assert list(surface.tuple_breaks([f"{path} round"])) == [
+        f"{path}: the fields were ['round'], and are ['round', 'node']"
     ]
 
 

@@ -1,20 +1,24 @@
 """Records what each beat of some sandbox links is, apart from its words and marks.
 
 A teacher's captions hang on beat numbers, so a link must keep its beats in every later release. To record a
-release, run ``python -m tests.simulation.released_links OLD > NEW`` in a checkout of it. ``OLD`` is the
-record of the release before, whose links are played again. Those of the stories and puzzles are added.
+release, run ``python -m tests.simulation.released_links OLD... > NEW`` in a checkout of it. It writes the
+links of the stories, the exercises and some random runs of One value, unless an earlier record has them.
 """
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
+from random import Random
 from zlib import crc32
 
-from consensus.simulation.sandbox.exercises.files import puzzles
+from consensus.simulation.sandbox.exercises.files import built_in
+from consensus.simulation.sandbox.one_value.play import SIZES, steps
+from consensus.simulation.sandbox.one_value.rules import RULES
 from consensus.simulation.sandbox.play import Request, Run
-from consensus.simulation.sandbox.stories import stories
-from consensus.simulation.stepping.rules import SOLUTIONS, switched_off
+from consensus.simulation.sandbox.stories import one_value_stories, stories
+from consensus.simulation.stepping.rules import switched_off
+from tests.simulation.one_value.runs import random_move
 
 
 def state_of(bank):
@@ -30,11 +34,41 @@ def state_of(bank):
     return bank.now_us - bank.start_us, held, trips, [request.is_open for request in bank.client.requests]
 
 
+def one_value_state_of(world):
+    held = [
+        (
+            node,
+            *member.acceptor.promised,
+            member.vote and (*member.vote.ballot, member.vote.value),
+            member.knows,
+        )
+        for node, member in world.members.items()
+    ]
+    flights = [(each.sender, each.receiver, each.kind, *each.ballot) for each in world.flights]
+    return held, sorted(world.down), flights, world.chosen
+
+
+def digest(state):
+    return f"{crc32(repr(state).encode()) % 4096:03x}"
+
+
 def beats_of(bank, rule, moves):
-    """Three hexadecimal digits for each beat."""
+    """Three hexadecimal digits for each beat. In One value, ``bank`` is the number of nodes."""
+    if bank.isdigit():
+        played = steps(bank, moves.split(","), rule, ahead=300)
+        return [digest(one_value_state_of(step.world)) for step in played]
     with switched_off(rule):
         run = Run(Request(bank, tuple(moves.split(",")), rule))
-        return [f"{crc32(repr(state_of(run.bank)).encode()) % 4096:03x}" for _ in run.beats()]
+        return [digest(state_of(run.bank)) for _ in run.beats()]
+
+
+def random_one_value_link(seed):
+    rng = Random(seed)
+    size, rule, moves = rng.choice(SIZES), rng.choice(list(RULES)) if seed % 2 else "", []
+    for _ in range(14):
+        *_, last = steps(size, moves, rule)
+        moves.append(random_move(rng, last.world))
+    return size, rule, ",".join(moves)
 
 
 def read(path):
@@ -43,7 +77,12 @@ def read(path):
 
 
 if __name__ == "__main__":
-    links = [(story.bank, "", ",".join(story.moves)) for story in stories()]
-    links += [(each.bank, each.name, ",".join([*each.start, *SOLUTIONS[each.name]])) for each in puzzles()]
-    for link in dict.fromkeys([*links, *(line[:3] for line in read(sys.argv[1]))]):
-        sys.stdout.write("\t".join([*link, " ".join(beats_of(*link))]) + "\n")
+    links = [(story.bank, story.rule, ",".join(story.moves)) for story in stories()]
+    links += [(story.one, story.rule, ",".join(story.moves)) for story in one_value_stories()]
+    for each in built_in().values():
+        links.append((each.one or each.bank, each.rule, ",".join([*each.start, *each.solution])))
+    links += map(random_one_value_link, range(60))
+    recorded = {line[:3] for path in sys.argv[1:] for line in read(path)}
+    for link in dict.fromkeys(links):
+        if link not in recorded:
+            sys.stdout.write("\t".join([*link, " ".join(beats_of(*link))]) + "\n")

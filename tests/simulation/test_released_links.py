@@ -8,11 +8,10 @@ import pytest
 
 from tests.simulation.released_links import beats_of, read
 
-LINKS = read(Path(__file__).parents[1] / "data/sandbox-links-0.4.tsv")
-
 
 @pytest.mark.long
-def test_links_of_0_4_keep_their_beats():
-    """Its stories, the solutions of its puzzles, textbook scenarios, and random moves."""
-    for *link, beats in LINKS:
+@pytest.mark.parametrize("release", ["0.4", "0.5"])
+def test_links_of_a_release_keep_their_beats(release):
+    """Its stories, the solutions of its exercises, textbook scenarios, and random moves."""
+    for *link, beats in read(Path(__file__).parents[1] / f"data/sandbox-links-{release}.tsv"):
         assert beats_of(*link) == beats.split(), link
