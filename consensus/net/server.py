@@ -172,12 +172,13 @@ class Server:
             OSError: the address does not belong to this machine, or the port is in use.
         """
         loop = asyncio.get_running_loop()
+        host = None if self._me.bind == "*" else self._me.bind  # None: a socket for each family
         if self._certificate is None:
-            self._server = await loop.create_server(self._new_connection, self._me.bind, self._me.port)
+            self._server = await loop.create_server(self._new_connection, host, self._me.port)
         else:
             self._server = await loop.create_server(
                 self._new_connection,
-                self._me.bind,
+                host,
                 self._me.port,
                 ssl=self._certificate.context,
                 ssl_handshake_timeout=TLS_TIMEOUT_S,

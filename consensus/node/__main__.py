@@ -20,6 +20,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 # A node does no linear algebra, but importing NumPy would start a thread for it on every core.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
@@ -152,6 +154,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="start a new bank if the folder is empty; a topology with `init: true` ignores it",
     )
     parser.add_argument(
+        "--listen",
+        metavar="ADDRESS",
+        help="address to listen on, or * for all addresses of IPv4 and IPv6 (from the topology)",
+    )
+    parser.add_argument(
         "--health-file",
         type=Path,
         metavar="FILE",
@@ -168,6 +175,8 @@ def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[T
     if args.node not in topology.nodes:
         node_ids = ", ".join(map(str, topology.nodes))
         raise ConfigError(f"--node {args.node}: {args.config} has the nodes {node_ids}")
+    if address := getattr(args, "listen", None):
+        topology = _listening_on(address, args.node, topology)
     try:
         secret = shared_secret(Path(args.config))
         sites = [control.parse_url(url, topology.tls) for url in args.control]
@@ -186,6 +195,14 @@ def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[T
         raise ConfigError(str(error.strerror)) from error
     unique_sites = {(site.host, site.port): site for site in sites}
     return topology, secret, list(unique_sites.values())
+
+
+def _listening_on(address: str, me: NodeId, topology: Topology) -> Topology:
+    clusters = []
+    for cluster in topology.clusters:
+        nodes = tuple(replace(node, listen=address) if node.id == me else node for node in cluster.nodes)
+        clusters.append(replace(cluster, nodes=nodes))
+    return replace(topology, clusters=tuple(clusters))
 
 
 def _report_failure(status: int, reason: str) -> int:

@@ -6,13 +6,17 @@ A node warns if other hosts cannot reach it, or if they can reach it without TLS
 from __future__ import annotations
 
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
 from consensus.net import sockets
 from consensus.net.server import Server
+from consensus.node import __main__ as program
 from consensus.node import reachability
+from consensus.protocol import topology_file
 from consensus.protocol.topology import Cluster, Node, Topology
+from consensus.supervisor.ports import free_ports
 from tests.net.nodes import SECRET, Owner
 
 DEBIAN_LOOPBACK = "127.0.1.1"
@@ -34,6 +38,19 @@ async def test_node_listens_on_its_host_unless_a_listen_address_is_given() -> No
     assert server.addresses == ["0.0.0.0"]
     assert server._server is not None
     (await sockets.connect("127.0.0.1", server._server.sockets[0].getsockname()[1])).close()
+    await server.stop()
+
+
+@pytest.mark.skipif(not sockets.is_local("::1"), reason="needs IPv6")
+async def test_node_listens_on_both_families_if_told_to(tmp_path: Path) -> None:
+    path, [port] = tmp_path / "nodes.yaml", free_ports(1)
+    path.write_text(topology_file.dump(topology_file.with_ports(topology_file.generate(1, 1, 9, 9), [port])))
+    (tmp_path / "secret").write_text(SECRET)
+    arguments = program._parse_arguments(["--node", "1", "--topology", str(path), "--listen", "*"])
+    topology, *_ = program._load_configuration(arguments)
+    server = await start_server(topology.nodes[1])
+    for address in ("127.0.0.1", "::1"):
+        (await sockets.connect(address, port)).close()
     await server.stop()
 
 
