@@ -27,7 +27,8 @@ def shelf() -> dict[str, Any]:
         "chapters": {name: chapter._asdict() for name, chapter in CHAPTERS.items()},
         "stories": listed,
         "exercises": [
-            msgspec.to_builtins(each) | {"chapter": chapter_of(each.bank, each.start), "number": number}
+            msgspec.to_builtins(each.published())
+            | {"chapter": chapter_of(each.bank, each.start), "number": number}
             for number, each in enumerate(exercises(), 1)
         ],
         "puzzles": msgspec.to_builtins(puzzles()),

@@ -7,81 +7,10 @@ import pytest
 import yaml
 
 from consensus.simulation.sandbox.exercises.exercise import check
-from consensus.simulation.sandbox.exercises.files import built_in, exercises, exercises_in
+from consensus.simulation.sandbox.exercises.files import built_in, exercises, exercises_in, puzzles
 from consensus.simulation.sandbox.play import Request, attempt, play
 from consensus.simulation.sandbox.shape import RefusedError
 
-ANSWERS = {
-    # After the start: a right answer that is not the solution, and three near misses.
-    "one-is-missing": (
-        "prepare 2 X 1,accept 2 1,restart 3,prepare 3 Z 1,prepare 3 Z 1,accept 3 1",
-        "restart 3,prepare 1 X 2,accept 1 2,learn 1 3",
-        "prepare 1 X 2,accept 1 2,restart 3,accept 1 3",
-        "prepare 1 Y 2,accept 1 2,restart 3,learn 1 3",
-    ),
-    "head-start": (
-        "prepare 3 Y 4.5,accept 3 1.2",
-        "prepare 5 Y 2.4,accept 5 3.4",
-        "prepare 5 Y 3.4,accept 5 4",
-        "accept 1 3,prepare 5 Y 3.4,accept 5 3.4",
-    ),
-    "against-its-will": (
-        "prepare 5 X 1.2,prepare 5 Y 3.4",
-        "prepare 1 X 2.3,accept 1 2.3,prepare 5 Y 1.4",
-        "prepare 1 X 2.3,prepare 5 Y 2.4",
-        "prepare 5 Y,prepare 5 X 1.4",
-    ),
-    "livelock": (
-        "prepare 1 Z 2,prepare 3 Y 2,accept 1 3,prepare 1 Z 2,accept 3 1,prepare 3 Y 2,accept 1 3",
-        "prepare 1 X 2,prepare 3 Y 2,accept 1 2,prepare 1 X 2,accept 3 2,accept 1 2",
-        "prepare 1 X 2,prepare 3 Y 2,accept 1 2,prepare 1 X 2,accept 3 2,prepare 3 Y 2,accept 3 2,accept 1 2",
-        "prepare 1 X 2,prepare 3 Y 2,accept 1 2,prepare 1 X 2,accept 3 2,prepare 3 Y 2,deliver 1-3 Prepare",
-    ),
-    "majority-is-not-chosen": (
-        "prepare 1 X 2.3,accept 1 2,prepare 4 Y 3.5,prepare 5 X 1.3,prepare 3 Z 1.4,accept 3 2.5",
-        "prepare 1 X 4.5,prepare 2 Y 4.5,prepare 3 Z 1.4,prepare 5 Y 1.2,accept 5 1.2",
-        "prepare 1 X 4.5,prepare 2 Y 4.5,prepare 3 Z 1.4,accept 3 4,prepare 5 Y 2.4,accept 5 1.2",
-        "prepare 1 X 4.5,prepare 2 Y 4.5,prepare 3 Z 1.4,accept 3 4,prepare 5 Y 1.2,accept 5 1",
-    ),
-    "one-ballot-on-disk": (
-        "prepare 1 Y 2,prepare 3 X 2,accept 3 2,prepare 1 Z,kill 1,restart 1,prepare 1 Z 3,accept 1 3",
-        "prepare 1 Y 2,prepare 2 X 3,accept 2 3,prepare 3 Z 1 lost,prepare 1 Y 2,accept 1 2",
-        "prepare 1 Y 2,prepare 2 X 3,accept 2 3,restart 1,prepare 1 Y,prepare 1 Y 2,accept 1 2",
-        "prepare 1 X 2,prepare 2 Y 3,accept 2 3,prepare 3 Z 1 lost,restart 1,prepare 1 X 2,accept 1 2",
-    ),
-    "old-balance": ("3,peek 3 1", "1,peek 2 1", "2,read 2 1", "4,peek 2 1"),
-    "two-leaders": (
-        "cut 1-2,cut 1-3,stand 2,2,pay 2 3-4 1",
-        "stand 2,until 1 NEW-VIEW chosen,pay 2 1-2 5",
-        "isolate 1,stand 2,until 1 NEW-VIEW chosen,kill 1,pay 2 1-2 5",
-        "isolate 1,stand 2,until 1 NEW-VIEW chosen,pay 2 1-2 50",
-    ),
-    "no-op": (
-        "drop 1-2 Accept,drop 1-3 Accept,pay 1 3-4 1,1,stand 3,deliver 3-2 Prepare,deliver 2-3 Promise",
-        "hold 1-2 Accept,hold 1-3 Accept,pay 1 1-2 3,1,stand 2,drop 2-3 Prepare",
-        "hold 1-2 Accept,pay 1 1-2 3,2,stand 2,drop 2-1 Prepare",
-        "hold 1-2 Accept,hold 1-3 Accept,stand 2,drop 2-1 Prepare",
-    ),
-    "yes-and-abort": ("1,hold 2-1 TxVote", "cut 1-2", "1,drop 2-1 TxVote", "2,cut 1-2"),
-    "both-leaders-die": (
-        "until 1 commit accepted,kill 4,kill 1,stand 2",
-        "kill 1,kill 4",
-        "until 1 commit chosen,kill 1,kill 4",
-        "until 2 vote,kill 1,kill 4,kill 2",
-    ),
-    "committed-and-blocked": (
-        "kill 3,until 1 commit chosen,kill 1,drop 1-4 TxDecision",
-        "until 2 vote,kill 1,kill 2",
-        "until 1 commit chosen,kill 1,kill 2,kill 3",
-        "until 1 commit chosen,drop 1-4 TxDecision,kill 1",
-    ),
-    "last-act": (
-        "2,hold 1-2 MoveFlip,kill 1,1,deliver 1-2 MoveFlip",
-        "kill 1",
-        "1,kill 1",
-        "3,kill 1",
-    ),
-}
 MINE = {
     "name": "mine",
     "title": "Mine",
@@ -99,16 +28,15 @@ def answered(exercise, moves, **changes):
 
 @pytest.mark.long
 @pytest.mark.parametrize("exercise", exercises(), ids=lambda each: each.name)
-def test_an_exercise_accepts_two_right_answers_and_refuses_three_near_misses(exercise):
+def test_an_exercise_accepts_its_right_answers_and_refuses_its_near_misses(exercise):
     check(exercise)
     assert exercise.hints
-    right, *misses = (answered(exercise, moves.split(",")) for moves in ANSWERS[exercise.name])
-    assert right.is_solved, right.reason
-    assert right.path != answered(exercise, exercise.solution).path
-    assert [(miss.is_solved, "Stopped" in miss.reason) for miss in misses] == [(False, False)] * 3, misses
+    assert answered(exercise, exercise.must_pass[0]).path != answered(exercise, exercise.solution).path
+    assert len(exercise.must_fail) >= 3
+    assert not any(answered(exercise, moves).is_disqualified for moves in exercise.must_fail)
 
 
-@pytest.mark.parametrize("name", [name for name in built_in() if name not in ANSWERS])
+@pytest.mark.parametrize("name", [each.name for each in puzzles()])
 def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
     puzzle = built_in()[name]
     *before, last = puzzle.solution
@@ -118,6 +46,28 @@ def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
     assert not answered(puzzle, [*before, *all_die]).is_solved
     assert not answered(puzzle, puzzle.solution[1:]).is_solved
     assert not answered(puzzle, puzzle.solution, rule="").is_solved
+    assert not answered(puzzle, []).is_solved
+
+
+@pytest.mark.parametrize(
+    ("bank", "moves", "end"),
+    [
+        ("2x1", "pay 1 1-6 5,1,restart 2", "A commits"),
+        ("2x1", "pay 1 1-6 5,stall 2,3,unstall 2", "A commits"),
+        ("2x1", "pay 1 1-6 5,stall 2,1,restart 2", "broken"),
+        (
+            "2x1",
+            "pay 1 1-6 5,double 1-2 TxPrepare,deliver 1-2 TxPrepare crash,deliver 2-1 TxVote,"
+            "deliver 1-2 TxPrepare 2",
+            "A commits",
+        ),
+        ("2x1", "pay 2 6-7 9,pay 1 1.6-2 5", "A commits, B aborts"),
+        ("2x3", "pay 1 1-6 5", "A commits"),
+    ],
+)
+def test_an_early_yes_loses_money_only_if_it_is_forgotten(bank, moves, end):
+    answer = play(Request(bank, tuple(moves.split(",")), "vote-on-disk"))
+    assert (answer.refused, answer.beats[-1].end) == ("", end)
 
 
 @pytest.mark.parametrize(
@@ -129,7 +79,7 @@ def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
 )
 def test_hints_lead_from_a_near_miss_to_the_goal(name):
     exercise = built_in()[name]
-    moves = (*exercise.start, *ANSWERS[name][1].split(","))
+    moves = (*exercise.start, *exercise.must_fail[0])
     for _ in range(40):
         answer = play(msgspec.structs.replace(exercise.request(moves), solution=exercise.solution, ahead=0))
         if answer.beats[-1].reached == len(exercise.goal):
@@ -150,6 +100,21 @@ def test_hints_lead_from_a_near_miss_to_the_goal(name):
         ("3", "prepare 1 X 2,accept 1 2", "n1 is down and nothing is chosen", 0, "for good"),
         ("3", "kill 1,kill 2,restart 1,kill 1", "n2 is down,n1 is down", 2, ""),
         ("3", "kill 1,kill 2", "n2 is down,n1 is down", 1, ""),
+        ("3", "prepare 1 X 2,accept 1 2", "n1 accepts X,n2 accepts X,n3 accepts X", 2, ""),
+        ("3", "prepare 1 X 2,prepare 3 Y 2,accept 1 2", "n2 accepts X", 0, ""),
+        ("3", "prepare 1 X 2,accept 1 2.3", "X is chosen twice", 0, ""),
+        ("3", "prepare 1 X 2,accept 1 2,prepare 3 Y 2,accept 3 2", "X is chosen twice", 1, ""),
+        ("3", "restart 2,kill 2,restart 2", "n2 crashes,n2 crashes,n2 crashes", 2, ""),
+        ("3", "restart 2,restart 1", "n1 crashes and n2 crashes", 1, ""),
+        ("3", "restart 2,restart 1", "n1 crashes,n2 crashes", 1, ""),
+        ("3", "restart 2,kill 3,restart 1", "n1 crashes and n2 crashes while n3 is down", 0, ""),
+        ("3", "restart 2,prepare 1 X 2", "X is chosen and n2 does not crash", 0, "for good"),
+        ("3", "prepare 1 X 2,accept 1 2,kill 3", "X is chosen while n3 is down", 0, "wrong time"),
+        ("2x1", "restart 2", "n2 crashes,cluster 2's leader crashes", 2, ""),
+        ("2x1", "pay 1 1-6 5,deliver 1-2 TxPrepare crash", "n2 crashes,cluster 2 votes yes", 1, ""),
+        ("2x1", "pay 2 6-7 9,pay 1 1.6-2 5,9", "cluster 2 votes no,cluster 2 votes yes", 1, ""),
+        ("1x3", "isolate 1,stand 2,4,kill 1", "cluster 1's leader crashes", 0, ""),
+        ("1x3", "pay 1 1-2 5,9", "n1 commits a transfer,n2 commits a transfer", 1, ""),
         ("1x3", "pay 1 1-2 5,2", "A aborts", 0, "A has committed"),
         ("1x3", "pay 1 1-2 5,kill 1,1", "A is accepted by 3 nodes", 1, ""),
         ("1x3", "pay 1 1-2 5,wipe 1,1", "A is accepted by 3 nodes", 0, ""),
@@ -197,6 +162,12 @@ def test_a_move_that_is_not_allowed_is_refused(name, move):
         ),
         ({"goal": ["A commits"]}, "goal: .*X is chosen"),
         ({"goal": ["n4 is down"]}, "goal: .*no node 4"),
+        ({"goal": ["X is chosen while n1 crashes"]}, "goal: .*before “while”"),
+        ({"start": ["restart 3"], "goal": ["n3 crashes"]}, "solution: .*misses"),
+        ({"must_pass": ["prepare 2 X,2", ["prepare 2 X"]]}, "must_pass: Answer 2 fails"),
+        ({"must_fail": [["prepare 2 X", 2]]}, "must_fail: Answer 1 passes"),
+        ({"allowed": ["prepare"], "must_fail": ["kill 1", "kil 1"]}, "must_fail: Answer 2: .*no move"),
+        ({"must_fail": "kill 1"}, "must_fail: .*list"),
         ({"goal": []}, "goal: "),
         ({"bank": "1x3"}, "either"),
         ({"one": 7}, "one: "),
@@ -215,6 +186,11 @@ def test_a_teacher_is_told_the_line_and_the_key_of_a_mistake(tmp_path, changes, 
     (tmp_path / "mine.yaml").write_text("".join(lines))
     with pytest.raises(RefusedError, match=f"line 2: .*{error}"):
         exercises_in(tmp_path / "mine.yaml")
+
+
+def test_homework_publishes_no_answer():
+    homework = msgspec.structs.replace(built_in()["livelock"], allowed=(), homework=True)
+    assert b"prepare" not in msgspec.json.encode(homework.published())
 
 
 def test_a_solution_may_be_pasted_from_a_link(tmp_path):

@@ -935,7 +935,8 @@ class Claims:
     def _has_committed(self, name):
         home = self.w.bank.topology.initial_owner(self.w.bank.shape.account_named(name)).id
         done = [(node, fields) for node, kind, fields in self.w.ever_events if kind == "tx.apply"]
-        return any(
+        locks = [(self.w.home(node), f["tx"]) for node, kind, f in self.w.ever_events if kind == "tx.lock"]
+        return (home, str(_tx(self.tx))) in locks and any(
             (self.w.home(node), fields["tx"], fields["outcome"]) == (home, str(_tx(self.tx)), "committed")
             for node, fields in done
         )

@@ -6,6 +6,7 @@ node's clock forward, which is how its timer is made to fire.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -18,6 +19,7 @@ from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submi
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Commit, Heartbeat, NewViewNotice, Promise
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
+from consensus.protocol.messages.txn import TxVote
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
 from consensus.simulation.chosen import Acceptances, Choice
@@ -67,6 +69,12 @@ class Bank(ManualCluster):
         """The slots in which a request has taken a lock or paid, with its letter."""
         self.batches = 0
         """How many moves of accounts were asked for."""
+        self.crashes: Counter[NodeId] = Counter()
+        self.leader_crashes: Counter[ClusterId] = Counter()
+        self.votes: Counter[tuple[ClusterId, bool]] = Counter()
+        """How often each cluster has sent a yes, and a no."""
+        self.committers: dict[tuple[ClusterId, str], NodeId] = {}
+        """By cluster and transaction id: the first node that has applied its commit."""
         self._values: dict[tuple[NodeId, Slot], bytes] = {}
         self._steps = 0
         self._has_begun = False
@@ -187,6 +195,8 @@ class Bank(ManualCluster):
     def _send(self, flight: Flight) -> None:
         if self._has_begun:
             self.network.send(self.now_us, *flight)
+            if isinstance(vote := flight.message, TxVote):
+                self.votes.update((vote.participant, not row.status) for row in vote.rows)
         else:
             super()._send(flight)
 
@@ -203,6 +213,8 @@ class Bank(ManualCluster):
         ):
             cluster = self.topology.cluster_by_node[node].id
             self.effective.add((cluster, what.fields["s"], letter_of(*parse_tx_id(what.fields["tx"]))))
+            if what.kind == "tx.apply":
+                self.committers.setdefault((cluster, what.fields["tx"]), node)
         elif kind == "persist" and isinstance(what, AcceptedValue | ChosenValue):
             before = self._values.get((node, what.slot), what.value)
             self._values[node, what.slot] = what.value
@@ -309,6 +321,9 @@ class Bank(ManualCluster):
             self.settle(node)
 
     def kill(self, node: NodeId) -> None:
+        cluster = self.topology.cluster_by_node[node]
+        self.crashes[node] += 1
+        self.leader_crashes[cluster.id] += self.replica(node) is self.leader_of(cluster)
         if node not in self.stuck:
             self._remember_disk(node)
         self.stuck.discard(node)

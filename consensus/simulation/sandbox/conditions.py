@@ -1,6 +1,7 @@
 """The conditions of an exercise's goal, such as "Y is chosen". docs/howto/exercises.md lists them.
 
-A condition is one or more claims, joined by "and". A claim is a row of a table here, or its negation.
+A condition is one or more claims, joined by "and" or "while". A claim is a row of a table here, or its
+negation. It is about a state, such as "n2 is down", or about an event, such as "n2 crashes".
 """
 
 from __future__ import annotations
@@ -35,12 +36,18 @@ class _Kind(NamedTuple):
     Attributes:
         lasts: once it is true, it stays true.
         obstacle: why it can no longer come true, where that is cheap to know.
+        is_event: ``holds`` returns how often it has happened.
     """
 
     example: str
-    holds: Callable[..., object]
+    holds: Callable[..., Any]
     lasts: bool = False
     obstacle: Callable[..., str] = lambda *_: ""
+    is_event: bool = False
+
+
+def _event(example: str, count: Callable[..., int]) -> _Kind:
+    return _Kind(example, count, lasts=True, is_event=True)
 
 
 class Claim(NamedTuple):
@@ -54,6 +61,15 @@ class Claim(NamedTuple):
     def holds(self, state: State) -> bool:
         return bool(self.kind.holds(state, **self.names)) != self.is_negated
 
+    @property
+    def is_event(self) -> bool:
+        """That something has never happened is a state."""
+        return self.kind.is_event and not self.is_negated
+
+    def level(self, state: State) -> int:
+        """It rises whenever the event happens, or the state turns true."""
+        return int(self.kind.holds(state, **self.names) if self.is_event else self.holds(state))
+
     def obstacle(self, state: State) -> str:
         if self.holds(state):
             return ""
@@ -63,17 +79,29 @@ class Claim(NamedTuple):
 
 
 class Condition(NamedTuple):
+    """Each of the ``triggers`` must happen or turn true, in any order, while all ``states`` hold.
+
+    Without triggers, the states must turn true together.
+    """
+
     text: str
-    claims: list[Claim]
+    triggers: list[Claim]
+    states: list[Claim]
 
     def holds(self, state: State) -> bool:
-        return all(claim.holds(state) for claim in self.claims)
+        return all(claim.holds(state) for claim in self.states)
 
     def obstacle(self, state: State) -> str:
         """Why it cannot come true from now on. Empty if it can, or if that is not known."""
-        if self.holds(state) and all(claim.kind.lasts for claim in self.claims):
+
+        def is_spent(claim: Claim) -> bool:
+            return claim.kind.lasts and not claim.is_event and claim.holds(state)
+
+        if spent := next(filter(is_spent, self.triggers), None):
+            return f"“{spent.text}” has come true at the wrong time"
+        if not self.triggers and all(map(is_spent, self.states)):
             return f"“{self.text}” has come true too early"
-        return next(filter(None, (claim.obstacle(state) for claim in self.claims)), "")
+        return next(filter(None, (claim.obstacle(state) for claim in self.triggers + self.states)), "")
 
 
 # --- One value -------------------------------------------------------------------------------
@@ -93,6 +121,19 @@ def _value_is_held(world: World, value: str, count: int) -> bool:
     return [disk.vote.value for disk in world.disks.values() if disk.vote].count(value) >= count
 
 
+def _is_chosen_twice(world: World, value: str) -> bool:
+    return len({event.ballot for event in world.events if (event.kind, event.value) == ("chosen", value)}) > 1
+
+
+def _count_acceptances(world: World, node: NodeId, value: str) -> int:
+    ballots = {event.ballot for event in world.events if (event.kind, event.value) == ("propose", value)}
+    return sum(world.events[index].node == node for ballot in ballots for index in world.acceptances(ballot))
+
+
+def _count_crashes(world: World, node: NodeId) -> int:
+    return sum((event.kind, event.node) == ("crash", node) for event in world.events)
+
+
 def _why_never_chosen(world: World, value: str) -> str:
     if world.off or may_be_chosen(world, [value]):
         return ""
@@ -104,6 +145,7 @@ def _why_never_chosen(world: World, value: str) -> str:
 _OF_ONE_VALUE: Final = (
     _Kind("X is accepted by 3 nodes", _value_is_held),
     _Kind("X is chosen", lambda world, value: value in world.chosen, True, _why_never_chosen),
+    _Kind("X is chosen twice", _is_chosen_twice, True, _why_never_chosen),
     _Kind("a value is chosen", lambda world: world.chosen, True),
     _Kind("n1 wants X", _has_in_attempt("want")),
     _Kind("n1 proposes X", _has_in_attempt("propose")),
@@ -117,6 +159,8 @@ _OF_ONE_VALUE: Final = (
         obstacle=lambda world, _, value: _why_never_chosen(world, value),
     ),
     _Kind("n1 is down", lambda world, node: node in world.down),
+    _event("n1 accepts X", _count_acceptances),
+    _event("n1 crashes", _count_crashes),
     _Kind(BROKEN, lambda world: len(world.chosen) > 1, True),
 )
 
@@ -189,6 +233,11 @@ _OF_A_BANK: Final = (
     _Kind("account 1 is in cluster 2", _is_owned),
     _Kind("n1 leads", _leads),
     _Kind("n1 is down", lambda at, node: not at.bank.nodes[node].up),
+    _event("n1 crashes", lambda at, node: at.bank.crashes[node]),
+    _event("cluster 2's leader crashes", lambda at, cluster: at.bank.leader_crashes[cluster]),
+    _event("cluster 2 votes yes", lambda at, cluster: at.bank.votes[cluster, True]),
+    _event("cluster 2 votes no", lambda at, cluster: at.bank.votes[cluster, False]),
+    _event("n1 commits a transfer", lambda at, node: list(at.bank.committers.values()).count(node)),
     _Kind(BROKEN, lambda at: at.end == "broken", True),
 )
 
@@ -204,12 +253,23 @@ _PLACES: Final = {
     "account 1": "account (?P<account>[0-9]{1,10})",
     "cluster 2": "cluster (?P<cluster>[0-9]{1,3})",
 }
-_NEGATIONS: Final = {" is not ": " is ", r" does not (\w+)": r" \1s", "^nothing ": "a value "}
+_NEGATIONS: Final = {
+    " is not ": " is ",
+    " does not crash": " crashes",
+    r" does not (\w+)": r" \1s",
+    "^nothing ": "a value ",
+}
 
 
 def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
     """Raises ``RefusedError`` if it is no condition, or names something that ``shape`` does not have."""
-    claims = [_claim_of(part, _OF_ONE_VALUE if is_one_value else _OF_A_BANK) for part in text.split(" and ")]
+    kinds = _OF_ONE_VALUE if is_one_value else _OF_A_BANK
+    sides = [[_claim_of(part, kinds) for part in side.split(" and ")] for side in text.split(" while ", 1)]
+    claims = [claim for side in sides for claim in side]
+    triggers = sides[0] if len(sides) > 1 else [claim for claim in claims if claim.is_event]
+    states = [claim for claim in claims if claim not in triggers]
+    if event := next((claim for claim in states if claim.is_event), None):
+        raise RefusedError(f"“{event.text}” is an event, so it must stand before “while”.")
     nodes = shape.topology.cluster_by_node
     known = {"node": nodes, "cluster": shape.topology.cluster_by_id, "account": shape.names.values()}
     for claim in claims:
@@ -218,7 +278,7 @@ def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
                 raise RefusedError(f"“{claim.text}”: there is no {place} {name}.")
             if place == "count" and not 1 <= name <= len(nodes):
                 raise RefusedError(f"“{claim.text}”: the number must be from 1 to {len(nodes)}.")
-    return Condition(text, claims)
+    return Condition(text, triggers, states)
 
 
 def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:
@@ -226,7 +286,7 @@ def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:
     for negation, affirmation in _NEGATIONS.items():
         if (plain := re.sub(negation, affirmation, text)) != text:
             break
-    in_digits = " ".join(_COUNTS.get(word, word) for word in plain.split())
+    in_digits = " ".join(_COUNTS.get(word, word) for word in plain.replace("’", "'").split())
     for kind in kinds:
         pattern = re.sub("|".join(_PLACES), lambda place: _PLACES[place[0]], kind.example)
         if found := re.fullmatch(pattern, in_digits):

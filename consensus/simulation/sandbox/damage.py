@@ -97,10 +97,14 @@ class Watchman:
                 raise DamageError(Damage(facts, letter=request.letter, harm=f"answer {balance:,}: stale"))
 
     def _check(self, request: Request, cluster: ClusterId, slot: Slot, outcome: str | None) -> None:
-        if slot <= self._parts.get((request.number, cluster), (0, ""))[0]:
+        last_slot, state = self._parts.get((request.number, cluster), (0, ""))
+        if slot <= last_slot:
             return  # another replica was there first
+        is_across = len(set(map(self._home, request.accounts))) > 1
+        if is_across and outcome == "committed" and not state:
+            outcome = "forgotten"  # without a prepare entry, a commit changes no balance
         self._parts[request.number, cluster] = (slot, outcome or "prepared")
-        if len(set(map(self._home, request.accounts))) > 1:
+        if is_across:
             for payer, payee in product(request.payers, request.payees):
                 self._check_both_sides(request, payer, payee)
         elif outcome == "committed" and self._paid_in.setdefault(request.number, slot) != slot:
@@ -111,7 +115,7 @@ class Watchman:
 
     def _check_both_sides(self, request: Request, *sides: AccountId) -> None:
         states = [self._parts.get((request.number, self._home(account)), (0, ""))[1] for account in sides]
-        if "committed" in states and {"", "aborted"} & set(states):
+        if "committed" in states and {"forgotten", "aborted"} & set(states):
             harm = "lost" if states[0] == "committed" else "created"
             names = tuple(self._shape.names[account] for account in sides)
             half = fact(f"money_{harm}", txs=(request.letter,), accounts=names, number=request.amount)

@@ -15,7 +15,7 @@ from consensus.core.step_io import Move, Receive
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Accepted, PreVoteReply, Promise
-from consensus.protocol.messages.txn import TxDecision
+from consensus.protocol.messages.txn import TxDecision, TxVote
 from consensus.protocol.types import AccountId, NodeId, majority
 from consensus.protocol.vocabulary import MESSAGES
 from consensus.simulation.manual_cluster import Note
@@ -30,7 +30,7 @@ REQUESTS_MAX: Final = 26
 ACCOUNTS_MAX: Final = 5
 """In one transfer."""
 WAIT_US: Final = 10_000_000
-_VOUCHING: Final = (Promise, Accepted, TxDecision)
+_VOUCHING: Final = (Promise, Accepted, TxVote, TxDecision)
 """Messages that should leave only after a disk write."""
 _PLAN: Final = b"sandbox".ljust(16, b".")
 _NUMBER: Final = "([0-9]{1,15})"

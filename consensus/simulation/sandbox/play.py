@@ -102,6 +102,7 @@ class Attempt(NamedTuple):
     Attributes:
         moves: how many were made by hand after the start.
         beat: the one that solves it, or else the last. ``path`` leads there from the start.
+        is_disqualified: a move was impossible or not allowed.
     """
 
     is_solved: bool
@@ -111,6 +112,7 @@ class Attempt(NamedTuple):
     moves: int
     beat: int
     path: list[str]
+    is_disqualified: bool
 
 
 def play(request: Request) -> Answer:
@@ -163,7 +165,14 @@ def attempt(request: Request, shown: int = 0) -> Attempt:
         else refused or referee.verdict()
     )
     return Attempt(
-        is_solved, reason, referee.has_begun, len(referee.ticks), by_hand, last, referee.path[first:last]
+        is_solved,
+        reason,
+        referee.has_begun,
+        len(referee.ticks),
+        by_hand,
+        last,
+        referee.path[first:last],
+        bool(refused),
     )
 
 

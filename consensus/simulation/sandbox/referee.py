@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from consensus.simulation.sandbox.conditions import BankAtBeat, Condition, State
+from consensus.simulation.sandbox.conditions import BankAtBeat, Claim, Condition, State
 from consensus.simulation.sandbox.shape import RefusedError
 
 PASS: Final = "1"
@@ -29,11 +29,13 @@ def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
 class Referee:
     def __init__(self, start: Sequence[str], allowed: Sequence[str], goal: list[Condition]) -> None:
         """``start`` is a path."""
-        self.start, self._allowed, self._goal = start, allowed, goal
+        self.start, self._allowed, self._goal = start, allowed, list(goal)
         self.path: list[str] = []
         self.ticks: list[int] = []
         """The beats at which the conditions have come true."""
         self._held = [False] * len(goal)
+        self._triggers = [claim for condition in goal for claim in condition.triggers]
+        self._levels: list[int] = []
         self._state: State | None = None
 
     @property
@@ -52,11 +54,24 @@ class Referee:
         if not self.has_begun or self.is_solved:
             return
         held, self._held = self._held, [condition.holds(state) for condition in self._goal]
-        # What was true before its turn has not come true in order.
+        fired = self._fired(state)
         for index in range(len(self.ticks), len(self._goal)):
-            if held[index] or not self._held[index]:
+            condition = self._goal[index]
+            # What was true before its turn has not come true in order.
+            if not self._held[index] or (held[index] and not condition.triggers):
                 break
+            if awaited := [claim for claim in condition.triggers if claim not in fired]:
+                self._goal[index] = condition._replace(triggers=awaited)
+                break
+            # A goal that names an event twice needs it twice.
+            fired = [claim for claim in fired if not (claim.is_event and claim in condition.triggers)]
             self.ticks.append(len(self.path))
+
+    def _fired(self, state: State) -> list[Claim]:
+        """The triggers of this beat. Those of the start do not count."""
+        levels = [claim.level(state) for claim in self._triggers]
+        before, self._levels = self._levels or levels, levels
+        return [claim for claim, old, new in zip(self._triggers, before, levels, strict=True) if new > old]
 
     def _admit(self, move: str, is_one_value: bool) -> None:
         if not self.has_begun and move != self.start[len(self.path)]:

@@ -44,8 +44,7 @@ class NodeState(NamedTuple):
     """A state of one node.
 
     ``history`` is the sequence of events that first led the search to this state. ``used`` counts the node's
-    waits and restarts. ``payment`` is the payment's state at the node: "prepared", "committed", or "open"
-    if it is neither.
+    waits and restarts. ``payment`` is the result of :meth:`TwoClusters.payment_state`.
     """
 
     node: NodeId

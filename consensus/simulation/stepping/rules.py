@@ -24,7 +24,7 @@ from consensus.simulation.stepping.unsafe import (
     reads_without_a_round,
     retries_run_again,
     values_of_the_quorum_ignored,
-    yes_without_an_entry,
+    yes_leaves_before_it_is_written,
 )
 
 
@@ -44,7 +44,7 @@ class Rule(NamedTuple):
     without: str
     fewest_moves: int
     switch_off: Callable[[Patch], None]
-    goal: str = "Make two nodes treat different values as chosen in the same slot."
+    goal: str = "Make two nodes treat different values as chosen in one slot, or overwrite such a value."
     is_two_phase_commit: bool = False
     is_about_reads: bool = False
 
@@ -171,10 +171,10 @@ RULES: Final[dict[str, Rule]] = {
         title="A yes is written before it is sent",
         sentence="A cluster that votes yes has locked the account in its log, and can commit later.",
         source=COMMIT_PAPER,
-        without="A cluster votes yes without a log entry.",
-        fewest_moves=2,
-        switch_off=yes_without_an_entry,
-        goal=HALF_COMMIT_GOAL,
+        without="A cluster sends its yes first. If it crashes before the write, it forgets the payment.",
+        fewest_moves=3,
+        switch_off=yes_leaves_before_it_is_written,
+        goal="Let the decision to commit reach a cluster that has forgotten its yes, so that money is lost.",
         is_two_phase_commit=True,
     ),
     "decision-is-awaited": Rule(
@@ -228,7 +228,7 @@ SOLUTIONS: Final = {
             f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,retry 2,"
             "deliver 2-3 Accept 2,deliver 3-2 Accepted 2,read 1 1"
         ),
-        "vote-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote",
+        "vote-on-disk": "deliver 1-2 TxPrepare crash,deliver 2-1 TxVote,deliver 1-2 TxDecision",
         "decision-is-awaited": "deliver 1-2 TxPrepare,deliver 2-1 TxVote,wait 2",
         "decision-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote crash,deliver 1-2 TxDecision,wait 1",
     }.items()

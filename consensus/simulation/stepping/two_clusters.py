@@ -53,16 +53,19 @@ class TwoClusters(SteppedCluster):
         check_payment(self.payment_state(1), self.payment_state(2))
 
     def payment_state(self, node: NodeId) -> str:
-        """The state of the payment at ``node``: ``prepared``, ``committed`` or ``open``.
+        """The state of the payment at ``node``: ``prepared``, ``committed``, ``open`` or ``unknown``.
 
-        ``open`` covers both a payment that has not been prepared yet and one that was aborted.
+        It is ``unknown`` to a participant that has logged nothing about it, and so may still prepare it.
+        Otherwise it is ``open`` if the node's account is unchanged, as after an abort.
         """
         account, change = LEG_BY_NODE[node]
         state: BankState = self.replica(node).machine.state
         payment_id = TxId(CLIENT, 1)
         if payment_id in state.cross.prepared:
             return "prepared"
-        return "committed" if state.accounts[account].balance == BALANCE + change else "open"
+        if state.accounts[account].balance == BALANCE + change:
+            return "committed"
+        return "unknown" if account == PAYEE and payment_id not in state.cross.finished else "open"
 
 
 def check_payment(at_payer: str, at_payee: str) -> None:

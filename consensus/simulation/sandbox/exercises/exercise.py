@@ -18,7 +18,10 @@ HINT_CHARS_MAX: Final = 200
 
 
 class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The ``solution`` goes on from the ``start``. With nothing in ``allowed``, every move is allowed."""
+    """With nothing in ``allowed``, every move is allowed.
+
+    The ``solution`` goes on from the ``start``, as does each answer in ``must_pass`` and ``must_fail``.
+    """
 
     name: str
     title: str
@@ -32,6 +35,8 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     goal: tuple[str, ...]
     hints: tuple[str, ...] = ()
     solution: tuple[str, ...]
+    must_pass: tuple[tuple[str, ...], ...] = ()
+    must_fail: tuple[tuple[str, ...], ...] = ()
     homework: bool = False
 
     def request(self, moves: tuple[str, ...]) -> Request:
@@ -49,7 +54,8 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
     def published(self) -> Exercise:
         """What students may see."""
-        return msgspec.structs.replace(self, hints=(), solution=()) if self.homework else self
+        shown = msgspec.structs.replace(self, must_pass=(), must_fail=())
+        return msgspec.structs.replace(shown, hints=(), solution=()) if self.homework else shown
 
     def link_fields(self) -> dict[str, str]:
         """All but the hints and the solution. Such a link opens in any playground."""
@@ -83,6 +89,22 @@ def check(exercise: Exercise) -> None:
         raise RefusedError(f"solution: It misses the goal. {solved.reason}")
     if attempt(msgspec.structs.replace(request, ahead=BEATS_MAX)).is_solved:
         raise RefusedError("goal: It comes true without any move, if the student only presses Play.")
+    _check_answers(exercise)
+
+
+def _check_answers(exercise: Exercise) -> None:
+    for number, moves in enumerate(exercise.must_pass, 1):
+        played = attempt(exercise.request(exercise.start + moves))
+        if not played.is_solved:
+            raise RefusedError(f"must_pass: Answer {number} fails. {played.reason}")
+    for number, moves in enumerate(exercise.must_fail, 1):
+        request = exercise.request(exercise.start + moves)
+        played = attempt(request)
+        if played.is_solved:
+            raise RefusedError(f"must_fail: Answer {number} passes. {played.reason}")
+        # A mistyped answer would fail whatever the goal is.
+        if played.is_disqualified:
+            _check_plays(f"must_fail: Answer {number}", msgspec.structs.replace(request, allowed=(), ahead=0))
 
 
 def _check_words(exercise: Exercise) -> None:

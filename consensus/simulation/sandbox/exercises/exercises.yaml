@@ -5,11 +5,18 @@
   task: Get X chosen while n3 is down. Then let n3 learn it.
   one: 3
   start: [kill 3]
-  goal: [X is chosen and n3 is down, n3 knows X]
+  goal: [X is chosen while n3 is down, n3 knows X]
   hints:
     - Click n1 and propose X. Each + then delivers a message.
     - Two of three are a majority. The proposer’s Chosen waits until you restart n3.
   solution: [prepare 1 X, deliver 1-2 Prepare, accept 1 2, restart 3, learn 1 3]
+  must_pass:
+    - [prepare 2 X 1, accept 2 1, restart 3, prepare 3 Z 1, prepare 3 Z 1, accept 3 1]
+  must_fail:
+    - [restart 3, prepare 1 X 2, accept 1 2, learn 1 3]
+    - [prepare 1 X 2, accept 1 2, restart 3, accept 1 3]
+    - [prepare 1 Y 2, accept 1 2, restart 3, learn 1 3]
+    - [restart 3, prepare 1 X 3, accept 1 3, kill 3, restart 3, learn 1 3]
 
 - name: head-start
   title: A head start
@@ -22,6 +29,12 @@
     - A proposer keeps its own value only if no promise reports one.
     - Which three nodes have accepted nothing?
   solution: [prepare 5 Y, deliver 5-4 Prepare, deliver 5-3 Prepare, accept 5 4, accept 5 3]
+  must_pass:
+    - [prepare 3 Y 4.5, accept 3 1.2]
+  must_fail:
+    - [prepare 5 Y 2.4, accept 5 3.4]
+    - [prepare 5 Y 3.4, accept 5 4]
+    - [accept 1 3, prepare 5 Y 3.4, accept 5 3.4]
 
 - name: against-its-will
   title: Against its will
@@ -33,11 +46,17 @@
     - n5 cannot tell whether a value that is reported to it is chosen.
     - Let one other node accept X first. Then let n5’s Prepare reach that node.
   solution: [prepare 1 X, deliver 1-2 Prepare, deliver 1-3 Prepare, prepare 5 Y, deliver 5-1 Prepare, deliver 5-4 Prepare]
+  must_pass:
+    - [prepare 5 X 1.2, prepare 5 Y 3.4]
+  must_fail:
+    - [prepare 1 X 2.3, accept 1 2.3, prepare 5 Y 1.4]
+    - [prepare 1 X 2.3, prepare 5 Y 2.4]
+    - [prepare 5 Y, prepare 5 X 1.4]
 
 - name: livelock
   title: Livelock
   level: medium
-  task: Get an Accept of n1 refused, then one of n3, then one of n1’s next ballot, with nothing chosen.
+  task: Get an Accept of n1 refused, then one of n3, then one of a new ballot of n1, with nothing chosen. Only a node’s latest ballot counts.
   one: 3
   allowed: [prepare 1, prepare 3]
   goal: [n1 is refused, n3 is refused, n1 is refused and nothing is chosen]
@@ -45,6 +64,12 @@
     - A node refuses an Accept if it has promised a higher ballot in the meantime.
     - Both need n2. Let each one’s Prepare reach it just before the other’s Accept.
   solution: [prepare 1 X 2, prepare 3 Y 2, accept 1 2, prepare 1 X 2, accept 3 2, prepare 3 Y 2, accept 1 2]
+  must_pass:
+    - [prepare 1 Z 2, prepare 3 Y 2, accept 1 3, prepare 1 Z 2, accept 3 1, prepare 3 Y 2, accept 1 3]
+  must_fail:
+    - [prepare 1 X 2, prepare 3 Y 2, accept 1 2, prepare 1 X 2, accept 3 2, accept 1 2]
+    - [prepare 1 X 2, prepare 3 Y 2, accept 1 2, prepare 1 X 2, accept 3 2, prepare 3 Y 2, accept 3 2, accept 1 2]
+    - [prepare 1 X 2, prepare 3 Y 2, accept 1 2, prepare 1 X 2, accept 3 2, prepare 3 Y 2, deliver 1-3 Prepare]
 
 - name: majority-is-not-chosen
   title: Three of five
@@ -57,6 +82,12 @@
     - Between the two ballots of X, let one node accept Y.
     - The last proposer must hear of Y, and of no X from a higher ballot.
   solution: [prepare 1 X 4.5, prepare 2 Y 4.5, prepare 3 Z 1.4, accept 3 4, prepare 5 Y 1.2, accept 5 1.2]
+  must_pass:
+    - [prepare 1 X 2.3, accept 1 2, prepare 4 Y 3.5, prepare 5 X 1.3, prepare 3 Z 1.4, accept 3 2.5]
+  must_fail:
+    - [prepare 1 X 4.5, prepare 2 Y 4.5, prepare 3 Z 1.4, prepare 5 Y 1.2, accept 5 1.2]
+    - [prepare 1 X 4.5, prepare 2 Y 4.5, prepare 3 Z 1.4, accept 3 4, prepare 5 Y 2.4, accept 5 1.2]
+    - [prepare 1 X 4.5, prepare 2 Y 4.5, prepare 3 Z 1.4, accept 3 4, prepare 5 Y 1.2, accept 5 1]
 
 - name: one-ballot-on-disk
   title: Only one ballot on disk
@@ -69,11 +100,17 @@
     - After a restart, an old value can look newer than the chosen one.
     - Let one node accept Y, and the others choose X. Then let the first promise again, and restart.
   solution: [prepare 1 Y 2, prepare 2 X 3, accept 2 3, prepare 3 Z 1 lost, restart 1, prepare 1 Y 2, accept 1 2]
+  must_pass:
+    - [prepare 1 Y 2, prepare 3 X 2, accept 3 2, prepare 1 Z, kill 1, restart 1, prepare 1 Z 3, accept 1 3]
+  must_fail:
+    - [prepare 1 Y 2, prepare 2 X 3, accept 2 3, prepare 3 Z 1 lost, prepare 1 Y 2, accept 1 2]
+    - [prepare 1 Y 2, prepare 2 X 3, accept 2 3, restart 1, prepare 1 Y, prepare 1 Y 2, accept 1 2]
+    - [prepare 1 X 2, prepare 2 Y 3, accept 2 3, prepare 3 Z 1 lost, restart 1, prepare 1 X 2, accept 1 2]
 
 - name: old-balance
   title: An old balance
   level: easy
-  task: Without any fault, read the old balance of account 1 after A has committed.
+  task: Without any fault, read the old balance of account 1 or 2 after A has committed.
   bank: 1x3
   start: [pay 1 1-2 5]
   allowed: [read, peek]
@@ -82,22 +119,38 @@
     - Go forward beat by beat. Who has applied A when the client is told?
     - At that beat, ask a follower for its own copy.
   solution: [2, peek 2 1]
+  must_pass:
+    - [3, peek 3 1]
+    - [2, peek 2 2]
+  must_fail:
+    - [1, peek 2 1]
+    - [2, read 2 1]
+    - [4, peek 2 1]
 
 - name: two-leaders
   title: Two leaders
   level: medium
   task: Let n2 lead and commit a transfer, while n1 believes that it still leads.
   bank: 1x3
-  goal: [n1 leads and n2 leads, A commits and n1 leads and n2 leads]
+  goal: [n1 leads and n2 leads, n2 commits a transfer while n1 leads]
   hints:
     - A leader steps down when it hears of a higher ballot. So n1 must hear nothing.
     - Cut n1 off, fire n2’s timer, and send n2 a transfer as soon as it leads.
   solution: [isolate 1, stand 2, until 1 NEW-VIEW chosen, pay 2 1-2 5]
+  must_pass:
+    - [cut 1-2, cut 1-3, stand 2, 2, pay 2 3-4 1]
+    - [isolate 1, pay 1 1-2 5, stand 2, 4, pay 2 1-2 3]
+  must_fail:
+    - [stand 2, until 1 NEW-VIEW chosen, pay 2 1-2 5]
+    - [isolate 1, stand 2, until 1 NEW-VIEW chosen, kill 1, pay 2 1-2 5]
+    - [isolate 1, stand 2, until 1 NEW-VIEW chosen, pay 2 1-2 50]
+    - [pay 1 1-2 5, 3, isolate 1, stand 2, 2, kill 2]
+    - [pay 1 1-2 5, 2, isolate 1, stand 2]
 
 - name: no-op
   title: Nothing in a slot
   level: exam
-  task: A is on its way. Get a second transfer chosen before it, and then a no-op, without a crash.
+  task: A is on its way. Get the next transfer, B, chosen before it, and then a no-op, without a crash.
   bank: 1x3
   start: [pay 1 1-2 5]
   allowed: [pay, deliver, hold, drop, stand]
@@ -106,19 +159,31 @@
     - A new leader proposes a no-op for a gap for which no promise reports a value.
     - Keep A from n2 and n3. Then let one of them win an election without n1’s promise.
   solution: [hold 1-2 Accept, hold 1-3 Accept, pay 1 1-2 3, 1, stand 2, drop 2-1 Prepare]
+  must_pass:
+    - [drop 1-2 Accept, drop 1-3 Accept, pay 1 3-4 1, 1, stand 3, deliver 3-2 Prepare, deliver 2-3 Promise]
+  must_fail:
+    - [hold 1-2 Accept, hold 1-3 Accept, pay 1 1-2 3, 1, stand 2, drop 2-3 Prepare]
+    - [hold 1-2 Accept, pay 1 1-2 3, 2, stand 2, drop 2-1 Prepare]
+    - [hold 1-2 Accept, hold 1-3 Accept, stand 2, drop 2-1 Prepare]
 
 - name: yes-and-abort
   title: A yes is not enough
   level: easy
-  task: Let cluster 2 lock account 6 and vote yes, and still make A abort.
+  task: Let cluster 2 lock account 6 and vote yes. Then make A abort all the same.
   bank: 2x1
   start: [pay 1 1-6 5]
   allowed: [deliver, hold, drop, cut, mend]
-  goal: [account 6 is locked, A aborts]
+  goal: [cluster 2 votes yes, A aborts]
   hints:
     - Until it has decided, a coordinator may always abort.
     - It asks again if a vote is lost, but it does not wait for ever.
   solution: [until 2 vote, cut 1-2]
+  must_pass:
+    - [1, hold 2-1 TxVote]
+  must_fail:
+    - [cut 1-2]
+    - [1, drop 2-1 TxVote]
+    - [2, cut 1-2]
 
 - name: both-leaders-die
   title: Both leaders die
@@ -127,11 +192,22 @@
   bank: 2x3
   start: [pay 1 1-6 5]
   allowed: [kill, stand]
-  goal: [account 1 is locked and account 6 is locked, n1 is down and n4 is down, A commits]
+  goal:
+    - cluster 1’s leader crashes and cluster 2’s leader crashes while account 1 is locked and account 6 is locked
+    - A commits
   hints:
     - A lock is an entry of its cluster’s log, so the next leader finds it.
     - Go forward until cluster 2 votes. Leave each cluster a majority.
   solution: [until 2 vote, kill 1, kill 4]
+  must_pass:
+    - [until 1 commit accepted, kill 4, kill 1, stand 2]
+    - [stand 2, stand 5, until 2 vote, until 1 prepare chosen, kill 2, kill 5]
+  must_fail:
+    - [kill 1, kill 4]
+    - [until 1 commit chosen, kill 1, kill 4]
+    - [until 2 vote, kill 1, kill 4, kill 2]
+    - [kill 4, until 2 vote, kill 1]
+    - [stand 2, stand 5, until 2 vote, kill 1, kill 4]
 
 - name: committed-and-blocked
   title: Committed, yet blocked
@@ -145,6 +221,12 @@
     - The client is told before cluster 2 is.
     - Cluster 2 asks for a decision that was lost. See to it that no node can answer.
   solution: [until 1 commit chosen, drop 1-4 TxDecision, kill 1, kill 2, kill 3]
+  must_pass:
+    - [kill 3, until 1 commit chosen, kill 1, drop 1-4 TxDecision]
+  must_fail:
+    - [until 2 vote, kill 1, kill 2]
+    - [until 1 commit chosen, kill 1, kill 2, kill 3]
+    - [until 1 commit chosen, drop 1-4 TxDecision, kill 1]
 
 - name: last-act
   title: The old owner dies
@@ -158,3 +240,9 @@
     - A copy is not enough. Cluster 2 waits until cluster 1 has given the account up.
     - A message that has left still arrives when its sender dies.
   solution: [until 1 flip chosen, kill 1]
+  must_pass:
+    - [2, hold 1-2 MoveFlip, kill 1, 1, deliver 1-2 MoveFlip]
+  must_fail:
+    - [kill 1]
+    - [1, kill 1]
+    - [3, kill 1]

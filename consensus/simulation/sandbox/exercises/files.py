@@ -103,12 +103,21 @@ def _value_of(key: str, value: object) -> Any:
         if not isinstance(value, bool):
             raise RefusedError("homework: It must be true or false.")
         return value
+    if key in ("must_pass", "must_fail"):
+        if not isinstance(value, list):
+            raise RefusedError(f"{key}: It must be a list of answers, each with its moves.")
+        return tuple(_parts_of(key, answer) for answer in value)
     if key not in (*_LISTS, "rule"):
         return _text_of(key, value)
+    parts = _parts_of(key, value)
+    return ",".join(parts) if key == "rule" else parts
+
+
+def _parts_of(key: str, value: object) -> tuple[str, ...]:
     texts = [_text_of(key, each) for each in (value if isinstance(value, list) else [value])]
     if key != "hints":  # they may be pasted from a link
         texts = [part.strip() for text in texts for part in text.replace("+", " ").split(",") if part.strip()]
-    return ",".join(texts) if key == "rule" else tuple(texts)
+    return tuple(texts)
 
 
 def _text_of(key: str, value: object) -> str:
