@@ -57,8 +57,10 @@ def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
         ("2x1", "pay 1 1-6 5,stall 2,1,restart 2", "broken"),
         (
             "2x1",
-            "pay 1 1-6 5,double 1-2 TxPrepare,deliver 1-2 TxPrepare crash,deliver 2-1 TxVote,"
-            "deliver 1-2 TxPrepare 2",
+            (
+                "pay 1 1-6 5,double 1-2 TxPrepare,deliver 1-2 TxPrepare crash,deliver 2-1 TxVote,"
+                "deliver 1-2 TxPrepare 2"
+            ),
             "A commits",
         ),
         ("2x1", "pay 2 6-7 9,pay 1 1.6-2 5", "A commits, B aborts"),
