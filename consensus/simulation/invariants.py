@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Mapping
+from operator import attrgetter
 from typing import Final
 
 from consensus.core.bank.audit import AuditReport
@@ -367,6 +368,8 @@ class Checker(ReplyChecker):
             self._check_leader(node, life, replica)
         if observed.damaged and not acceptor.learner:
             self._check_rebuilt(node, replica)
+        if replica.waiting.waiters and not replica.frozen and replica.wake_at_us > replica.ctx.now_us:
+            _check_waiters(node, replica)
 
     def _check_log(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
         """The log must hold the chosen value in every slot after ``checked_to``, up to its watermark."""
@@ -513,6 +516,15 @@ class Checker(ReplyChecker):
 
     def at_rest(self, replicas: dict[NodeId, Replica]) -> None:
         check_at_rest(self.bank, replicas)
+
+
+def _check_waiters(node: NodeId, replica: Replica) -> None:
+    """When a leader goes to sleep, each waiter is behind a lock, a claim or an older waiter."""
+    locks, taken = replica.machine.state.cross.locks, set(replica.waiting.claims)
+    for waiter in sorted(replica.waiting.waiters.values(), key=attrgetter("place")):
+        if taken.isdisjoint(waiter.accounts) and not any(account in locks for account in waiter.accounts):
+            raise Violation("nobody waits in vain", f"n{node}: {waiter.tx} could have {waiter.accounts}")
+        taken.update(waiter.accounts)
 
 
 def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:

@@ -27,6 +27,11 @@ CHOICES: Final[dict[str, tuple[int, ...]]] = {
     "consensus.core.bank.machine:HASH_EVERY_SLOTS": (3, 1_000),
 }
 """The values that each limit may have, keyed by ``module:constant``. The last is the production value."""
+BULK_CHOICES: Final[dict[str, tuple[int, ...]]] = {
+    "consensus.core.bank.bulk:ARRAYS_MIN": (0, 4, 40),
+    "consensus.protocol.messages.bulk:WIDE_ACCOUNTS": (2, 5, 128),
+}
+"""The same for the thresholds of bulks, which every run with bulks draws."""
 SESSION_LIMIT_NAMES: Final = (
     "consensus.core.bank.machine:SESSIONS_MAX",
     "consensus.core.bank.migration_rules:SESSIONS_MAX",

@@ -1,0 +1,44 @@
+"""Three clusters of ten accounts, led by nodes 1, 4 and 7. A message between clusters takes one *hop*."""
+
+from __future__ import annotations
+
+from itertools import permutations
+
+from consensus.core.step_io import Receive
+from consensus.protocol.messages.client import Read, ReadItem, ReadReplies
+from consensus.simulation.config import topology_of
+from consensus.simulation.manual_cluster import ManualCluster
+from tests.simulation.bank import ManualClient
+
+READER = 9
+
+
+class DistantBank(ManualCluster):
+    def __init__(self, limits=None):
+        super().__init__(topology=topology_of(3, 10, 100, limits, clusters=3))
+        self.run(10)
+        self.client = ManualClient(self).open(1).open(4).open(7)
+        self._links = [(a, b) for a, b in permutations(self.nodes, 2) if (a - 1) // 3 != (b - 1) // 3]
+        for link in self._links:
+            self.hold(*link)
+
+    def pay(self, sender, receiver, amount=1):
+        return self.client.send(3 * ((sender - 1) // 10) + 1, sender, receiver, amount)
+
+    def read(self, node, *accounts):
+        self.request(node, Read([ReadItem(1, accounts)]), connection=READER)
+
+    @property
+    def read_results(self):
+        return [result.values for reply in self.replies(READER, ReadReplies) for result in reply.results]
+
+    def hop(self, count=1):
+        """What was sent on a link arrives in one frame, 5 ms later."""
+        for _ in range(count):
+            self.run(5)
+            flights, self.in_flight = self.in_flight, []
+            for source, target in self._links:
+                messages = [flight.message for flight in flights if flight[:2] == (source, target)]
+                if messages and self.nodes[target].up:
+                    self.step(target, Receive(source, messages))
+            self.run_due_events()

@@ -1,0 +1,93 @@
+"""Nobody waits for an account that is free, or for ever for one that is always in demand."""
+
+from __future__ import annotations
+
+import pytest
+
+from consensus.core.lock_queues import Waiting
+from consensus.core.step_io import Cut, Move
+from consensus.protocol.messages import bulk
+from consensus.protocol.messages.client import ReadRefused, Refusal, Submit
+from consensus.protocol.messages.entries import Item
+from consensus.simulation.invariants import Violation
+from tests.simulation.bank import SESSION
+from tests.simulation.distant import READER, DistantBank
+from tests.simulation.test_bulks import packed
+
+
+def test_a_retry_that_goes_to_the_head_of_a_queue_starts():
+    bank = DistantBank()
+    retry = Item(3, (2, -1, 12, 1), age_us=1)
+    bank.request(1, Submit(SESSION, 0, [Item(1, (1, -1, 11, 1)), Item(2, (1, -1, 2, 1)), retry]))
+    bank.hop(2)
+    assert bank.client.status_by_number == {1: 0, 2: 0, 3: 0}
+
+
+def test_the_simulator_objects_to_a_waiter_that_could_run(monkeypatch):
+    monkeypatch.setattr(Waiting, "_recheck_if_first", lambda *_: None)
+    with pytest.raises(Violation, match="nobody waits in vain"):
+        test_a_retry_that_goes_to_the_head_of_a_queue_starts()
+
+
+@pytest.fixture
+def busy(monkeypatch):
+    """Nine bulks pay accounts 11 and 12. Each takes its locks in the slot that frees those of the last."""
+    monkeypatch.setattr(bulk, "WIDE_ACCOUNTS", 2)
+    bank = DistantBank()
+    bank.request(1, *[packed(number, receivers=(11, 12)) for number in range(9)])
+    bank.hop()
+    return bank
+
+
+@pytest.mark.parametrize("node", [4, 5], ids=["leader", "follower"])
+def test_a_read_of_one_account_waits_for_one_decision(busy, node):
+    busy.read(node, 11)
+    busy.hop()
+    assert busy.read_results == []
+    busy.hop(3)
+    assert busy.read_results == [(1, 101)]
+
+
+def test_a_read_of_several_accounts_waits_for_two_decisions_and_fails_no_bulk(busy):
+    busy.read(4, 11, 12)
+    busy.hop(4)
+    assert busy.read_results == [(2, 102, 2, 102)]
+    busy.hop(14)
+    assert busy.client.status_by_number == dict.fromkeys(range(9), 0)
+
+
+def test_a_follower_refers_an_overtaken_read_to_the_leader(busy):
+    busy.read(5, 11, 12)
+    busy.hop(4)
+    assert [(each.reason, each.leader) for each in busy.replies(READER, ReadRefused)] == [
+        (Refusal.NOT_LEADER, 4)
+    ]
+
+
+def test_a_read_that_waits_for_a_dead_coordinator_ends_its_pause(busy):
+    busy.read(4, 11, 13)
+    busy.hop(2)
+    for node in (1, 2, 3):
+        busy.crash(node)
+    busy.client.number = 20
+    number = busy.pay(21, 13)
+    busy.hop(30)
+    assert busy.client.status_by_number[number] == 0
+    assert busy.read_results == []
+
+
+@pytest.mark.parametrize(("leader", "account"), [(1, 1), (4, 11)], ids=["payer", "receiver"])
+def test_a_move_gets_its_account_at_the_second_attempt(busy, leader, account):
+    for part in (0, 1):
+        assert account not in busy.replica(7).machine.state.accounts
+        busy.step(leader, Move(b"a plan", part, 3, (account,)))
+        busy.hop(5)
+    busy.hop(2)
+    assert account in busy.replica(7).machine.state.accounts
+
+
+def test_an_audit_waits_for_no_bulk(busy):
+    for leader in (1, 4, 7):
+        busy.step(leader, Cut(1))
+    busy.run_due_events()
+    assert busy.whole.cuts == 1
