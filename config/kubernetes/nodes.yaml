@@ -90,7 +90,7 @@ spec:
             exec: {command: [pod, alive]}
             periodSeconds: 20
             timeoutSeconds: 5
-          # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
+          # The disruption budget gives up a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
             periodSeconds: 5
@@ -170,7 +170,7 @@ spec:
             exec: {command: [pod, alive]}
             periodSeconds: 20
             timeoutSeconds: 5
-          # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
+          # The disruption budget gives up a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
             periodSeconds: 5
@@ -250,7 +250,7 @@ spec:
             exec: {command: [pod, alive]}
             periodSeconds: 20
             timeoutSeconds: 5
-          # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
+          # The disruption budget gives up a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
             periodSeconds: 5

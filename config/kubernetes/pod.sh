@@ -45,11 +45,13 @@ case $command in
     unpack
     node=$(find_node)
     follow_secret &
-    exec paxos-bank node --topology "$folder/nodes.yaml" --node "$node" --data-dir /data --health-file /tmp/health
+    exec paxos-bank node --topology "$folder/nodes.yaml" --node "$node" --listen "*" --data-dir /data --health-file /tmp/health
     ;;
   site)
     unpack
-    exec paxos-bank site --topology "$folder/nodes.yaml" --host 0.0.0.0 --port 8000 --data-dir /data
+    # On ::, the site also accepts IPv4.
+    if [ -e /proc/net/if_inet6 ]; then address=::; else address=0.0.0.0; fi
+    exec paxos-bank site --topology "$folder/nodes.yaml" --host $address --port 8000 --data-dir /data
     ;;
   alive | votes)
     read -r written readiness </tmp/health

@@ -29,11 +29,14 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import ALL_INTERFACES, generate_hosts
 from consensus.supervisor import certificates
 from consensus.supervisor.certificates import AUTHORITY, CLIENT, TOPOLOGY_FILE
+from consensus.supervisor.folder import write_durably
 
 NAME: Final = "secret"
 SECRET: Final = "paxos-bank"
 ARCHIVE: Final = "hosts.tgz"
 SITE: Final = "site"
+DESTINATION_FILE: Final = "destination"
+"""In the authority's folder: the namespace and the API server for which the credentials are meant."""
 
 Count = Annotated[int, msgspec.Meta(ge=1, le=1000)]
 
@@ -63,6 +66,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--namespace", "-n", default="", help="the namespace (that of kubectl's context)")
     parser.add_argument(
         "--output", type=Path, default=Path("hosts"), metavar="DIR", help="folder of the authority (hosts)"
+    )
+    parser.add_argument(
+        "--reuse", action="store_true", help="the folder's bank has moved to this namespace or API server"
     )
     parser.add_argument(
         "--days",
@@ -95,6 +101,7 @@ def _apply(options: dict[str, Any]) -> None:
     )
     deployed = _deployed_topology(namespace, folder)
     topology = _fitted(deployed or _local_topology(folder) or _new_topology(values), values)
+    _dedicate(folder, namespace, is_deployed=deployed is not None, may_reuse=options.get("reuse", False))
     service = f"{SITE}.{namespace}"
     site_names = [service, f"{service}.svc", f"{service}.svc.{values.cluster_domain}", *values.site.names]
     folders = certificates.make(
@@ -117,6 +124,27 @@ def _apply(options: dict[str, Any]) -> None:
         f"with certificates for {options['days']} days\n"
         f"keep {folder}, and keep it to yourself: each later run needs it\n"
     )
+
+
+def _dedicate(folder: Path, namespace: str, *, is_deployed: bool, may_reuse: bool) -> None:
+    """Record where the folder's credentials go. A second bank with them could be mistaken for the first."""
+    server = _kubectl("config view --minify -o jsonpath={..cluster.server}")
+    destination = f"{namespace} at {server}" if server else namespace
+    path = folder / AUTHORITY / DESTINATION_FILE
+    recorded = path.read_text("utf-8").strip() if path.exists() else None
+    if (folder / AUTHORITY / CA_FILE).exists():
+        owner = f"the bank in the namespace {recorded}" if recorded else "an earlier bank"
+        remedy = "a new bank needs an --output of its own"
+        is_same_bank = is_deployed or may_reuse or recorded == destination
+        if not is_same_bank:
+            raise UsageError(
+                f"{folder} has the credentials of {owner}; {remedy}. "
+                f"If that same bank now belongs in {destination}, add --reuse"
+            )
+        if not is_deployed or recorded not in (None, destination):
+            sys.stderr.write(f"{NAME}: reusing the credentials of {owner}; {remedy}\n")
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_durably(path, f"{destination}\n")
 
 
 def _read_values(paths: Sequence[Path]) -> Values:

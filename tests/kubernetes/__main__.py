@@ -19,13 +19,15 @@ from pathlib import Path
 
 import yaml
 
-from tests.kubernetes import steps
+from tests.kubernetes import mishaps, steps
 from tests.kubernetes.bank import Bank
 from tests.kubernetes.cluster import HERE, Cluster, started
 from tests.process.hosts import ROOT
 
 RELEASED_COMMIT = "66c66e5a"
-STEPS = ("upgrade", *(step.__name__ for step in steps.UNDER_LOAD), "restore", "alerts")
+MISHAPS = ("mistype", "degraded", "reinstall")
+MAINTENANCE = (*(step.__name__ for step in steps.UNDER_LOAD), "restore", "alerts")
+STEPS = (*MISHAPS, "upgrade", *MAINTENANCE)
 GAP_MAX_S = 1.5
 VALUES = yaml.safe_load((ROOT / "config" / "kubernetes" / "chart" / "values.yaml").read_text("utf-8"))
 
@@ -60,15 +62,29 @@ def prepare(cache: Path, *, keeps_image: bool) -> None:
         run("image", ROOT, "current")
 
 
+def suffer_mishaps(bank: Bank, chosen: list[str]) -> None:
+    with timed("mistype"):  # which installs the bank of the other two
+        mishaps.mistype(bank)
+    if "degraded" in chosen:
+        with bank.load(gaps), timed("degraded"):
+            mishaps.degraded(bank)
+    if "reinstall" in chosen:
+        with timed("reinstall"):
+            mishaps.reinstall(bank)
+    mishaps.delete(bank)
+
+
 def operate(cluster: Cluster, chosen: list[str]) -> None:
     bank, old_bank = Bank(cluster, "bank"), Bank(cluster, "old")
+    if set(chosen) & set(MISHAPS):
+        suffer_mishaps(Bank(cluster, "small"), chosen)
     if "upgrade" in chosen:
         with timed("install 0.4"):
             steps.install_released(old_bank, cluster.folder.parent / "released")
         with old_bank.load(gaps), timed("upgrade"):
             steps.upgrade(old_bank)
         old_bank.run("helm uninstall bank")  # two banks at once would starve each other on two cores
-    if chosen != ["upgrade"]:
+    if set(chosen) & set(MAINTENANCE):
         with timed("install"):
             steps.install(bank)
     if under_load := [step for step in steps.UNDER_LOAD if step.__name__ in chosen]:

@@ -131,7 +131,7 @@ clusterDNS: [$gateway]
 clusterDomain: cluster.local
 resolvConf: ""
 END
-  for volume in {1..12}; do
+  for volume in {1..16}; do
     mkdir "volume-$volume"
     cat <<END
 ---

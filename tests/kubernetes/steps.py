@@ -214,7 +214,9 @@ def install_released(bank: Bank, checkout: Path) -> None:
 
 def upgrade(bank: Bank) -> None:
     restrict(bank)
-    bank.run(re.sub(r".* pod init\n", "", commands_of("Without Helm")))
+    pause, _helm, resume, _wait = commands_of("Upgrade").splitlines()
+    bank.run(pause)
+    bank.run(re.sub(r".* pod init", resume, commands_of("Without Helm")))
     bank.wait_until_whole(9)
     assert {pod["spec"]["containers"][0]["image"] for pod in bank.pods().values()} == {IMAGE}
     pods = bank.node_pods()

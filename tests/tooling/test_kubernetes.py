@@ -87,14 +87,15 @@ def secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., int
     """Runs ``paxos-bank secret`` with values. Its Secret lands in ``tmp_path``, as if mounted there."""
     stored = tmp_path / "secret.json"
     stored.touch()
-    kubectl = f"case $1 in config) echo team ;; get) cat {stored} ;; apply) cat >{stored} ;; esac"
+    kubectl = f"""case $* in *cluster.server*) echo ${{SERVER:-one}} ;; config*) echo ${{TEAM:-team}} ;;
+        get*) cat {stored} ;; apply*) cat >{stored} ;; esac"""
     stub(tmp_path / "bin", "kubectl", kubectl)
     monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}:{os.environ['PATH']}")
 
-    def run(output: str = "made", **values: object) -> int:
+    def run(output: str = "made", *, reuse: bool = False, **values: object) -> int:
         (tmp_path / "values.yaml").write_text(json.dumps(values))
         options = {"values": [tmp_path / "values.yaml"], "output": tmp_path / output}
-        status = secret_command.main({**options, "namespace": "", "days": 30})
+        status = secret_command.main({**options, "namespace": "", "days": 30, "reuse": reuse})
         if stored.read_text():
             archive = json.loads(stored.read_text())["data"]["hosts.tgz"]
             (tmp_path / "hosts.tgz").write_bytes(base64.b64decode(archive))
@@ -149,6 +150,31 @@ def test_secret_stays_if_a_change_would_harm_the_bank(tmp_path: Path, secret, ca
     assert (tmp_path / "secret.json").read_text() == before and not (tmp_path / "elsewhere").exists()
 
 
+@pytest.mark.parametrize("other", ["TEAM", "SERVER", "unrecorded"])
+def test_credentials_go_elsewhere_only_on_request(tmp_path: Path, secret, capsys, monkeypatch, other) -> None:
+    stored, certificate = tmp_path / "secret.json", tmp_path / "made/site/tls/host.crt"
+    assert secret() == 0
+    before = certificate.read_text()
+    stored.write_text("")
+    if other == "unrecorded":
+        (tmp_path / "made/authority/destination").unlink()
+    else:
+        monkeypatch.setenv(other, "other")
+    assert secret() == 2 and "--reuse" in capsys.readouterr().err
+    assert not stored.read_text() and certificate.read_text() == before
+    assert secret(reuse=True) == 0 and stored.read_text()
+
+
+def test_reuse_is_reported_unless_it_is_a_renewal(tmp_path: Path, secret, capsys, monkeypatch) -> None:
+    assert secret() == 0
+    (tmp_path / "made/authority/destination").unlink()  # as in a folder of release 0.5
+    assert secret() == 0 and not capsys.readouterr().err
+    (tmp_path / "secret.json").write_text("")
+    assert secret() == 0 and "team at one" in capsys.readouterr().err
+    monkeypatch.setenv("TEAM", "other")  # which has these credentials already
+    assert secret() == 0 and "team at one" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("unwritten", ["ca.crt", "secret", "host.key"])
 def test_secret_is_whole_after_an_interrupted_run(tmp_path: Path, secret, unwritten: str) -> None:
     def replace(source: Path, target: Path) -> None:
@@ -181,10 +207,22 @@ def test_pod_runs_its_node_and_gets_a_renewed_secret(tmp_path: Path, secret) -> 
     path = tmp_path / "hosts" / "cluster-2-1.nodes" / "nodes.yaml"
     assert (run.returncode, run.stdout) == (
         0,
-        f"node --topology {path} --node 7 --data-dir /data --health-file {tmp_path}/health\n",
+        f"node --topology {path} --node 7 --listen * --data-dir /data --health-file {tmp_path}/health\n",
     ), run.stderr
     unknown = run_pod(tmp_path, "cluster-4-0", "node")
     assert unknown.returncode == 2 and "no folder for this pod" in unknown.stderr
+
+
+@pytest.mark.parametrize("failing", ["get statefulsets", "get pods", "create"])
+def test_rollout_stays_paused_if_kubectl_fails(tmp_path: Path, failing: str) -> None:
+    kubectl = f"""case $* in "{failing}"*) echo Forbidden >&2; exit 1 ;; "get statefulsets"*) echo 2 2 new ;;
+        "get pods"*) echo cluster-1-0 team old ;; *) echo "$1" ;; esac"""
+    stub(tmp_path, "kubectl", kubectl)
+    run = subprocess.run(
+        ["sh", KUBERNETES_FOLDER / "rollout.sh", "resume"],
+        env={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert (run.returncode, run.stdout, run.stderr) == (1, "", "Forbidden\n")
 
 
 def test_manifests_have_the_required_settings() -> None:

@@ -13,6 +13,10 @@ balance: 10
 # Whether the nodes of a cluster must be on different workers. If false, they only prefer that.
 separateWorkers: true
 
+# On which workers all pods may run, as in a pod's spec.
+nodeSelector: {}
+tolerations: []
+
 # Whether the first installation forms the bank. Tools that render the chart with `helm template` see every
 # deployment as the first, so with them set this to false, and run `pod init` yourself.
 init: true
@@ -32,6 +36,7 @@ site:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 2Gi}
   # Names of the site besides localhost and those of its Service, for its certificate and its check of the Host header.
+  # A name may begin with a wildcard, as in "*.bank.example".
   names: []
 
 clusterDomain: cluster.local

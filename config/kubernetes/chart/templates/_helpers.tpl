@@ -11,6 +11,12 @@ securityContext:
 {{- with .Values.imagePullSecrets }}
 imagePullSecrets: {{ toJson . }}
 {{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{- define "bank.container" -}}
@@ -24,4 +30,9 @@ securityContext:
 {{- define "bank.topology" -}}
 # A process reads the topology when it starts, so a new number of clusters must restart it.
 annotations: {paxos-bank/clusters: "{{ .Values.clusters }}"}
+{{- end }}
+
+{{/* A certificate's name as Django's host check wants it: a wildcard is a leading dot, and IPv6 is in brackets. */}}
+{{- define "bank.allowedHost" -}}
+{{ if regexMatch "^[0-9a-fA-F]*:.*:" . }}[{{ . }}]{{ else }}{{ replace "*." "." . }}{{ end }}
 {{- end }}

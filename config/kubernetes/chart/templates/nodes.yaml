@@ -1,6 +1,12 @@
 {{- $next := printf "cluster-%d" (add1 .Values.clusters) }}
 {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $next }}
 {{- fail (printf "clusters: the bank has %s, whose accounts would be lost. Did you forget --values?" $next) }}
+{{- end }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "cluster-1" }}
+{{- /* A bank that was stopped by scaling it to 0 does not show its size. */}}
+{{- if not (has (int .spec.replicas) (list 0 (int $.Values.nodesPerCluster))) }}
+{{- fail (printf "nodesPerCluster: the bank has %v, which cannot become %v. Did you forget --values?" .spec.replicas $.Values.nodesPerCluster) }}
+{{- end }}
 {{- end -}}
 apiVersion: v1
 kind: Service
@@ -64,7 +70,7 @@ spec:
             exec: {command: [pod, alive]}
             periodSeconds: 20
             timeoutSeconds: 5
-          # A rolling update and the disruption budget take a pod only while the others are ready, so ready means: votes.
+          # The disruption budget gives up a pod only while the others are ready, so ready means: votes.
           readinessProbe:
             exec: {command: [pod, votes]}
             periodSeconds: 5

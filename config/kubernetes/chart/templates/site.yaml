@@ -45,7 +45,7 @@ spec:
             - name: NAMESPACE
               valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}
             - name: PAXOS_BANK_HOSTS
-              value: "localhost,127.0.0.1,[::1],site,site.$(NAMESPACE),site.$(NAMESPACE).svc,site.$(NAMESPACE).svc.{{ .Values.clusterDomain }}{{ range .Values.site.names }},{{ . }}{{ end }}"
+              value: "localhost,127.0.0.1,[::1],site,site.$(NAMESPACE),site.$(NAMESPACE).svc,site.$(NAMESPACE).svc.{{ .Values.clusterDomain }}{{ range .Values.site.names }},{{ include "bank.allowedHost" . }}{{ end }}"
           ports:
             - {name: https, containerPort: 8000}
           # Not /api/health/ready/, which asks for leaders: people need the site most while there is none.
