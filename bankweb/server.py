@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import io
 import logging
+from collections.abc import Callable, Sequence
 from typing import Any, Final, cast
 from urllib.parse import unquote
 
@@ -29,14 +30,18 @@ from django.conf import settings
 from django.http import parse_cookie
 from twisted.internet import reactor
 from twisted.internet.endpoints import serverFromString
+from twisted.internet.error import CannotListenError
 from twisted.web import http
 
 from bankweb.identity import sign_in, tokens
 from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
+from bankweb.site_address import Address, first_local, listen_address
 from bankweb.sockets import TRANSPORT_KEY, Outflow
+from consensus.protocol.topology_hosts import ALL_INTERFACES
 
 _log = logging.getLogger(__name__)
 
+ADDRESS_POLL_S: Final = 1.0
 STALLED_S: Final = 60.0
 """The time after which a client that does not read its response is disconnected."""
 LINGER_S: Final = 5.0
@@ -254,6 +259,40 @@ class Server(server.Server):
             listening.addCallbacks(self.listen_success, self.listen_error)
         super().run()
 
+    def listen_success(self, port: Any) -> None:
+        self._listener = port
+        super().listen_success(port)
+
+    async def listen_once_local(
+        self, addresses: Sequence[Address], endpoint: Callable[[str, int], str]
+    ) -> None:
+        """Wait until this machine has one of ``addresses``, and then listen there too."""
+        reported = ""
+        while True:
+            try:
+                if address := await asyncio.to_thread(first_local, addresses):
+                    host, port = await asyncio.to_thread(listen_address, address[0]), address[1]
+                    await self._add_listener(host, port, endpoint(host, port))
+                    _log.warning("the site now listens on %s:%d", host, port)
+                    return
+            except (CannotListenError, OSError) as error:
+                if str(error) != reported:
+                    _log.error("the site cannot listen on the address of its URL yet: %s", error)
+                reported = str(error)
+            await asyncio.sleep(ADDRESS_POLL_S)
+
+    async def _add_listener(self, host: str, port: int, description: str) -> None:
+        loop = asyncio.get_running_loop()
+        overlaps = (host, port) == (ALL_INTERFACES, self._listener.getHost().port)
+        if overlaps:
+            await self._listener.stopListening().asFuture(loop)
+        try:
+            await serverFromString(reactor, description).listen(Factory(self)).asFuture(loop)
+        except CannotListenError:
+            if overlaps:
+                self._listener.startListening()
+            raise
+
     def create_application(self, protocol: Any, scope: dict[str, Any]) -> Any:
         if scope["type"] == "websocket":
             scope[TRANSPORT_KEY] = protocol.transport
@@ -270,3 +309,12 @@ class CommandLine(cli.CommandLineInterface):
     """Daphne's command line. Django must be set up before this module is imported."""
 
     server_class = Server
+
+    def listen_later(self, addresses: Sequence[Address], endpoint: Callable[[str, int], str]) -> None:
+        """Call this before ``run``. ``endpoint`` describes a host and a port in Twisted's notation."""
+
+        def begin() -> None:
+            server = cast("Server", self.server)
+            self._waiting = asyncio.create_task(server.listen_once_local(addresses, endpoint))
+
+        cast("Any", reactor).callLater(0, begin)

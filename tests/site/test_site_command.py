@@ -55,8 +55,8 @@ def test_own_name_on_loopback_means_all_interfaces(
     assert name in os.environ["PAXOS_BANK_HOSTS"].split(",")
 
 
-def test_site_exits_to_be_restarted_while_its_address_is_missing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def test_site_starts_on_loopback_while_its_address_is_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "nodes.yaml"
     path.write_text(topology_file.dump(generate_hosts(["bank1"], sites=["http://bank1:8100"], tls="")))
@@ -65,11 +65,10 @@ def test_site_exits_to_be_restarted_while_its_address_is_missing(
     monkeypatch.setattr(os, "environ", {"PAXOS_BANK_SECRET": "the-secret"})
     monkeypatch.setattr(os, "execv", lambda _, command: commands.append(command))
     monkeypatch.setattr(sockets, "is_local", lambda _: False)
-    with pytest.raises(SystemExit) as exit_info:
+    with pytest.raises(SystemExit):
         call_command("site", "--topology", path)
-    assert exit_info.value.code == 1, "systemd does not restart the site after status 2"
-    assert not commands and "http://bank1:8100" in capsys.readouterr().err
+    assert commands[0][-6:] == ["--host", "127.0.0.1", "--port", "8000", "--later", "bank1:8100"]
 
     with pytest.raises(SystemExit):
         call_command("site", "--topology", path, "--host", "127.0.0.1")  # as behind a proxy
-    assert commands[0][-4:] == ["--host", "127.0.0.1", "--port", "8000"]
+    assert commands[1][-4:] == ["--host", "127.0.0.1", "--port", "8000"]

@@ -22,6 +22,7 @@ from django.db import DatabaseError, connection, connections
 from bankweb import lazy_imports
 from bankweb.database_errors import describe_database_error
 from bankweb.light_command import LightCommand
+from bankweb.site_address import Address
 from consensus.net import descriptors
 from consensus.net.tls import CERTIFICATE_FILE, KEY_FILE
 
@@ -55,6 +56,13 @@ class Command(LightCommand):
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("--host", default="127.0.0.1", help="address to listen on (default: 127.0.0.1)")
         parser.add_argument("--port", type=int, default=8000, help="port to listen on (default: 8000)")
+        parser.add_argument(
+            "--later",
+            type=_address,
+            action="append",
+            metavar="HOST:PORT",
+            help="also listen there, as soon as this machine has that address",
+        )
 
     def handle(self, **options: Any) -> None:
         django.setup()
@@ -71,15 +79,31 @@ class Command(LightCommand):
                 f"the site's database failed: {describe_database_error(error)} ({error})"
             ) from error
         connections.close_all()
-        if _TLS_FOLDER:
-            listen_options = ["-e", _tls_endpoint(Path(_TLS_FOLDER), options["host"], options["port"])]
-        else:
-            listen_options = ["-b", options["host"], "-p", str(options["port"])]
-        # No access log, and no limit on the lifetime of a websocket.
-        daphne_options = [*listen_options, "-v", "0", "--websocket_timeout", "-1"]
         with lazy_imports.without(*_UNNEEDED_PACKAGES):
             from bankweb.server import CommandLine
-        CommandLine().run([*daphne_options, "bankweb.asgi:application"])
+        command_line = CommandLine()
+        if later := options.get("later"):
+            missing = f"site: this machine does not have the address of {' or '.join(dict(later))}"
+            if settings.SECURE_PROXY_SSL_HEADER:  # anyone who reached the site directly could forge it
+                self.stderr.write(f"{missing}; behind a proxy, the site stays on {options['host']}")
+            else:
+                self.stderr.write(f"{missing}; until it does, the site listens only on {options['host']}")
+                command_line.listen_later(later, _endpoint)
+        endpoint = _endpoint(options["host"], options["port"])
+        # No access log, and no limit on the lifetime of a websocket.
+        command_line.run(["-e", endpoint, "-v", "0", "--websocket_timeout", "-1", "bankweb.asgi:application"])
+
+
+def _address(text: str) -> Address:
+    host, port = text.rsplit(":", 1)
+    return host, int(port)
+
+
+def _endpoint(host: str, port: int) -> str:
+    if _TLS_FOLDER:
+        return _tls_endpoint(Path(_TLS_FOLDER), host, port)
+    interface = (host or "127.0.0.1").strip("[]").replace(":", r"\:")
+    return f"tcp:port={port}:interface={interface}"
 
 
 def _check_deployment() -> None:

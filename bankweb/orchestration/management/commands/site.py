@@ -6,9 +6,7 @@ The command sets the environment variables for such a bank, and then replaces it
 
 from __future__ import annotations
 
-import ipaddress
 import os
-import socket
 import sys
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -17,17 +15,16 @@ from urllib.parse import urlsplit
 from django.core.management.base import CommandParser
 
 from bankweb.light_command import LightCommand
+from bankweb.site_address import Address, first_local, listen_address
 from consensus import project
-from consensus.net import sockets
 from consensus.net.secret import SECRET_VARIABLE, SecretMissingError, shared_secret
 from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.protocol.topology_hosts import ALL_INTERFACES, SEPARATE_NODES_VARIABLE
+from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
 from consensus.supervisor.supervisor import site_command
 
 DEFAULT_PORT: Final = 8000
-EXIT_NO_ADDRESS: Final = 1
 EXIT_CONFIG: Final = 2
 _STANDARD_PORTS: Final = {"http": 80, "https": 443}
 
@@ -60,27 +57,15 @@ class Command(LightCommand):
             reason = error.strerror if isinstance(error, CertificateError) else error
             self.stderr.write(f"site: {reason}")
             return EXIT_CONFIG
-        address = _local_site_address(topology)
-        if address is None and topology.sites and not options["host"]:
-            # Not EXIT_CONFIG: at boot, the address or its name may come late, and systemd must try again.
-            self.stderr.write(
-                f"site: this machine does not have the address of {' or '.join(topology.sites)}; "
-                "if a proxy has it, say with --host where the site is to listen"
-            )
-            return EXIT_NO_ADDRESS
-        return self._exec_site(topology, topology_path, secret, address, options)
+        return self._exec_site(topology, topology_path, secret, options)
 
     def _exec_site(
-        self,
-        topology: Topology,
-        topology_path: Path,
-        secret: str,
-        address: tuple[str, int] | None,
-        options: dict[str, Any],
+        self, topology: Topology, topology_path: Path, secret: str, options: dict[str, Any]
     ) -> NoReturn:
+        address = first_local(_site_addresses(topology))
         default_host, default_port = address or ("127.0.0.1", DEFAULT_PORT)
         host, port = options["host"] or default_host, options["port"] or default_port
-        listen_host = options["host"] or _listen_address(default_host)
+        listen_host = options["host"] or listen_address(default_host)
         os.environ |= {
             SECRET_VARIABLE: secret,
             "PAXOS_BANK_TOPOLOGY": str(topology_path),
@@ -96,25 +81,16 @@ class Command(LightCommand):
             f"{os.environ['PAXOS_BANK_DATA']}/token"
         )
         self.stderr.flush()
-        os.execv(sys.executable, site_command(listen_host, port))
+        command = site_command(listen_host, port)
+        if address is None and not options["host"]:  # a proxy has the address, or it comes late at boot
+            for url_host, url_port in _site_addresses(topology):
+                command += ["--later", f"{url_host}:{options['port'] or url_port}"]
+        os.execv(sys.executable, command)
 
 
-def _local_site_address(topology: Topology) -> tuple[str, int] | None:
-    for url in topology.sites:
-        parsed_url = urlsplit(url)
-        if parsed_url.hostname and sockets.is_local(parsed_url.hostname):
-            return parsed_url.hostname, parsed_url.port or _STANDARD_PORTS[parsed_url.scheme]
-    return None
-
-
-def _listen_address(host: str) -> str:
-    """Where to listen so that others reach ``host``, which is a name or an address of this machine.
-
-    Debian's ``/etc/hosts`` resolves the machine's own name to 127.0.1.1, which no other machine can reach.
-    """
-    *_, (address, *_) = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
-    is_meant_for_loopback = host == address or host.rpartition(".")[2] == "localhost"
-    return ALL_INTERFACES if ipaddress.ip_address(address).is_loopback and not is_meant_for_loopback else host
+def _site_addresses(topology: Topology) -> list[Address]:
+    urls = map(urlsplit, topology.sites)
+    return [(url.hostname, url.port or _STANDARD_PORTS[url.scheme]) for url in urls if url.hostname]
 
 
 def _allowed_hosts(topology: Topology, host: str) -> list[str]:
