@@ -66,8 +66,9 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
         parameters["dry_run"] = True
     if misplaced := misplaced_parameter(parameters):
         raise invalid(*misplaced)
-    if "\x00" in parameters.get("columns", ""):
-        raise invalid("columns", f"must be text without zero bytes, not {brief(parameters['columns'])}")
+    for name in ("columns", "time_zones"):
+        if "\x00" in parameters.get(name, ""):
+            raise invalid(name, f"must be text without zero bytes, not {brief(parameters[name])}")
     try:
         load = build_options(parameters)  # fills in the preset and the defaults
         load.check()

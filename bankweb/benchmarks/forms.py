@@ -198,6 +198,9 @@ def _make_field(parameter: Parameter) -> forms.Field:
         empty_label = parameter.zero_means
         choices = [("", empty_label), *((choice, choice) for choice in parameter.choices)]
         return forms.ChoiceField(choices=choices, **field_options)
+    if parameter.kind is str:
+        widget = forms.TextInput(attrs={"placeholder": parameter.zero_means})
+        return forms.CharField(max_length=int(parameter.most), widget=widget, **field_options)
     field_class = forms.IntegerField if parameter.kind is int else forms.FloatField
     field = field_class(min_value=parameter.least, max_value=parameter.most, **field_options)
     field.widget.attrs["step"] = "any"

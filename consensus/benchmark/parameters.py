@@ -368,6 +368,16 @@ PARAMETERS: Final = (
         group=FILE,
     ),
     Parameter(
+        "time_zones",
+        str,
+        "",
+        "Its time zones",
+        "offsets of the time zones in the replayed file, as in IST=+05:30,BST=+01:00",
+        most=1_000,
+        zero_means="recognised",
+        group=FILE,
+    ),
+    Parameter(
         "decimal",
         str,
         "",

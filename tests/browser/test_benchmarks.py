@@ -251,6 +251,19 @@ def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     assert (run_parameters["columns"], run_parameters["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)
 
 
+def test_refused_file_is_read_once_its_zone_is_given(visit: Visit) -> None:
+    page = visit().open_live_page()
+    fill_benchmark_form(page, **SMALL_BANK_FIELDS)
+    rows = b"from,to,time\na,b,1 May 2024 17:31 IST\nb,a,1 May 2024 12:00\n"
+    page.get_by_label("Replay a file").set_input_files(
+        {"name": "mine.csv", "mimeType": "text/csv", "buffer": rows}
+    )
+    expect(page.get_by_role("alert")).to_contain_text("IST")
+    page.get_by_label("Its time zones").fill("IST=+05:30")
+    page.keyboard.press("Tab")
+    expect(page.locator("#plan")).to_contain_text("2 transfers of mine.csv at their own times")
+
+
 def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
     visitor = visit()
     page = visitor.open_live_page()

@@ -31,12 +31,13 @@ async def test_replay_options_are_passed_to_the_benchmark_command(site: Site) ->
     from bankweb.benchmarks.service import bench_arguments, benchmarks
 
     body = {"replay": TRACE, "columns": COLUMN_MAPPING, "speed": 10_000, "time_format": "minutes"}
-    answer = await site.post("/api/benchmarks/", body)
+    answer = await site.post("/api/benchmarks/", body | {"time_zones": "IST=+05:30"})
     assert answer.status == 200, answer.text
     command = bench_arguments(answer.json["parameters"], "private")
     assert command[command.index("--columns") + 1] == COLUMN_MAPPING
     assert command[command.index("--speed") + 1] == "10000"
     assert command[command.index("--time-format") + 1] == "minutes"
+    assert command[command.index("--time-zones") + 1] == "IST=+05:30"
     await until(lambda: benchmarks().running is None and not benchmarks().waiting)
 
 

@@ -250,7 +250,7 @@ class ForeignFormatParser:
             )
         at_s = seconds(block, block.column(self._table.columns["time"]), self._time_parser)
         if self._table.clock is not None:  # a separate column has the time of day
-            at_s = at_s + times_of_day(block, block.column(self._table.clock))
+            at_s = at_s + times_of_day(block, block.column(self._table.clock), self._time_parser)
         return at_s
 
     def _reverse_deposits(self, block: Block, rows: IntArray, records: NDArray[Any]) -> None:
@@ -393,13 +393,13 @@ def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
     return at_s
 
 
-def times_of_day(block: Block, cells: Cells) -> Seconds:
+def times_of_day(block: Block, cells: Cells, times: Times | None = None) -> Seconds:
     """Parse a column of times of day as seconds since midnight. The result is NaN for an invalid cell."""
     at_s, is_parsed = block.parse_times_of_day(cells)
     unparsed_rows = np.flatnonzero(~is_parsed)
     if len(unparsed_rows):
         distinct_values, value_indexes = block.parse_distinct(
-            cells.select_rows(unparsed_rows), parse_time_of_day
+            cells.select_rows(unparsed_rows), times.read_time_of_day if times else parse_time_of_day
         )
         at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
     return at_s

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.serial_dates import is_serial_date, seconds_of_fraction
-from consensus.benchmark.replay.times import is_date_only, is_time_of_day
+from consensus.benchmark.replay.times import is_date, is_date_only, is_time_of_day
 from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import whole_line
 from consensus.text_files.headers import COMMON_NAMES, HEADER_LINES, normalise
@@ -29,6 +29,8 @@ SAMPLE_LINES: Final = 1_000
 SAMPLE_CHARS: Final = 4 << 20
 COLUMNS_MAX: Final = 2_000
 LISTED_MAX: Final = 40
+COMPARED_ROWS: Final = 5
+"""How many rows below a possible header show what its columns hold."""
 NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
     "time": ("timestamp", "datetime", "date", "time"),
     "from": ("sender", "payer", "orig", "source", "from", "debtor"),
@@ -97,34 +99,78 @@ def find_table(
     best_names: list[str] = []
     best_indexes: dict[str, int] = {}
     partial_tables: list[Table] = []  # with a payer and a payee, but not with all four columns
-    for separator in SEPARATORS:
-        previous_line_number = 0
-        for row, line_number in read_rows(lines[:HEADER_LINES], separator):
-            names = unique_names(row[:COLUMNS_MAX])
-            index_by_field = find_columns(names, user_mapping)
-            all_have_names = all(names[index] for index in index_by_field.values())
-            if {"from", "to"} <= index_by_field.keys() and all_have_names:
-                if len(row) > COLUMNS_MAX:
-                    raise LoadError(
-                        f"replay: {path} has more than {COLUMNS_MAX:,} columns, which is the limit"
-                    )
-                table = Table(separator, line_number, names, index_by_field, kind=find_type_column(names))
-                if _begins_with_data(table, row, lines):  # the user has given the columns by number
-                    numbers = [str(index + 1) for index in range(len(row))]
-                    table = Table(separator, previous_line_number, numbers, index_by_field)
-                if len(index_by_field) == len(COLUMNS):
-                    return table
-                if _rows_fit(table, lines):
-                    partial_tables.append(table)
-            score = (len(index_by_field), len(row))
-            if score > best_score:
-                best_score, best_names, best_indexes = score, names, index_by_field
-            previous_line_number = line_number
+    for separator, lines_before, line_number, row in _possible_headers(lines):
+        names = unique_names(row[:COLUMNS_MAX])
+        table = Table(
+            separator, line_number, names, find_columns(names, user_mapping), kind=find_type_column(names)
+        )
+        if _is_transfer(table, row, lines, user_mapping):  # so only the user's numbers say which is which
+            numbers = _column_numbers(names)
+            table = Table(separator, lines_before, numbers, find_columns(numbers, user_mapping))
+        all_have_names = all(names[index] for index in table.columns.values())
+        if {"from", "to", *user_mapping} <= table.columns.keys() and all_have_names:
+            if len(row) > COLUMNS_MAX:
+                raise LoadError(f"replay: {path} has more than {COLUMNS_MAX:,} columns, which is the limit")
+            if len(table.columns) == len(COLUMNS):
+                return table
+            if _rows_fit(table, lines):
+                partial_tables.append(table)
+        score = (len(table.columns), len(row))
+        if score > best_score:
+            best_score, best_names, best_indexes = score, names, table.columns
     if partial_tables:
         return max(partial_tables, key=lambda table: len(table.columns))
     if not user_mapping and (headless := _table_without_header(lines, has_weights)):
         return headless
     raise _columns_error(path, best_names, best_indexes, user_mapping)
+
+
+def _possible_headers(lines: Sequence[str]) -> Iterator[tuple[str, int, int, list[str]]]:
+    """The first rows under each separator: it, the lines before the row, its last line, and its cells."""
+    top = lines[:HEADER_LINES]
+    divided = [line for line in top if _has_other_separator(line)]
+    may_have_memos = 2 * len(divided) >= sum(not looks_like_comment([line]) for line in top)
+    word_counts = {len(row) for row, _ in read_rows(divided, " ")}
+    for separator in SEPARATORS:
+        lines_before = 0
+        for row, line_number in read_rows(top, separator):
+            # In a table with another separator, spaces only divide the words of a memo or a title.
+            is_prose = may_have_memos and (top[line_number - 1] in divided or word_counts != {len(row)})
+            if not (separator == " " and is_prose):
+                yield separator, lines_before, line_number, row
+            lines_before = line_number
+
+
+def _has_other_separator(line: str) -> bool:
+    """Whether it has a separator other than a space, outside quotes and numbers."""
+    words = re.sub(r'"[^"]*"', "", line).strip().split(" ", COLUMNS_MAX)[:COLUMNS_MAX]
+    return any(
+        mark in word and (mark != "," or not _is_number(word)) for word in words for mark in SEPARATORS
+    )
+
+
+def _is_transfer(
+    table: Table, row: Sequence[str], lines: Sequence[str], user_mapping: Mapping[str, str]
+) -> bool:
+    """Whether ``row``, which ``table`` has as its header, is rather one of its transfers."""
+    numbered = find_columns(_column_numbers(table.names), user_mapping)
+    is_named_by_user = len(numbered) < len(user_mapping)
+    if is_named_by_user or not {"from", "to"} <= table.columns.keys():
+        return False
+    if {"from", "to"} <= numbered.keys() and _begins_with_data(table._replace(columns=numbered), row, lines):
+        return True
+    cells, below = row[:COLUMNS_MAX], _data_rows(table, lines)[:COMPARED_ROWS]
+    for index, cell in enumerate(cells):
+        values_below = sum(_is_value(other[index]) for other in below if index < len(other))
+        if cell.strip() and not _is_value(cell) and 2 * values_below > len(below):
+            return False  # a word above numbers or dates
+    if any(map(_is_value, cells)):
+        return True
+    # Only words, which may resemble names of columns by chance: "Original Foods" pays "Target".
+    if all(normalise(cells[table.columns[field]]) in COMMON_NAMES[field] for field in ("from", "to")):
+        return False
+    above = (other for other, _ in read_rows(lines[: table.lines - 1], table.separator))
+    return any(len(other) == len(row) and all(other) and not looks_like_comment(other) for other in above)
 
 
 def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
@@ -149,6 +195,10 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     ]
     clock_index = next((index for index in candidate_indexes if is_time_of_day(cells[index])), None)
     return table._replace(clock=clock_index)
+
+
+def _column_numbers(row: Sequence[str]) -> list[str]:
+    return [str(index + 1) for index in range(len(row))]
 
 
 def _is_day(table: Table, index: int, cell: str) -> bool:
@@ -190,7 +240,9 @@ def _table_without_header(lines: Sequence[str], has_weights: bool) -> Table | No
         rows = [row for row, _ in numbered_rows]
         _, first_line_number = numbered_rows[0]
         lines_before = first_line_number - 1
-        names = [str(index + 1) for index in range(width)]
+        if separator == " " and all(_has_other_separator(lines[line - 1]) for _, line in numbered_rows):
+            continue
+        names = _column_numbers(rows[0])
         type_index = PAYSIM.index("type")
         if width == len(PAYSIM) and all(row[type_index].strip() in PAYSIM_TYPES for row in rows):
             return Table(separator, lines_before, list(PAYSIM), find_columns(PAYSIM, {}), kind=type_index)
@@ -225,6 +277,10 @@ def looks_like_comment(row: Sequence[str]) -> bool:
     return not any(map(str.strip, row)) or row[0].lstrip().startswith(("```", "#", "%"))
 
 
+def _is_value(cell: str) -> bool:
+    return _is_number(cell) or is_date(cell)
+
+
 def _is_number(cell: str) -> bool:
     try:
         return Numbers(".").value(cell) is not None
@@ -238,7 +294,11 @@ def _columns_error(
     printable_names = [repair_legacy_encoding(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
     column_list = ", ".join(printable_names)
 
+    has_no_header = any(map(_is_value, names))
+
     def make_error(text: str) -> ColumnsError:
+        if has_no_header:
+            return ColumnsError(text, _column_numbers(names[:LISTED_MAX]), {})
         return ColumnsError(
             text,
             printable_names,
@@ -250,7 +310,7 @@ def _columns_error(
     for field, name in user_mapping.items():
         if field not in index_by_field:
             return make_error(f"columns: {field}={name}: {path} has no such column; it has {column_list}")
-    if all(map(_is_number, names)):
+    if has_no_header:
         example_mapping = ",".join(f"{field}={index}" for index, field in enumerate(COLUMNS, 1))
         return make_error(
             f"replay: {path} has no line with names of columns; it begins with {column_list}. "

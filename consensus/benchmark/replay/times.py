@@ -9,10 +9,11 @@ import math
 import re
 from collections.abc import Collection, Iterable
 from datetime import UTC, datetime
-from email.utils import mktime_tz, parsedate_tz
+from email.utils import parsedate_tz
 from typing import Final
 
 from consensus.benchmark.replay.serial_dates import seconds_of_fraction
+from consensus.benchmark.replay.zones import Zones, split_zone
 from consensus.text_files.numbers import CHARS_MAX, Numbers
 from consensus.text_files.rows import RowError, quote_cell
 
@@ -47,17 +48,18 @@ _DATE: Final = re.compile(
 )
 """Matches a numeric date with an optional time of day, such as 31/01/2017 1:45 PM."""
 _TIME_OF_DAY: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:\.\d+)?))?\s*([AaPp][Mm])?")
-_TWELVE_HOURS: Final = re.compile(r"(\d{1,2})(:\d\d(?::\d\d)?)\s*([AaPp][Mm])\b")
+_TWELVE_HOURS: Final = re.compile(r"(\d{1,2})([:.]\d\d(?:[:.]\d\d)?)\s*([AaPp])\.?[Mm]\b\.?")
 _MONTH: Final = re.compile(r"(?i)(?<![a-z])(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*")
 _SPACE_BEFORE_OFFSET: Final = re.compile(r"(?<=\d)\s+(?=[+-]\d\d:?\d\d$)")
 
 
 class Times:
-    def __init__(self, form: str, numbers: Numbers) -> None:
+    def __init__(self, form: str, numbers: Numbers, zones: str = "") -> None:
         assert form in FORMATS
         self.form = form
         self.unit_s = SECONDS_PER_UNIT.get(form, 0.0)  # 0 if the column holds dates
         self.numbers = numbers
+        self._zones = Zones(zones)
 
     @property
     def problem_description(self) -> str:
@@ -66,9 +68,17 @@ class Times:
     def read(self, cell: str) -> float:
         """Parse a time as seconds from a fixed moment; NaN if the cell has no time."""
         if not self.unit_s:
-            return _parse_date(cell, self.form)
+            text, zone = split_zone(cell)
+            return self._in_utc(_parse_date(text, self.form), zone)
         number = self.numbers.value(cell)
         return math.nan if number is None else float(number) * self.unit_s
+
+    def read_time_of_day(self, cell: str) -> float:
+        text, zone = split_zone(cell)
+        return self._in_utc(parse_time_of_day(text), zone)
+
+    def _in_utc(self, local_s: float, zone: str) -> float:
+        return local_s if math.isnan(local_s) else local_s - self._zones.offset_s(zone)
 
 
 def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
@@ -89,11 +99,7 @@ def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str
 def is_date(cell: str) -> bool:
     if re.match(r"\s*\d{1,4}([-/.])\d{1,2}\1\d{1,4}(?!\d)", cell):
         return True
-    return (
-        len(cell) < CHARS_MAX
-        and _MONTH.search(cell) is not None
-        and not math.isnan(_parse_date_with_month_name(cell))
-    )
+    return not math.isnan(_parse_date_with_month_name(split_zone(cell)[0]))
 
 
 def is_date_only(cell: str) -> bool:
@@ -101,7 +107,7 @@ def is_date_only(cell: str) -> bool:
 
 
 def is_time_of_day(cell: str) -> bool:
-    return _TIME_OF_DAY.fullmatch(cell.strip()) is not None
+    return _TIME_OF_DAY.fullmatch(split_zone(cell)[0]) is not None
 
 
 def parse_time_of_day(cell: str) -> float:
@@ -117,7 +123,7 @@ def parse_time_of_day(cell: str) -> float:
 def _to_24_hour(hour: int, am_pm: str | None) -> int:
     if not am_pm:
         return hour
-    return hour % 12 + (12 if am_pm.lower() == "pm" else 0)
+    return hour % 12 + (12 if am_pm[0] in "Pp" else 0)
 
 
 def _detect_unit(column: str, all_columns: Collection[str], value: float) -> str:
@@ -183,19 +189,16 @@ def _parse_date(cell: str, order: str) -> float:
 
 
 def _parse_date_with_month_name(text: str) -> float:
-    """Parse a date like 31 Jan 2024 13:45 +0100 or Jan 31, 2024 as seconds since 1970, or NaN."""
+    """Parse a date like 31 Jan 2024 13:45 or Jan 31, 2024 as seconds since 1970, or NaN."""
     if len(text) >= CHARS_MAX or not _MONTH.search(text):
         return math.nan
+    # parsedate_tz would take PM for an unknown time zone, and drop it.
+    text = _TWELVE_HOURS.sub(lambda time: f"{_to_24_hour(int(time[1]), time[3])}{time[2]}", text)
     # Shorten the month to three letters, and replace the punctuation around it with spaces.
     cleaned_text = re.sub(r"[,-](?=\s*[A-Za-z])|(?<=[A-Za-z])[,.-]|(?<=\d),", " ", _MONTH.sub(r"\1", text))
-    # parsedate_tz would take PM for an unknown time zone, and drop it.
-    cleaned_text = _TWELVE_HOURS.sub(
-        lambda time: f"{_to_24_hour(int(time[1]), time[3])}{time[2]}", cleaned_text
-    )
     date_fields = parsedate_tz(cleaned_text if ":" in cleaned_text else f"{cleaned_text} 00:00:00")
     try:
-        # date_fields[9] is the offset from UTC, if the date has one.
-        return math.nan if date_fields is None else float(mktime_tz((*date_fields[:9], date_fields[9] or 0)))
+        return math.nan if date_fields is None else datetime(*date_fields[:6], tzinfo=UTC).timestamp()
     except (ValueError, OverflowError):
         return math.nan
 

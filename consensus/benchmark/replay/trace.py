@@ -70,24 +70,21 @@ Numbering = Callable[[list[str]], Sequence[int]]
 
 
 class ParseOptions(msgspec.Struct, frozen=True):
-    """``--columns``, ``--time-format``, ``--decimal``, ``--transactions`` and ``--zero-values``.
-
-    What is empty is detected.
-    """
+    """The options that say how to read a file, such as ``--columns``. What is empty is detected."""
 
     columns: str = ""
     times: str = ""
     decimal: str = ""
     rows: int = 0
     counts_zeros: bool = False
+    zones: str = ""
 
     @classmethod
     def of(cls, given: Mapping[str, Any]) -> ParseOptions:
         """From a benchmark's parameters."""
         columns, times, decimal = (given.get(name) or "" for name in ("columns", "time_format", "decimal"))
-        return cls(
-            columns, times, decimal, given.get("transactions") or 0, given.get("zero_values") == "count"
-        )
+        rows, counts_zeros = given.get("transactions") or 0, given.get("zero_values") == "count"
+        return cls(columns, times, decimal, rows, counts_zeros, given.get("time_zones") or "")
 
 
 class Trace(msgspec.Struct, frozen=True):
@@ -259,7 +256,7 @@ def _make_plan(path: str, table: Table, lines: Sequence[str], reading: ParseOpti
                 "say which with --time-format days or --time-format seconds"
             )
         time_format = "days"
-    time_parser = times.Times(time_format or "seconds", number_parser)
+    time_parser = times.Times(time_format or "seconds", number_parser, reading.zones)
     parser = ForeignFormatParser(table, number_parser, time_parser, counts_zeros=reading.counts_zeros)
     return _Plan(table, parser, time_format)
 

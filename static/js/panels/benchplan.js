@@ -72,7 +72,12 @@ function start(form) {
     }
   }
 
+  // The site keeps no file that it has refused, so that is sent again once an option for reading it is complete.
+  form.addEventListener("change", ({ target }) => {
+    if (target.closest("[data-refused]")) preview(fileField);
+  });
   form.addEventListener("input", ({ target }) => {
+    if (target.closest("[data-refused]")) return;
     clearTimeout(debounceTimer);
     debounceTimer = setTimeout(() => {
       // filesize.js has checked the file's size by the time this timer fires.

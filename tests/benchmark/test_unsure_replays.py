@@ -1,0 +1,115 @@
+"""A replay takes no transfer for its header, and loses no time zone."""
+
+from __future__ import annotations
+
+import pytest
+
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.replay import trace
+
+RENT = "rent from January to February"
+
+
+@pytest.fixture
+def replay(tmp_path):
+    def replay(*lines, **parameters):
+        (tmp_path / "in").write_text("\n".join(lines) + "\n", encoding="utf-8")
+        return trace.prepare(str(tmp_path / "in"), str(tmp_path), trace.ParseOptions.of(parameters))
+
+    return replay
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        *([mark.join((payer, "2", "5", RENT)) for payer in "134"] for mark in ",;\t| "),
+        ["wer,wem,wofür", f"ann,bob,{RENT}", "bob,cy,a gift for the wedding"],
+        ["ann,bob,5", "Original Foods,Target,6", "bob,cy,7"],
+        ["customer,merchant,5", "bob,cy,7"],
+        ["ann,bob,x", "Original Foods,Target,y", "bob,cy,z"],
+        ["ann,bob,5,the rent", "bob,cy,7,the rent"],
+    ],
+)
+def test_transfer_is_no_header(replay, lines):
+    with pytest.raises(LoadError, match="--columns"):
+        replay(*lines)
+    assert replay(*lines, columns="from=1,to=2").transfers == len(lines) - lines[0].startswith("wer")
+
+
+@pytest.mark.parametrize("title", ["", "Amount by date from here to there"])
+@pytest.mark.parametrize("memo", [RENT, "the amount due from that date to May", "update"])
+def test_memo_or_title_does_not_replace_the_header(replay, title, memo):
+    read = replay(title, "from,to,amount,memo", f"2,1,5,{memo}", f"3,4,6,{memo}")
+    assert read.first == [(2, 1, 5), (3, 4, 6)]
+
+
+def test_numbered_columns_are_not_looked_up_in_a_transfer(replay):
+    read = replay("2,1,5,rent", "3,4,6,update", columns="from=1,to=2,amount=3")
+    assert read.first == [(2, 1, 5), (3, 4, 6)]
+    assert replay("a,b,2024-01-01", "c,d,2024-01-02", columns="from=1,to=2,time=3").transfers == 2
+
+
+def test_columns_without_a_header_are_offered_by_number(replay):
+    with pytest.raises(LoadError) as refusal:
+        replay(f"7,1,5,{RENT}")
+    assert refusal.value.names == ["1", "2", "3", "4"]
+
+
+def test_header_may_have_a_number(replay):
+    assert replay("from,to,amount,2024", "a,b,5,1").transfers == 1
+    assert replay("from,to,2024", "a,b,5", columns="from=from,to=to").transfers == 1
+
+
+def test_mistyped_column_is_refused(replay):
+    with pytest.raises(LoadError, match="amount=summ"):
+        replay("a,b,sum", "1,2,5", columns="from=a,to=b,amount=summ")
+
+
+def timed(*times):
+    return "payer;payee;amount;time", *(f"a;b;1;{time}" for time in times)
+
+
+@pytest.mark.parametrize(
+    "time",
+    [
+        "31 Mar 2024 14:00:07 CEST",
+        "31 Mar 2024 14:00:07 (CEST)",
+        "31 Mar 2024 14.00.07 CEST",
+        "31 Mar 2024 2:00:07 PM CEST",
+        "31 Mar 2024 2:00:07 p.m. +0200",
+        "31 Mar 2024 14:00:07 +02:00",
+        "31 Mar 2024 14:00:07 +02",
+        "31 Mar 2024 08:30:07 UTC-3:30",
+        "31 Mar 2024 08:00:07 EDT",
+        "Sun Mar 31 14:00:07 CEST 2024",
+        "Sun Mar 31 14:00:07 2024 +0200",
+        "Sun Mar 31 2024 14:00:07 GMT+0200 (Central European Summer Time)",
+        "2024-03-31 14:00:07 CEST",
+        "2024-03-31 14:00:07.000 +0200 CEST",
+        "2024-03-31T12:00:07Z",
+        "31.03.2024 14:00:07 +02:00",
+    ],
+)
+def test_zone_counts(replay, time):
+    assert replay(*timed(time, "2024-03-31 12:00:00")).length_s == pytest.approx(7, abs=1)
+
+
+def test_zone_counts_in_a_column_of_times_of_day(replay):
+    rows = "a,b,2024-03-31,01:59:58 CET", "a,b,2024-03-31,03:00:05 CEST"
+    assert replay("payer,payee,date,time", *rows).length_s == pytest.approx(7, abs=1)
+
+
+def test_unknown_zone_is_refused_if_it_matters(replay):
+    lines = timed("31 Mar 2024 17:30:07 IST", "2024-03-31 12:00:00")
+    with pytest.raises(LoadError, match=r"line \d.*IST.*--time-zones"):
+        replay(*lines)
+    assert replay(*lines, time_zones="BST=+1, IST=+05:30").length_s == pytest.approx(7, abs=1)
+    with pytest.raises(LoadError, match="time-zones: 'IST=India'"):
+        replay(*lines, time_zones="IST=India")
+    assert replay(*timed("31 Mar 2024 17:30:07 IST", "31 Mar 2024 17:30:00 IST")).transfers == 2
+    with pytest.raises(LoadError, match="--time-zones"):
+        replay(*timed("31 Mar 2024 01:00 Europe/Berlin", "31 Mar 2024 03:00 Europe/Berlin"))
+
+
+def test_impossible_date_does_not_become_another(replay):
+    assert replay(*timed("1 Feb 2024 10:00", "31 Feb 2024 10:00", "1 Feb 2024 27:00")).left_out == 2
