@@ -72,7 +72,11 @@ class Benchmarks(Processes[Benchmark]):
         return {"course": row.course}
 
     async def failure_of(self, row: Benchmark, result: dict[str, Any], status: int) -> str:
-        return "" if status == 0 else "money was not conserved, or replicas differ"
+        if status == 0:
+            return ""
+        faults = {"conserved": "money was not conserved", "replicas_agree": "replicas differ"}
+        found = [words for check, words in faults.items() if result.get(check) is False]
+        return ", and ".join(found) or f"it ended with status {status}"
 
     def on_progress(self, row: Benchmark, line: dict[str, Any]) -> None:
         progress = line["progress"]

@@ -83,15 +83,19 @@ async def final_checks(admin: AdminClient) -> dict[str, Any]:
     up = {node for node, status in statuses.items() if status.get("state", "up") == "up"}
     down = [node for node in admin.topology.nodes if node not in up]
     checks = await audit(admin, without=down)
-    if not down:
-        return checks
-    checks["audit"]["down"] = down
-    if checks["audit"]["total"] is None:  # a cluster has no majority, so the money could not be counted
-        checks["conserved"] = None
-    if not checks["audit"]["clusters"]:
-        checks["replicas_agree"] = None
-    nodes = f"Node {down[0]} was" if len(down) == 1 else f"Nodes {', '.join(map(str, down))} were"
-    return {**checks, "notes": [f"{nodes} down, and left out of the comparison of replicas."]}
+    notes = []
+    if down:
+        checks["audit"]["down"] = down
+        nodes = f"Node {down[0]} was" if len(down) == 1 else f"Nodes {', '.join(map(str, down))} were"
+        notes.append(f"{nodes} down, and left out of the comparison of replicas.")
+    if checks["conserved"] is None:
+        notes.append(f"The money was not counted: {checks['audit']['error']}.")
+    if checks["replicas_agree"] is None:
+        notes.append(
+            "Replicas were not compared, because they did not stop at a common slot. "
+            "Another load may be running, or a node may be behind."
+        )
+    return {**checks, "notes": notes} if notes else checks
 
 
 @asynccontextmanager

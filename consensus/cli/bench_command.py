@@ -55,6 +55,7 @@ from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
+from consensus.supervisor.audit import all_hold
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder, require_running
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
@@ -401,14 +402,7 @@ async def measure_load(
             }
         )
         for name in {"conserved", "replicas_agree", "balances_right"} & step_result.keys():
-            verdicts = (result[name], step_result[name])
-            # A check fails if it failed in any run, and is unknown (None) if any run skipped it.
-            if False in verdicts:
-                result[name] = False
-            elif None in verdicts:
-                result[name] = None
-            else:
-                result[name] = True
+            result[name] = all_hold(result[name], step_result[name])
         if "notes" in step_result:  # append them, without duplicates
             result["notes"] = list(dict.fromkeys([*result.get("notes", ()), *step_result["notes"]]))
     return {**result, "sweep": sweep_rows}

@@ -16,6 +16,7 @@ from consensus.benchmark.parameters import BANK, BY_NAME
 from consensus.cli.bench_output import has_passed_checks
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, table_console
 from consensus.cli.harness import format_check_result, format_number
+from consensus.supervisor.audit import all_hold
 from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS: Final = 3
@@ -99,7 +100,8 @@ def _show(rows: list[series.Row], varied: list[str], has_passed: bool) -> None:
     console = table_console()
     console.print(table)
     if not rows[0].get("dry_run"):
-        console.print(f"money conserved and replicas agree in every run: {format_check_result(has_passed)}")
+        holds = all_hold(has_passed, *(row[name] for row in rows for name in ("conserved", "replicas_agree")))
+        console.print(f"money conserved and replicas agree in every run: {format_check_result(holds)}")
 
 
 def format_spread(values: list[float]) -> str:

@@ -18,6 +18,7 @@ from rich.table import Table
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, run, table_console
 from consensus.protocol.topology import Topology
 from consensus.supervisor import capacity
+from consensus.supervisor.audit import all_hold
 from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
 ROUNDS_MAX: Final = 100
@@ -111,8 +112,8 @@ class Report:
 
     def __init__(self) -> None:
         self.rows: list[Row] = []
-        self.conserved = True
-        self.replicas_agree = True
+        self.conserved: bool | None = True
+        self.replicas_agree: bool | None = True
 
     async def measure(self, group: Group, rounds: int) -> None:
         """Add the rows of ``group``.
@@ -147,8 +148,8 @@ class Report:
 
     def _record_audit(self, result: Any) -> None:
         if isinstance(result, Mapping):
-            self.conserved &= result.get("conserved", True)
-            self.replicas_agree &= result.get("replicas_agree", True)
+            self.conserved = all_hold(self.conserved, result.get("conserved", True))
+            self.replicas_agree = all_hold(self.replicas_agree, result.get("replicas_agree", True))
 
     @property
     def missed(self) -> int:
@@ -198,7 +199,7 @@ class Report:
         )
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:
-        """Print the report. The exit status is 1 if an audit failed or, with ``strict``, a target."""
+        """Print the report. The exit status is 1 unless all audits passed and, with ``strict``, targets."""
         if as_json:
             print_json(self.document())
         else:

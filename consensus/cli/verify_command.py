@@ -127,7 +127,7 @@ async def _bank_with_site(topology: Topology) -> AsyncIterator[tuple[LocalBank, 
 
 def build_verdict_document(
     events: list[Any],
-    conserved: bool,
+    conserved: bool | None,
     injected: dict[str, int],
     unavailable_ms: dict[str, float],
     rest: RestCounters | None = None,
@@ -137,6 +137,8 @@ def build_verdict_document(
     history = collect(enumerate(events, 1))
     verdict = judge(history)
     verdict.anomalies.extend(after_restores)
+    if conserved is None and verdict.ok and not rest.unfinished:
+        raise TimeoutError("no verdict: the history has no anomaly, but the final audit could not be taken")
     anomalies = verdict.to_json()["anomalies"]
     longest_ms = max(unavailable_ms.values(), default=0.0)
     return {

@@ -23,7 +23,7 @@ async def audit(
     The nodes in ``without`` are not compared.
 
     Returns:
-        A dict with three keys.
+        A dict with three keys. A check that could not be made is None.
 
         * ``conserved``: whether a consistent snapshot (a *cut*) of all clusters holds the initial total.
         * ``replicas_agree``: whether the nodes of each cluster report the same state hash and the same
@@ -38,10 +38,17 @@ async def audit(
     money_count = await _count_money(fleet, timeout_s)
     cluster_states = await _compare_replicas(fleet, timeout_s, without)
     return {
-        "conserved": money_count.get("total") == expected_total,
-        "replicas_agree": bool(cluster_states) and all(state["agree"] for state in cluster_states),
+        "conserved": None if money_count["total"] is None else money_count["total"] == expected_total,
+        "replicas_agree": all(state["agree"] for state in cluster_states) if cluster_states else None,
         "audit": {**money_count, "expected_total": expected_total, "clusters": cluster_states},
     }
+
+
+def all_hold(*checks: bool | None) -> bool | None:
+    """False if a check failed; otherwise None if one could not be made."""
+    if False in checks:
+        return False
+    return None if None in checks else True
 
 
 async def _compare_replicas(
@@ -69,7 +76,8 @@ async def _compare_replicas(
                 ]
                 hashes_after = await fleet.ask(nodes, "hash", slot=0)
                 have_common_slots = all(state["slot"] is not None for state in cluster_states)
-                if hashes_before == hashes_after and have_common_slots:
+                have_all_answered = all(None not in state["totals"] for state in cluster_states)
+                if hashes_before == hashes_after and have_common_slots and have_all_answered:
                     return cluster_states
                 await asyncio.sleep(POLL_S)
     except TimeoutError:

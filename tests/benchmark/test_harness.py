@@ -245,3 +245,12 @@ async def check_rest_bench(topology: Topology) -> None:
     assert fixed_rate_row.details["p95 ms"] > 0
     assert best_row.value == batches_row.value > singles_row.value > 0
     assert report.conserved and report.replicas_agree
+
+
+async def test_audit_that_was_not_made_neither_passes_nor_is_called_wrong() -> None:
+    async def measure(round_number: int) -> dict[str, Any]:
+        return {"conserved": True, "replicas_agree": None if round_number == 1 else True}
+
+    report = Report()
+    await report.measure(Group("a load", {"load": measure}, lambda _: []), 2)
+    assert (report.conserved, report.replicas_agree, report.deliver(as_json=True)) == (True, None, 1)

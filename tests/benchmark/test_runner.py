@@ -9,6 +9,7 @@ import asyncio
 import itertools
 import time
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
@@ -18,7 +19,7 @@ import pytest
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.load import Load, Share
 from consensus.benchmark.options import BenchOptions
-from consensus.benchmark.runner import run_bench
+from consensus.benchmark.runner import final_checks, run_bench
 from consensus.client.admin_client import AdminClient
 from consensus.client.results import ReadValues, TxResult
 from consensus.core.bank.audit import AuditReport, to_document
@@ -175,12 +176,14 @@ async def test_audit_detects_replicas_with_different_totals(
     assert audit_result["audit"]["clusters"][1]["totals"] == [1000, 999, 1000]
 
 
-async def test_audit_fails_if_a_cluster_is_down(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:
+async def test_audit_cannot_tell_if_a_cluster_is_down(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     for member in (4, 5, 6):
         await bank.nodes[member].stop()
     async with AdminClient(bank.topology, SECRET) as admin_client:
         audit_result = await audit(admin_client, timeout_s=0.3)
-    assert (audit_result["conserved"], audit_result["audit"]["total"]) == (False, None)
+    assert (audit_result["conserved"], audit_result["audit"]["total"]) == (None, None)
     assert "cluster 2" in audit_result["audit"]["error"]
 
 
@@ -193,13 +196,14 @@ async def test_audit_detects_replicas_with_different_hashes(
     assert (audit_result["conserved"], audit_result["replicas_agree"]) == (True, False)
 
 
-async def test_audit_fails_if_replicas_never_reach_the_same_slot(
-    bank: FakeBank, admin_replies: FakeAdminReplies
+async def test_replicas_that_never_reach_the_same_slot_are_not_compared(
+    bank: FakeBank, admin_replies: FakeAdminReplies, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("consensus.benchmark.runner.audit", partial(audit, timeout_s=0.2))
     admin_replies.applied_slot_by_node[2] = 4
     async with AdminClient(bank.topology, SECRET) as admin_client:
-        audit_result = await audit(admin_client, timeout_s=0.2)
-    assert audit_result["replicas_agree"] is False
+        audit_result = await final_checks(admin_client)
+    assert audit_result["replicas_agree"] is None and "not compared" in audit_result["notes"][-1]
 
 
 class AbortingLeaders:
@@ -341,6 +345,13 @@ async def test_unconfirmed_replica_states_are_not_reported() -> None:
     admin_client = AsyncMock(topology=generate(clusters=1, nodes=1, accounts=10))
     # The hashes and totals arrive, but the second query for the hashes, which confirms them, times out.
     admin_client.ask.side_effect = [{1: {"slot": 5, "hash": "aa"}}, {1: {"total": 100}}, TimeoutError]
+    assert await _compare_replicas(admin_client, timeout_s=60.0) == []
+
+
+async def test_missing_answer_is_no_disagreement() -> None:
+    admin_client = AsyncMock(topology=generate(clusters=1, nodes=3, accounts=10))
+    hashes = {node: {"slot": 5, "hash": "aa"} for node in (1, 2, 3)}
+    admin_client.ask.side_effect = [hashes, {1: {"total": 100}}, hashes, TimeoutError]
     assert await _compare_replicas(admin_client, timeout_s=60.0) == []
 
 

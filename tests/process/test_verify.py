@@ -181,6 +181,8 @@ def test_commit_gaps_are_attributed_to_faults_in_the_same_cluster() -> None:
         build_verdict_document(genesis, conserved=False, injected={}, unavailable_ms={})["verdict"]
         == "violation"
     )
+    with pytest.raises(TimeoutError, match="no verdict"):
+        build_verdict_document(genesis, conserved=None, injected={}, unavailable_ms={})
     with_unfinished_payment = RestCounters(unfinished=["rest-0-1: 404"])
     assert build_verdict_document(genesis, True, {}, {}, with_unfinished_payment)["verdict"] == "violation"
 

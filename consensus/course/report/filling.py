@@ -169,7 +169,7 @@ def _load_errors(result: dict[str, Any], expected_count: int) -> list[str]:
     if result["unknown"]:
         errors.append(f"{result['unknown']} operations have an unknown outcome")
     if not result["conserved"]:
-        errors.append("money was not conserved")
+        errors.append("money was not counted" if result["conserved"] is None else "money was not conserved")
     if not result["replicas_agree"]:
-        errors.append("replicas differ")
+        errors.append("replicas were not compared" if result["replicas_agree"] is None else "replicas differ")
     return errors

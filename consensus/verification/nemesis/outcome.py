@@ -111,7 +111,7 @@ class Outcome(msgspec.Struct):
     """The result of a run.
 
     ``events`` is the history for the checker. ``conserved`` is true if all balances still added up to the
-    initial total at the end.
+    initial total at the end, and None if they could not be counted.
 
     Each cluster has a *probe*, a client that sends it transfers continuously. ``gaps`` holds the intervals
     between the successive commits of each probe.
@@ -120,7 +120,7 @@ class Outcome(msgspec.Struct):
     events: list[Event]
     faults: list[Period]
     gaps: dict[ClusterId, list[Gap]]
-    conserved: bool
+    conserved: bool | None
     outages: list[Outage] = []
     rest: RestCounters = msgspec.field(default_factory=RestCounters)
     after_restores: list[Anomaly] = []

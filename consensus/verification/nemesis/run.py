@@ -296,10 +296,10 @@ class _Run:
             await asyncio.sleep(AUDIT_INTERVAL_S)
             await self._audit(recorder, admin)
 
-    async def _audit(self, recorder: Recorder, admin: AdminClient) -> bool:
+    async def _audit(self, recorder: Recorder, admin: AdminClient) -> bool | None:
         """Sum all balances in a consistent snapshot, and return whether the total is right.
 
-        The snapshot may fail, for example during an election. The result is then False, but the history
+        The snapshot may fail, for example during an election. The result is then None, and the history
         records only a failed audit, which is not a violation.
         """
         topology = self._bank.topology
@@ -313,7 +313,7 @@ class _Run:
             recorder.events.append(
                 Event(audit_id, "fail", "audit", audit_id, time.monotonic_ns(), reason=str(error))
             )
-            return False
+            return None
         recorder.events.append(
             Event(audit_id, "ok", "audit", audit_id, time.monotonic_ns(), total=snapshot.total)
         )
