@@ -1,0 +1,190 @@
+"""The programs that pay and read. Any of them may be killed, and is then started again."""
+
+import asyncio
+import itertools
+import time
+
+from consensus.client.bank import age_now_us
+from consensus.client.results import TRANSIENT, UNKNOWN
+from consensus.protocol.messages.client import Level
+from consensus.verification.checker.history import READ
+from tests.virtual.books import current_payment
+
+SAVE_S = 0.001
+BULK_SIZES = (1, 5, 60, 400, 1_500, 9_000)
+BULK_SIZE_WEIGHTS = (60, 60, 60, 15, 4, 1)
+STALENESS_MS = 100
+
+
+class Traffic:
+    """Draws the accounts of transfers. The hub is the first by rank."""
+
+    def __init__(self, topology, random):
+        self._random = random
+        self._ranked = random.sample(range(1, topology.accounts + 1), topology.accounts)
+        self._zipf = list(itertools.accumulate(1 / rank for rank in range(1, topology.accounts + 1)))
+        first, last = topology.clusters[0], topology.clusters[-1]
+        self._employers = (first.first_account, first.first_account + 1)
+        self._staff = range(last.first_account + 2, last.last_account + 1)[:20]
+        self.busiest = (self._ranked[0], self._staff[0])
+
+    def zipf(self, count):
+        return self._random.choices(self._ranked, cum_weights=self._zipf, k=count)
+
+    def pair(self, pattern):
+        random, hub = self._random, self._ranked[0]
+        match pattern:
+            case "uniform":
+                pair = random.choices(self._ranked, k=2)
+            case "few":
+                pair = random.choices(self._ranked[:6], k=2)
+            case "zipf":
+                pair = self.zipf(2)
+            case "from hub":
+                pair = hub, random.choice(self._ranked)
+            case "to hub":
+                pair = random.choice(self._ranked), hub
+            case "hub":
+                pair = self.pair(random.choice(("from hub", "to hub", "from hub", "to hub", "zipf")))
+        return pair if pair[0] != pair[1] else self.pair(pattern)
+
+    def payroll(self):
+        employer = self._random.choice(self._employers)
+        return [(employer, employee, 1) for employee in self._staff]
+
+
+class Customers:
+    def __init__(self, world):
+        self._world, self._plan, self._books = world, world.plan, world.books
+        self._random = world.random("customers")
+        self._traffic = world.traffic
+        self._written_versions = {}
+        self._unfinished = {}
+
+    def _amount(self):
+        return self._random.randint(1, self._plan.amount_max)
+
+    # --- single transfers ---
+
+    async def teller(self):
+        async with self._world.bank.client() as client:
+            await client.ready()
+            while self._world.is_open:
+                await asyncio.gather(*(self._pay_with_retry(client) for _ in range(self._plan.wave)))
+                await asyncio.sleep(self._random.choice((0, 0.02, 0.1)))
+
+    async def _pay_with_retry(self, client):
+        random, amount = self._random, self._amount()
+        await asyncio.sleep(random.choice((0, random.uniform(0, 0.02))))
+        sender, receiver = self._traffic.pair(self._plan.teller_pattern)
+        legs = [(sender, -amount), (receiver, amount)]
+        (third,) = self._traffic.zipf(1)
+        if random.random() < 0.1 and amount > 1 and third not in (sender, receiver):
+            legs[1:] = [(receiver, amount - 1), (third, 1)]
+        age_us = age_now_us()
+        if (await self._submit(client, legs, 0)).reason in TRANSIENT:
+            await self._submit(client, legs, age_us)
+
+    async def _submit(self, client, legs, age_us):
+        single = self._books.new_single(client.new_tx_id(), legs)
+        deadline_s = self._random.choice((None, None, None, 0.01, 0.2)) if self._plan.faults else None
+        with self._world.waits.single():
+            result = await client.submit(legs, tx_id=single.id, age_us=age_us, deadline_s=deadline_s)
+        self._books.answer(single, result)
+        self._world.seen[f"transfer {result.reason or result.outcome}"] += 1
+        if result.outcome == UNKNOWN:
+            await self.resolve(client, single)
+        self._written_versions |= {account: state["version"] for account, state in result.accounts.items()}
+        return result
+
+    async def resolve(self, client, single):
+        self._books.answer(single, await client.resolve(single.id, payer=single.legs[0][0]))
+
+    # --- bulks ---
+
+    async def payer(self, name):
+        async with self._world.bank.client() as client:
+            await asyncio.gather(*(self._pay_bulks(client, (name, caller)) for caller in range(2)))
+
+    async def _pay_bulks(self, client, caller):
+        random, is_payroll = self._random, self._plan.payer_pattern == "payroll"
+        while self._world.is_open:
+            if caller not in self._unfinished:
+                rows = self._traffic.payroll() if is_payroll else self._draw_rows()
+                self._unfinished[caller] = self._books.new_payment(rows)
+            payment = self._unfinished[caller]
+            await self.pay(client, payment, None if is_payroll else random.choice((None, None, 0, 0.03, 0.5)))
+            if payment.is_complete or random.random() < 0.3:
+                del self._unfinished[caller]
+            await asyncio.sleep(SAVE_S if is_payroll else random.choice((SAVE_S, 0.1, 0.4)))
+
+    def _draw_rows(self):
+        (size,) = self._random.choices(BULK_SIZES, BULK_SIZE_WEIGHTS)
+        return [(*self._traffic.pair(self._plan.payer_pattern), self._amount()) for _ in range(size)]
+
+    async def pay(self, client, payment, deadline_s=None):
+        async def save(progress):
+            await asyncio.sleep(SAVE_S)
+            payment.progress = progress
+            await asyncio.sleep(SAVE_S)
+
+        if payment.progress is not None:
+            payment.resumed_from.append(payment.progress)
+            self._world.seen["resume"] += 1
+        current_payment.set(payment)
+        is_saved = "kill_client" in self._plan.faults or self._random.random() < 0.5
+        payment.result = await client.transfer_many(
+            *payment.columns, save=save if is_saved else None, resume=payment.progress, deadline_s=deadline_s
+        )
+        payment.progress = payment.result.progress
+        self._world.seen[f"payment {payment.result.reason or 'complete'}"] += 1
+
+    async def resume_again(self, client, payment):
+        """Resume a complete payment from an old progress. The books show it if that pays anything."""
+        current_payment.set(payment)
+        await client.transfer_many(*payment.columns, resume=self._random.choice(payment.resumed_from))
+        self._world.seen["second resume"] += 1
+
+    # --- reads ---
+
+    async def reader(self):
+        async with self._world.bank.client() as client, asyncio.TaskGroup() as group:
+            await client.ready()
+            while self._world.is_open:
+                group.create_task(self._read(client))
+                await asyncio.sleep(self._random.uniform(0, 0.06))
+
+    async def _read(self, client):
+        random, waits = self._random, self._world.waits
+        level = random.choice((Level.LINEARIZABLE, *Level))
+        first = random.choice((*self._traffic.busiest, *self._traffic.zipf(1)))
+        accounts, options, since_ns = [first], {}, time.monotonic_ns()
+        if level in (Level.LINEARIZABLE, Level.LEASE):
+            others = sorted(set(self._traffic.zipf(random.choice((0, 12)))) - {first})
+            accounts += [other for other in others if client.owner_of(other) == client.owner_of(first)]
+        elif level == Level.BOUNDED:  # to the checker, a stale read is one that began earlier
+            options, since_ns = {"bound_ms": STALENESS_MS}, since_ns - STALENESS_MS * 10**6
+        else:
+            since_ns = 0
+        least_version = self._written_versions.get(first, 0) if level == Level.RYW else 0
+        if least_version:
+            options = {"versions": [least_version]}
+        with waits.bounded("read" if len(accounts) == 1 else "read of several"):
+            result = await client.read(accounts, level, **options)
+        self._world.seen[f"read {result.reason or result.outcome}"] += 1
+        if result.outcome == "ok":
+            assert result.values[first][0] >= least_version, f"a read missed a write: {result}"
+            self._books.saw(READ, since_ns, result.values)
+        else:
+            were_parted = result.reason == "wrong_owner" and len(accounts) > 1
+            assert were_parted or not waits.is_healthy, f"a healthy bank refused a read: {result}"
+
+    async def visit(self):
+        """Leave a session behind in every cluster, as each run of a program does."""
+        async with self._world.bank.client() as client:
+            await client.ready()
+
+    async def visitors(self):
+        while self._world.is_open:
+            await self.visit()
+            await asyncio.sleep(self._random.uniform(0, 0.2))

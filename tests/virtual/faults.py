@@ -1,0 +1,110 @@
+"""The faults of a seed. Each is a coroutine that ends when the fault is over."""
+
+import asyncio
+
+KINDS = (
+    "kill",
+    "kill_cluster",
+    "stop",
+    "wipe",
+    "pause",
+    "slow_disk",
+    "isolate",
+    "cut",
+    "reset",
+    "kill_client",
+)
+SPANS_S = (0.02, 0.3, 1.2, 3.5)
+"""Shorter than a heartbeat, and longer than an election, a two-phase commit and a client's deadline."""
+
+
+class Faults:
+    """``programs`` has the process of each client program, by name."""
+
+    def __init__(self, bank, random, programs, seen):
+        self._bank, self._random, self._programs, self._seen = bank, random, programs, seen
+        self._wiped_clusters = set()
+        self._down = set()
+
+    async def run(self, kinds, gap_s, end_s):
+        bank, random = self._bank, self._random
+        async with asyncio.TaskGroup() as group:
+            while kinds and bank.loop.now + (wait_s := random.uniform(0, 2 * gap_s)) < end_s:
+                await asyncio.sleep(wait_s)
+                cluster, kind = random.choice(bank.topology.clusters), random.choice(kinds)
+                leader = bank.leader(cluster.id)
+                node = leader.me if leader and random.random() < 0.7 else random.choice(cluster.members)
+                self._seen[f"fault {kind}"] += 1
+                group.create_task(getattr(self, kind)(node, *random.choices(SPANS_S, (12, 12, 5, 1))))
+
+    async def kill(self, node, span_s):
+        if node not in self._down:
+            self._down.add(node)
+            self._bank.kill(node)
+            await self._start_later(node, span_s)
+
+    async def kill_cluster(self, node, span_s):
+        members = self._bank.topology.cluster_by_node[node].members
+        await asyncio.gather(*(self.kill(member, span_s) for member in members))
+
+    async def stop(self, node, span_s):
+        if node not in self._down:
+            self._down.add(node)
+            await self._bank.stop(node)
+            await self._start_later(node, span_s)
+
+    async def wipe(self, node, span_s):
+        """A cluster loses one disk at most, and never its only one."""
+        cluster = self._bank.topology.cluster_by_node[node]
+        if node not in self._down and len(cluster.members) > 1 and cluster.id not in self._wiped_clusters:
+            self._wiped_clusters.add(cluster.id)
+            self._down.add(node)
+            self._bank.kill(node)
+            self._bank.wipe(node)
+            await self._start_later(node, span_s)
+
+    async def _start_later(self, node, span_s):
+        await asyncio.sleep(span_s)
+        self._bank.start(node)
+        self._down.remove(node)
+
+    async def pause(self, node, span_s):
+        process = self._random.choice((self._bank.processes.get(node), self._some_program()))
+        if process is not None:
+            process.pause(span_s)
+            await asyncio.sleep(span_s)
+
+    async def slow_disk(self, node, span_s):
+        if node in self._bank.nodes:
+            disk = self._bank.nodes[node].folder.files
+            disk.sync_s = span_s / 2
+            await asyncio.sleep(span_s / 2)
+            disk.sync_s = self._bank.setup.sync_s
+            await asyncio.sleep(span_s / 2)
+
+    async def isolate(self, node, span_s):
+        """Part a node or its whole cluster from the other nodes. Clients still reach both sides."""
+        topology = self._bank.topology
+        inside = self._random.choice(((node,), topology.cluster_by_node[node].members))
+        outside = [other for other in topology.nodes if other not in inside]
+        self._bank.network.cut(inside, outside, span_s)
+        self._bank.network.cut(outside, inside, span_s)
+        await asyncio.sleep(span_s)
+
+    async def cut(self, node, span_s):
+        """Cut one direction between a node and the clients, or the other nodes."""
+        sides = [[node], list(self._random.choice((self._programs, self._bank.topology.nodes)))]
+        self._random.shuffle(sides)
+        self._bank.network.cut(*sides, span_s)
+        await asyncio.sleep(span_s)
+
+    async def reset(self, node, span_s):
+        self._bank.network.reset(node)
+
+    async def kill_client(self, node, span_s):
+        for process in list(self._programs.values()):
+            if self._random.random() < 0.5:
+                process.kill()
+
+    def _some_program(self):
+        return self._random.choice(list(self._programs.values()) or [None])

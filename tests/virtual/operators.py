@@ -1,0 +1,131 @@
+"""The programs that move accounts, audit, back up and restore."""
+
+import asyncio
+import copy
+import time
+from contextlib import contextmanager
+from typing import NamedTuple
+
+from consensus.client.exclusive import BankBusyError
+from consensus.client.results import UNKNOWN
+from consensus.redistribution.mover import AccountMove, Mover
+from consensus.supervisor import backup, backup_file
+from consensus.supervisor.consistent_cut import CutError, take_cut
+from consensus.verification.checker.history import AUDIT, BACKUP
+from tests.virtual.customers import SAVE_S
+
+
+class Saved(NamedTuple):
+    path: object
+    began_s: float
+    ended_s: float
+
+    def outcome_of(self, single):
+        """What a single transfer is after this backup is restored. The library cannot be asked for that."""
+        if single.ended_s < self.began_s:
+            return single.outcome
+        return "undone" if single.began_s > self.ended_s else UNKNOWN
+
+
+class Operators:
+    """``owners`` has the cluster of each account, as the mover has reported it."""
+
+    def __init__(self, world):
+        self._world, self._bank, self._topology = world, world.bank, world.bank.topology
+        self._random = world.random("operators")
+        accounts = range(1, self._topology.accounts + 1)
+        self.owners = {account: self._topology.initial_owner(account).id for account in accounts}
+        self.backups = []
+        self._move_plan = None
+        self._batches = {}
+
+    @contextmanager
+    def _may_fail_under_faults(self, name):
+        try:
+            yield
+        except (backup.BackupError, BankBusyError, CutError, TimeoutError, ConnectionError) as error:
+            if self._world.waits.is_healthy or isinstance(error, backup.TornError):
+                raise
+            name += " failed"
+        self._world.seen[name] += 1
+
+    # --- moves ---
+
+    async def mover(self):
+        async with self._bank.admin() as admin:
+            while self._move_plan or self._world.is_open:
+                await asyncio.sleep(self._random.uniform(0, 0.4))
+                await self.move(admin, self._random.choice(("unknown", "ended", "expected")))
+
+    async def move(self, admin, load):
+        """Carry out a new plan, or the rest of the one whose mover was killed."""
+        random, loop = self._random, self._bank.loop
+        self._move_plan = plan_id, moves = self._move_plan or (random.randbytes(16).hex(), self._draw_moves())
+        stored = list(map(copy.copy, self._batches.values()))
+        mover = Mover(
+            self._topology, plan_id, moves, admin.ask_one, self._save_batch, stored, self._p99_ms, load=load
+        )
+        if random.random() < 0.3:
+            loop.call_later(0.05, mover.pause)
+            loop.call_later(0.15, mover.resume)
+        loop.call_later(random.choice((0.2, 1.5)), mover.abort)
+        state = await mover.run()
+        if len(moves) == 1:
+            self._world.waits.check("batches for one account", len(self._batches))
+        self._world.seen.update({f"plan {state}": 1, "account moved": len(mover.moved)})
+        self.owners |= {move.account: move.target for move in moves if move.account in mover.moved}
+        self._move_plan, self._batches = None, {}
+
+    def _draw_moves(self):
+        random, moves = self._random, []
+        accounts = random.sample(list(self.owners), len(self.owners) // random.choice((1, 3, 10)))
+        if random.random() < 0.4:
+            accounts = [random.choice(self._world.traffic.busiest)]
+        for account in accounts:
+            targets = [each for each in self._topology.cluster_by_id if each != self.owners[account]]
+            moves.append(AccountMove(account, self.owners[account], random.choice(targets)))
+        return moves
+
+    def _p99_ms(self):
+        ended = [single for single in self._world.books.singles[-30:] if single.outcome != UNKNOWN]
+        return max((1e3 * (single.ended_s - single.began_s) for single in ended), default=None)
+
+    async def _save_batch(self, batch):
+        if batch.phase:
+            self._world.waits.check("batch", time.time() - batch.began_s)
+            self._world.seen[f"batch {batch.phase}"] += 1
+        await asyncio.sleep(SAVE_S)
+        self._batches[batch.number] = copy.copy(batch)
+
+    # --- audits, backups and restores ---
+
+    def cut(self, admin, **options):
+        return take_cut(self._topology, admin.ask_one, lambda cluster: cluster.members, **options)
+
+    async def auditor(self):
+        async with self._bank.admin() as admin:
+            while self._world.is_open:
+                await asyncio.sleep(self._random.uniform(0, 0.5))
+                began_ns = time.monotonic_ns()
+                with self._may_fail_under_faults("audit"), self._world.waits.bounded("audit"):
+                    self._world.books.saw(AUDIT, began_ns, {}, (await self.cut(admin)).total)
+
+    async def archivist(self):
+        async with self._bank.admin() as admin:
+            while self._world.is_open:
+                await asyncio.sleep(self._random.uniform(0, 0.8))
+                path, began_ns = self._bank.folder / f"backup-{len(self.backups)}", time.monotonic_ns()
+                with self._may_fail_under_faults("backup"):
+                    await backup.save(admin, path, report=lambda line: None)
+                    self.backups.append(Saved(path, began_ns / 1e9, time.monotonic()))
+                    rows = backup_file.read(path).accounts()
+                    values = {account: (version, balance) for account, balance, version in rows}
+                    self._world.books.saw(BACKUP, began_ns, values)
+
+    async def restore(self, saved):
+        """Repeat the command until it succeeds, as its errors advise."""
+        async with self._bank.admin() as admin:
+            while True:
+                await asyncio.sleep(0.1)
+                with self._may_fail_under_faults("restore"):
+                    return await backup.restore(admin, saved.path, report=lambda line: None)

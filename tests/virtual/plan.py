@@ -1,0 +1,109 @@
+"""What a seed draws before its run begins.
+
+Each seed leaves out some kinds of load and fault altogether, because one kind can hide the defects of
+another: a single transfer interrupts the stream of bulks that would have starved a read.
+"""
+
+from dataclasses import dataclass
+from random import Random
+
+from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, SESSIONS_MAX
+from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from tests.virtual.bank import Setup
+from tests.virtual.faults import KINDS
+
+WIDE_ACCOUNTS = "consensus.protocol.messages.bulk:WIDE_ACCOUNTS"
+THRESHOLDS = {
+    "consensus.core.bank.bulk:ARRAYS_MIN": (1, 8),
+    WIDE_ACCOUNTS: (2, 8),
+    "consensus.client.bulk_call:WINDOW": (100, 500),
+    "consensus.client.bulk_call:SMALL": (4,),
+    "consensus.core.replica.transfer:CHUNK_STREAM_BYTES": (1_000,),
+    "consensus.storage.checkpoint:PIECE_ROWS": (50,),
+    "consensus.supervisor.consistent_cut:ROWS_PER_REQUEST": (100,),
+    "consensus.redistribution.mover:BASELINE_WAIT_S": (0.1,),
+}
+"""Each has one of these values in half of the seeds, and its own in the others."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    setup: Setup
+    load_s: float
+    amount_max: int
+    tellers: int
+    """Programs that send single transfers, ``wave`` at a time."""
+    wave: int
+    teller_pattern: str
+    payers: int
+    """Programs that call ``transfer_many``."""
+    payer_pattern: str
+    moves: bool
+    backups: bool
+    faults: tuple
+    fault_gap_s: float
+
+    @property
+    def sessions_max(self):
+        return self.setup.constants.get(SESSION_LIMIT_NAMES[0], SESSIONS_MAX)
+
+    @property
+    def evicts(self):
+        return self.sessions_max < SESSIONS_MAX
+
+
+def draw_plan(seed):
+    random = Random(f"plan {seed}")
+    pick = random.choice
+    tellers = pick((0, 1, 1, 2, 3))
+    payers = pick((0, 0, 1, 2)) if tellers else 2
+    is_payroll = payers and random.random() < (0.2 if tellers else 0.6)
+    setup = _draw_setup(random, is_payroll)
+    faults = tuple(random.sample(KINDS, pick((0, 0, 1, 3, len(KINDS)))))
+    return Plan(
+        setup,
+        load_s=1.5 if faults or not tellers else 0.8,
+        amount_max=pick((3, min(AMOUNT_MAX, setup.balance // 2))),
+        tellers=tellers,
+        wave=pick((3, 6, 16)),
+        teller_pattern=pick(("hub", "hub", "from hub", "to hub", "zipf", "zipf", "few")),
+        payers=payers,
+        payer_pattern="payroll" if is_payroll else pick(("uniform", "zipf", "hub")),
+        moves=setup.clusters > 1 and random.random() < 0.4,
+        backups=random.random() < 0.3,
+        faults=faults,
+        fault_gap_s=pick((0.1, 0.4)),
+    )
+
+
+def _draw_setup(random, is_payroll):
+    """A payroll is a stream of wide bulks to a distant cluster, which keeps its accounts locked."""
+    pick = random.choice
+    clusters = random.choices((1, 2, 3, 4), weights=(1, 9, 9, 1))[0]
+    accounts = clusters * pick((10, 40, 40, 200))
+    constants = {name: pick(values) for name, values in THRESHOLDS.items() if random.random() < 0.5}
+    if random.random() < 0.25:
+        constants |= dict.fromkeys(SESSION_LIMIT_NAMES, pick((8, 16, 24)))
+    if is_payroll:
+        constants[WIDE_ACCOUNTS] = 8
+    near_s = pick((0.0005, 0.002))
+    return Setup(
+        clusters,
+        nodes=pick((1, 3, 3, 3, 5) if clusters <= 2 else (1, 3, 3)),
+        accounts=accounts,
+        balance=pick((10, 10**6, 2**31, BALANCE_MAX // accounts)),
+        near_s=near_s,
+        far_s=pick((0.01, 0.015) if is_payroll else (near_s, 0.005, 0.015)),
+        sync_s=pick((0.002, 0.005)),
+        lease=random.random() < 0.3,
+        init=random.random() < 0.2,
+        timings={"lock_wait_ms": pick((100, 250))},
+        limits={
+            "batch_bytes": pick((2_048, 8_192, 49_152, 49_152)),
+            "batch_transactions": pick((4, 512, 512)),
+            "window_slots": pick((1, 8, 8)),
+            "checkpoint_slots": pick((60, 10_000)),
+            "retain_slots": pick((2, 4_096)),
+        },
+        constants=constants,
+    )

@@ -1,0 +1,171 @@
+"""The run of one seed: a load among faults, the checks, and then restores, each with its own checks."""
+
+import asyncio
+import time
+from collections import Counter
+from functools import partial
+from random import Random
+from typing import NamedTuple
+
+import pytest
+
+from consensus.client import bulk_call
+from consensus.client.formation import form
+from consensus.client.results import UNKNOWN
+from consensus.supervisor.audit import audit
+from consensus.verification.checker.history import AUDIT
+from tests.virtual.bank import SECRET, run, until
+from tests.virtual.books import Books, current_payment
+from tests.virtual.customers import Customers, Traffic
+from tests.virtual.faults import Faults
+from tests.virtual.operators import Operators
+from tests.virtual.plan import draw_plan
+from tests.virtual.waits import Waits
+
+RESTORE_LOAD_S = 0.25
+
+
+class Report(NamedTuple):
+    digest: str
+    """Of the history, with its times."""
+    seen: Counter
+    counters: Counter
+    shares: Counter
+
+
+def run_seed(seed):
+    """Raises whatever went wrong, with the command that repeats it as a note."""
+    plan = draw_plan(seed)
+    try:
+        return run(lambda bank: World(bank, plan, seed).run(), plan.setup, seed)
+    except Exception as error:
+        error.add_note(f"{plan}\nRepeat it with: python -m tests.virtual --seeds {seed}")
+        raise
+
+
+class World:
+    def __init__(self, bank, plan, seed):
+        self.bank, self.plan, self._seed = bank, plan, seed
+        self.books, self.waits, self.seen = Books(bank.topology), Waits(plan), Counter()
+        self.traffic = Traffic(bank.topology, self.random("traffic"))
+        self._customers, self._operators = Customers(self), Operators(self)
+        self._processes = {}
+        self._faults = Faults(bank, self.random("faults"), self._processes, self.seen)
+        self._closes_at_s = 0
+
+    def random(self, purpose):
+        return Random(f"{purpose} {self._seed}")
+
+    @property
+    def is_open(self):
+        """Whether programs still begin new work."""
+        return time.monotonic() < self._closes_at_s
+
+    async def run(self):
+        if self.plan.setup.init:
+            assert await form(self.bank.topology, SECRET)
+            await self.bank.healthy()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(bulk_call, "Run", self.books.new_run)
+            await self._load(self._programs(), self.plan.load_s)
+            await self._settle()
+            await self._resume_again()
+            await self._check()
+            backups = self._operators.backups
+            for saved in self.random("restores").sample(backups, min(2, len(backups))):
+                await self._restore(saved)
+        return Report(self.books.digest(), +self.seen, self.bank.counters(), self.waits.shares)
+
+    def _programs(self):
+        plan, customers, operators = self.plan, self._customers, self._operators
+        programs = {"reader": customers.reader, "auditor": operators.auditor}
+        programs |= {f"teller {number}": customers.teller for number in range(plan.tellers)}
+        programs |= {f"payer {number}": partial(customers.payer, number) for number in range(plan.payers)}
+        if plan.evicts:
+            programs["visitors"] = customers.visitors
+        if plan.moves:
+            programs["mover"] = operators.mover
+        if plan.backups:
+            programs["archivist"] = operators.archivist
+        return programs
+
+    async def _load(self, programs, span_s):
+        self._closes_at_s = time.monotonic() + span_s
+        await asyncio.gather(
+            self._faults.run(self.plan.faults, self.plan.fault_gap_s, self._closes_at_s),
+            *(self._supervise(name, program) for name, program in programs.items()),
+        )
+        await self.bank.healthy()
+
+    async def _supervise(self, name, program):
+        """Run a program in a process of its own, and again whenever that is killed."""
+        task = None
+        while task is None or not task.done():
+            process = self._processes[name] = self.bank.process(name)
+            killed = self.bank.loop.create_future()
+            process.at_kill.append(partial(killed.set_result, None))
+            task = process.spawn(program())
+            await asyncio.wait((task, killed), return_when=asyncio.FIRST_COMPLETED)
+        del self._processes[name]
+        task.result()
+
+    async def _settle(self):
+        """The faults are over, so one more call must end each transfer, unless its outcome was evicted."""
+        async with self.bank.client() as client:
+            singles = [single for single in self.books.singles if single.outcome == UNKNOWN]
+            await asyncio.gather(*(self._customers.resolve(client, single) for single in singles))
+            for single in singles:
+                assert single.outcome != UNKNOWN or self.plan.evicts, f"{single} cannot be resolved"
+            for payment in self.books.payments:
+                if not payment.is_complete:
+                    await self._customers.pay(client, payment)
+                assert payment.is_complete or self.plan.evicts, _describe(payment)
+
+    async def _resume_again(self):
+        payments = [each for each in self.books.payments if each.is_complete and each.resumed_from]
+        if payments and self.plan.evicts:
+            for _ in range(self.random("visits").choice((0, self.plan.sessions_max))):
+                await self._customers.visit()
+        async with self.bank.client() as client:
+            await asyncio.gather(*(self._customers.resume_again(client, payment) for payment in payments))
+
+    async def _check(self):
+        async with self.bank.admin() as admin:
+            if self.plan.moves:
+                await self._operators.move(admin, "ended")
+            balances = await self._balances_at_rest(admin)
+            began_ns = time.monotonic_ns()
+            rows = (await self._operators.cut(admin, accounts=True)).accounts
+        self.books.saw(AUDIT, began_ns, {row.id: (row.version, row.balance) for row in rows})
+        self.books.check_history()
+        self.books.check_balances(balances)
+        assert {row.id: row.cluster for row in rows} == self._operators.owners, "the mover's report is wrong"
+
+    async def _restore(self, saved):
+        payer = partial(self._customers.payer, saved.path)
+        await self._load(
+            {"payer": payer, "restorer": partial(self._operators.restore, saved)}, RESTORE_LOAD_S
+        )
+
+        async def resolve(payment):
+            current_payment.set(payment)
+            payment.result = await client.resolve_many(payment.progress)
+            assert UNKNOWN not in payment.statuses or self.plan.evicts, _describe(payment)
+
+        async with self.bank.client() as client, self.bank.admin() as admin:
+            await asyncio.gather(*(resolve(payment) for payment in self.books.payments if payment.progress))
+            self.books.check_balances(await self._balances_at_rest(admin), saved.outcome_of)
+
+    async def _balances_at_rest(self, admin):
+        def nothing_is_prepared():
+            return not any(node.replica.machine.state.cross.prepared for node in self.bank.nodes.values())
+
+        await until(nothing_is_prepared, every_s=0.01)
+        findings = await audit(admin)
+        assert findings["conserved"] and findings["replicas_agree"], findings
+        async with self.bank.client() as client:
+            return await client.balances(self._operators.owners)
+
+
+def _describe(payment):
+    return f"payment {payment.number} stays {payment.result} on a healthy bank: {payment.result.reason}"
