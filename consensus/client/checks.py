@@ -16,10 +16,12 @@ from consensus.client.errors import (
 from consensus.client.results import (
     ABORTED,
     COMMITTED,
+    FORGOTTEN,
     NO_MAJORITY,
     REFUSED,
     RESET,
     RESUMED,
+    SESSION_EXPIRED,
     TRANSIENT,
     UNKNOWN,
     WRONG_SECRET,
@@ -28,7 +30,6 @@ from consensus.client.results import (
     TxResult,
     refusal_name,
 )
-from consensus.protocol.messages.client import Refusal
 from consensus.protocol.types import payer_of
 
 _RETRY_HINTS: Final = {
@@ -36,12 +37,15 @@ _RETRY_HINTS: Final = {
     refusal_name(0): " once its nodes run",  # code 0 means that no node answered
 }
 _NEW_CALL: Final = "send those that were not run in a new call"
+_LOOK: Final = "look at the accounts before you send any of them in a new call"
 _REMEDIES: Final = {
     RESET: _NEW_CALL,
     "restored": _NEW_CALL,  # the site's words for it
     "undone": _NEW_CALL,
     "dropped": _NEW_CALL,
     RESUMED: "the result of that call has their statuses",
+    FORGOTTEN: _LOOK,
+    SESSION_EXPIRED: _LOOK,
 }
 
 
@@ -58,7 +62,7 @@ def require_committed(result: TxResult) -> TxResult:
         raise RefusedError(
             f"{_refusal_text(result)}; nothing was done, call again{_retry_hint(reason)}", result
         )
-    if reason == refusal_name(Refusal.SESSION_EXPIRED):
+    if reason == SESSION_EXPIRED:
         raise OutcomeUnknownError(
             f"the bank no longer has the outcome of transaction {result.id}, or never knew its session: "
             "it may have committed; look at the accounts",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable
 from typing import Final
 
@@ -63,6 +64,7 @@ class Resolves:
         self._channels = lanes
         self._pending: dict[TxId, PendingResolve] = {}
         self._send_scheduled = False
+        self._unreachable_numbers = itertools.count(2**62)
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -79,6 +81,20 @@ class Resolves:
             earlier_request.deadline_s = max(earlier_request.deadline_s, resolve.deadline_s)
             return
         self._send_soon()
+
+    def open(
+        self, opener: Open, cluster: ClusterId, timeout_s: float, on_done: Callable[[TxResult | None], None]
+    ) -> None:
+        """Send ``opener`` until ``cluster`` answers. ``on_done`` gets the failure, or None if it is open."""
+
+        def on_resolved(result: TxResult) -> None:
+            on_done(None if result.reason == NEVER_ARRIVED else result)
+
+        # The resolve of a number that no session reaches ends with its opener, and leaves the session unused.
+        tx_id, now = TxId(opener.session, next(self._unreachable_numbers)), self._host.now()
+        resolve = PendingResolve(tx_id, (cluster,), (), [on_resolved], now, now + timeout_s)
+        resolve.opener, resolve.is_opening = opener, True
+        self.submit(resolve)
 
     def _send_soon(self) -> None:
         if not self._send_scheduled:
@@ -152,6 +168,7 @@ class Resolves:
         """Give up requests that can never be answered, and redirect those that went to the wrong cluster."""
         if not message.numbers and message.reason in _FINAL_REFUSALS:
             for opening in self._opening(message.session):
+                opening.refusal = message.reason
                 self._give_up_unanswered(opening)
         for number in message.numbers:
             resolve = self._pending.get(TxId(message.session, number))
@@ -160,6 +177,7 @@ class Resolves:
             resolve.refusal = message.reason
             if self._may_open(resolve):
                 resolve.is_opening, resolve.resend_s = True, 0.0
+                resolve.refusal = 0  # only the answer to the opener tells whether the outcome is lost
                 self._send_soon()
             elif message.reason in _FINAL_REFUSALS:
                 self._give_up_unanswered(resolve)
@@ -177,6 +195,7 @@ class Resolves:
             if resolve.clusters[0] != message.cluster:
                 continue
             if resolve.tx_id.number < message.settled_below:
+                resolve.refusal = Refusal.SESSION_EXPIRED
                 self._give_up_unanswered(resolve)
             elif resolve.tx_id.number >= message.settled_below + OPEN_NUMBERS_MAX:
                 self._give_up(resolve, NEVER_ARRIVED, "")

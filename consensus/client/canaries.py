@@ -1,0 +1,98 @@
+"""Tells a session of bids that was never opened from one that was evicted (docs/protocol/bulks.md). Internal.
+
+A *canary* is a session that is opened and never used. A cluster evicts its least recently used session
+first, so while it has a canary, it has evicted no session that was opened later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from functools import partial
+from typing import Final, NamedTuple, Protocol
+
+from consensus.client.resolves import Resolves
+from consensus.client.results import SESSION_EXPIRED, TxResult
+from consensus.protocol.messages.client import Open
+from consensus.protocol.types import SESSION_BYTES, ClusterId, SessionId
+
+RENEW_S: Final = 60.0
+"""A client's calls share a canary for this long. One for each call would soon fill the table of sessions."""
+_OPEN_TIMEOUT_S: Final = 10.0
+_SUFFIX: Final = b"::canary"
+_STEM_BYTES: Final = SESSION_BYTES - len(_SUFFIX)
+"""The id of a session of bids shares this many bytes with that of its canary."""
+
+
+class Host(Protocol):
+    incarnation: int
+
+    def now(self) -> float: ...
+
+
+class _Canary(NamedTuple):
+    stem: bytes
+    incarnation: int
+    opened_s: float
+
+
+class Canaries:
+    def __init__(self, host: Host, clusters: Collection[ClusterId], resolves: Resolves) -> None:
+        self._host = host
+        self._clusters = clusters
+        self._resolves = resolves
+        self._latest: dict[ClusterId, _Canary] = {}
+        self._opening: dict[ClusterId, asyncio.Event] = {}
+
+    def renew(self) -> None:
+        """Start to open a canary in each cluster that lacks a recent one."""
+        for cluster in self._clusters:
+            canary = self._canary_in(cluster)
+            is_recent = canary is not None and self._host.now() - canary.opened_s < RENEW_S
+            if not is_recent and cluster not in self._opening:
+                stem, self._opening[cluster] = secrets.token_bytes(_STEM_BYTES), asyncio.Event()
+                on_done = partial(self._on_answer, cluster, stem)
+                self._resolves.open(Open(stem + _SUFFIX), cluster, _OPEN_TIMEOUT_S, on_done)
+
+    def _on_answer(self, cluster: ClusterId, stem: bytes, failure: TxResult | None) -> None:
+        if failure is None:
+            self._latest[cluster] = _Canary(stem, self._host.incarnation, self._host.now())
+        self._opening.pop(cluster).set()
+
+    def _canary_in(self, cluster: ClusterId) -> _Canary | None:
+        canary = self._latest.get(cluster)
+        return canary if canary is not None and canary.incarnation == self._host.incarnation else None
+
+    async def wait(self, cluster: ClusterId, timeout_s: float) -> None:
+        """Give ``cluster`` this long to confirm a canary that it is opening."""
+        if cluster in self._opening:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._opening[cluster].wait(), timeout_s)
+
+    def new_bids(self, home: ClusterId) -> bytes:
+        """Name a session of bids after the latest canary, preferably in ``home``. See :func:`place_of`."""
+        confirmed = {each: canary for each in (home, *self._clusters) if (canary := self._canary_in(each))}
+        if not confirmed:
+            return secrets.token_bytes(SESSION_BYTES)
+        cluster = min(confirmed, key=lambda each: each in self._opening)
+        session = confirmed[cluster].stem + secrets.token_bytes(SESSION_BYTES - _STEM_BYTES)
+        return session if cluster == home else session + cluster.to_bytes(2)
+
+
+def place_of(bids: bytes, home: ClusterId) -> tuple[SessionId, ClusterId]:
+    """A cluster other than ``home`` follows the id, so a client that would bid in ``home`` is refused."""
+    return bids[:SESSION_BYTES], int.from_bytes(bids[SESSION_BYTES:]) or home
+
+
+async def open_bids(
+    session: SessionId, send: Callable[[Open], Awaitable[TxResult | None]]
+) -> TxResult | None:
+    """Open ``session`` unless it may have been evicted. Like ``send``, this returns the failure, if any."""
+    failure = await send(Open(session, in_doubt=True))
+    if failure is None or failure.reason != SESSION_EXPIRED:
+        return failure
+    # In the other order, both sessions could be evicted between the two questions.
+    failure = await send(Open(session[:_STEM_BYTES] + _SUFFIX, in_doubt=True))
+    return failure or await send(Open(session))
