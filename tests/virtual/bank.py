@@ -89,7 +89,7 @@ class Bank:
     """``nodes`` has the ``runtime.Node`` of each node that is up. A node's process is named by its id."""
 
     def __init__(self, setup, seed, folder):
-        self.setup, self.folder = setup, folder
+        self.setup, self.folder, self.secret = setup, folder, SECRET
         self.topology = setup.topology()
         self.loop = Loop()
         self.network = Network(self.loop, random.Random(f"network {seed}"), functools.cache(self._delay_s))

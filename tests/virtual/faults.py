@@ -2,6 +2,9 @@
 
 import asyncio
 
+from consensus.client.exclusive import BankBusyError
+from consensus.client.rollout import rollout
+
 KINDS = (
     "kill",
     "kill_cluster",
@@ -25,6 +28,7 @@ class Faults:
         self._bank, self._random, self._programs, self._seen = bank, random, programs, seen
         self._wiped_clusters = set()
         self._down = set()
+        self._has_rolled_out = False
 
     async def run(self, kinds, gap_s, end_s):
         bank, random = self._bank, self._random
@@ -105,6 +109,23 @@ class Faults:
         for process in list(self._programs.values()):
             if self._random.random() < 0.5:
                 process.kill()
+
+    async def rollout(self, node, span_s):
+        """Restart all nodes in turn, once in a run. This is not among ``KINDS``: it needs every node."""
+        bank = self._bank
+        if self._has_rolled_out:
+            return
+        self._has_rolled_out = True
+        async with bank.admin() as admin:
+            command = asyncio.create_task(rollout(admin, report=lambda line: None))
+            while not command.done():
+                await asyncio.sleep(SPANS_S[0])
+                for stopped in bank.topology.nodes.keys() - bank.processes.keys():
+                    bank.start(stopped)
+            try:
+                command.result()
+            except BankBusyError:
+                self._has_rolled_out = False
 
     def _some_program(self):
         return self._random.choice(list(self._programs.values()) or [None])

@@ -6,9 +6,9 @@ import time
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from consensus.client.exclusive import BankBusyError
+from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
-from consensus.redistribution.mover import AccountMove, Mover
+from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
@@ -27,6 +27,10 @@ class Saved(NamedTuple):
         return "undone" if single.began_s > self.ended_s else UNKNOWN
 
 
+RESET = Saved(None, 0, 0)
+"""A reset is like a restore of the new bank."""
+
+
 class Operators:
     """``owners`` has the cluster of each account, as the mover has reported it."""
 
@@ -43,8 +47,8 @@ class Operators:
     def _may_fail_under_faults(self, name):
         try:
             yield
-        except (backup.BackupError, BankBusyError, CutError, TimeoutError, ConnectionError) as error:
-            if self._world.waits.is_healthy or isinstance(error, backup.TornError):
+        except (backup.BackupError, OperatorError, CutError, TimeoutError, ConnectionError) as error:
+            if not self._world.plan.faults or isinstance(error, backup.TornError):
                 raise
             name += " failed"
         self._world.seen[name] += 1
@@ -56,6 +60,14 @@ class Operators:
             while self._move_plan or self._world.is_open:
                 await asyncio.sleep(self._random.uniform(0, 0.4))
                 await self.move(admin, self._random.choice(("unknown", "ended", "expected")))
+
+    async def move_until_restored(self):
+        self._move_plan, self._batches = None, {}
+        async with self._bank.admin() as admin:
+            try:
+                await self.move(admin, "expected")
+            except* BankResetError:
+                self._world.seen["plan outlived"] += 1
 
     async def move(self, admin, load):
         """Carry out a new plan, or the rest of the one whose mover was killed."""
@@ -127,5 +139,7 @@ class Operators:
         async with self._bank.admin() as admin:
             while True:
                 await asyncio.sleep(0.1)
-                with self._may_fail_under_faults("restore"):
+                with self._may_fail_under_faults("reset" if saved is RESET else "restore"):
+                    if saved is RESET:
+                        return await admin.reset()
                     return await backup.restore(admin, saved.path, report=lambda line: None)

@@ -60,6 +60,8 @@ def draw_plan(seed):
     is_payroll = payers and random.random() < (0.2 if tellers else 0.6)
     setup = _draw_setup(random, is_payroll)
     faults = tuple(random.sample(KINDS, pick((0, 0, 1, 3, len(KINDS)))))
+    if random.random() < 0.05:
+        faults = ("rollout",)
     return Plan(
         setup,
         load_s=1.5 if faults or not tellers else 0.8,

@@ -14,11 +14,11 @@ from consensus.client.formation import form
 from consensus.client.results import UNKNOWN
 from consensus.supervisor.audit import audit
 from consensus.verification.checker.history import AUDIT
-from tests.virtual.bank import SECRET, run, until
+from tests.virtual.bank import run, until
 from tests.virtual.books import Books, current_payment
 from tests.virtual.customers import Customers, Traffic
 from tests.virtual.faults import Faults
-from tests.virtual.operators import Operators
+from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
 from tests.virtual.waits import Waits
 
@@ -63,7 +63,7 @@ class World:
 
     async def run(self):
         if self.plan.setup.init:
-            assert await form(self.bank.topology, SECRET)
+            assert await form(self.bank.topology, self.bank.secret)
             await self.bank.healthy()
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(bulk_call, "Run", self.books.new_run)
@@ -71,7 +71,8 @@ class World:
             await self._settle()
             await self._resume_again()
             await self._check()
-            backups = self._operators.backups
+            self.waits.is_healthy = False
+            backups = [*self._operators.backups, RESET] if self.plan.backups else []
             for saved in self.random("restores").sample(backups, min(2, len(backups))):
                 await self._restore(saved)
         return Report(self.books.digest(), +self.seen, self.bank.counters(), self.waits.shares)
@@ -142,10 +143,13 @@ class World:
         assert {row.id: row.cluster for row in rows} == self._operators.owners, "the mover's report is wrong"
 
     async def _restore(self, saved):
-        payer = partial(self._customers.payer, saved.path)
-        await self._load(
-            {"payer": payer, "restorer": partial(self._operators.restore, saved)}, RESTORE_LOAD_S
-        )
+        programs = {
+            "payer": partial(self._customers.payer, saved),
+            "restorer": partial(self._operators.restore, saved),
+        }
+        if self.plan.moves:
+            programs["mover"] = self._operators.move_until_restored
+        await self._load(programs, RESTORE_LOAD_S)
 
         async def resolve(payment):
             current_payment.set(payment)
