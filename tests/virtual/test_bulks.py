@@ -251,3 +251,21 @@ async def test_bulks_wait_until_every_node_has_announced_its_level(bank) -> None
     bank.kill(1)
     bank.start(1)
     assert await runs_as_bulk(), "the level is in the log"
+
+
+@pytest.mark.xfail(reason="the call learns its incarnation too late")
+@on_virtual_bank(Setup(clusters=2, nodes=1, accounts=20))
+async def test_the_first_call_of_a_client_belongs_to_the_first_bank_that_it_meets(bank):
+    async def reset_once_paid():
+        async with bank.client() as client, bank.admin() as admin:
+            while await client.balance(2) == 100:
+                pass
+            await admin.reset()
+
+    bank.network.cut(["main"], [2], 1)
+    resetting = bank.process("operator").spawn(reset_once_paid())
+    async with bank.client() as client:
+        result = await client.transfer_many([1, 11], [2, 12], [5, 5])
+        await resetting
+        assert (result.reason, result.statuses) == ("reset", ["not_run"] * 2)
+        assert await client.balances([2, 12]) == {2: 100, 12: 100}
