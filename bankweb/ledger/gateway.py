@@ -47,7 +47,9 @@ _NO_ID: Final = TxId(b"", 0)
 
 
 def _create_bank_client() -> BankClient:
-    return BankClient(topology(), settings.BANK_SECRET, name="site")
+    client = BankClient(topology(), settings.BANK_SECRET, name="site")
+    client.identity = connections().identity
+    return client
 
 
 client_factory: Callable[[], BankClient] = _create_bank_client

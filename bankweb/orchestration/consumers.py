@@ -18,7 +18,7 @@ from django.conf import settings
 from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Telemetry, Welcome
 
 _log = logging.getLogger(__name__)
 
@@ -81,6 +81,9 @@ class WorkerConsumer(BusySocket):
             await self._refuse(CLOSE_MALFORMED, str(error))
             return
         for message in messages:
+            if connections().identity.excludes(bank := _bank_in(message)):
+                await self._refuse(CLOSE_BAD_HELLO, f"the node is of another bank, {bank:.40}")
+                return
             if self._connection is None:
                 if not await self._accept_hello(message):
                     return
@@ -142,3 +145,10 @@ def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
     if not hmac.compare_digest(headers.get(b"authorization", b""), expected_header):
         return "the secret is missing or wrong"
     return ""
+
+
+def _bank_in(message: object) -> str:
+    """A report names the bank too, because the node or the site may learn the identity after the hello."""
+    if isinstance(message, Hello) and message.affiliation is not None:
+        return message.affiliation.bank
+    return str(message.status.get("bank", "")) if isinstance(message, Telemetry) else ""

@@ -20,6 +20,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
 from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import start
+from consensus.client.connection import BankIdentity
 from consensus.client.errors import OperatorError
 from consensus.client.pending_commands import PendingCommands
 from consensus.protocol import codec
@@ -97,6 +98,8 @@ class NodeConnections:
     def __init__(self) -> None:
         self.nodes: dict[NodeId, NodeView] = {node: NodeView(node) for node in topology().nodes}
         self.listeners: list[Listener] = []
+        self.identity = BankIdentity()
+        """The site's clients learn it from the nodes that they dial. Any node could dial in."""
         self.bad_frames = 0
         self.audit_cut_lock = asyncio.Lock()
         self.silence_clock = UnblockedClock()

@@ -24,7 +24,7 @@ from consensus.client.arguments import (
 )
 from consensus.client.bulks import Bulks, Save
 from consensus.client.cluster_channel import ClusterChannel
-from consensus.client.connection import NodeLink
+from consensus.client.connection import BankIdentity, NodeLink
 from consensus.client.errors import (
     ClientError,
     ClientSaturatedError,
@@ -141,6 +141,7 @@ class BankClient:
         self._name = name
         self._raises = raises
         self._loop: asyncio.AbstractEventLoop | None = None
+        self.identity = BankIdentity()
         self._links: dict[NodeId, NodeLink] = {}
         self._new_addresses: dict[NodeId, Place] = {}
         """Current addresses of replaced nodes."""
@@ -770,7 +771,13 @@ class BankClient:
         if link is None:
             address = self.topology.nodes[node]
             link = NodeLink(
-                address, self._secret, Role.CLIENT, self, name=self._name, is_wanted=self._is_own_node
+                address,
+                self._secret,
+                Role.CLIENT,
+                self,
+                name=self._name,
+                is_wanted=self._is_own_node,
+                identity=self.identity,
             )
             self._links[node] = link
             if node in self._new_addresses:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
@@ -42,6 +43,35 @@ class LinkOwner(Protocol):
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None: ...
 
 
+class BankIdentity:
+    """The bank that the links of one client lead to: the first that a node names.
+
+    It changes only when most of the nodes that have answered name another. So a client outlives a bank that
+    is formed anew, but does not follow a single address that a node of another bank has inherited.
+    """
+
+    def __init__(self) -> None:
+        self.name = ""
+        self._names: dict[NodeLink, str] = {}
+
+    def excludes(self, name: str) -> bool:
+        """A node without an identity is never excluded."""
+        return bool(name and self.name) and name != self.name
+
+    def forget(self, link: NodeLink) -> None:
+        self._names.pop(link, None)
+
+    def hear(self, link: NodeLink, welcome: Welcome) -> bool:
+        """Close the links to other banks. Returns whether ``link`` stays."""
+        name = self._names[link] = welcome.affiliation.bank if welcome.affiliation else ""
+        if name and (not self.name or 2 * Counter(self._names.values())[name] > len(self._names)):
+            self.name = name
+        for each, its_name in self._names.items():
+            if self.excludes(its_name) and (each.up or each is link):
+                each.turn_away(f"this is a node of bank {its_name}, not of {self.name}")
+        return not self.excludes(name)
+
+
 class NodeLink:
     """A connection to ``node`` that is kept open until :meth:`close`.
 
@@ -63,7 +93,9 @@ class NodeLink:
         *,
         name: str,
         is_wanted: Callable[[NodeLink], bool] = lambda _: True,
+        identity: BankIdentity | None = None,
     ) -> None:
+        self._identity = identity or BankIdentity()
         self._is_wanted = is_wanted
         self.node = node
         self.address = node.host, node.port
@@ -118,6 +150,13 @@ class NodeLink:
         """Close the connection and stop reconnecting. The owner gets no further calls."""
         self.up = False
         await self._connection.stop(CLOSE_TIMEOUT_S)
+        self._identity.forget(self)
+
+    def turn_away(self, reason: str) -> None:
+        """Close the present connection, which leads to another bank. The link dials again."""
+        if (wire := self._connection.wire) is not None:
+            wire.discard()
+            wire.turn_away(reason)
 
     def _send_hello(self, wire: Wire) -> None:
         if not self._is_wanted(self):
@@ -130,6 +169,9 @@ class NodeLink:
 
     def _on_frame(self, incarnation: int, messages: list[Any]) -> None:
         self.last_frame_at = time.monotonic()
+        for message in messages:
+            if type(message) is Welcome and not self._identity.hear(self, message):
+                return
         if not self.up:
             # The link is up only once the node has answered the Hello with a Welcome.
             if not messages or not isinstance(messages[0], Welcome):

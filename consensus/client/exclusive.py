@@ -36,11 +36,13 @@ class Claim:
 
         Raises:
             BankBusyError: a node is claimed by somebody else.
+            OperatorError: the nodes are not all of one bank.
         """
         node_ids = list(nodes)
         self._titles.append(title)
         try:
             incarnation = 0
+            banks: set[str] = set()
             # The first node decides a tie. Otherwise two commands could each get some nodes and give up.
             for group in (node_ids[:1], node_ids[1:]):
                 # No reply: the node is down, or of a release without claims.
@@ -48,6 +50,11 @@ class Claim:
                     if not reply["granted"]:
                         raise BankBusyError(f"{reply['title']} is using the bank; nothing was done")
                     incarnation = max(incarnation, reply["incarnation"])
+                    banks.add(reply.get("bank", ""))
+            if len(named := sorted(banks - {""})) > 1:
+                raise OperatorError(
+                    f"nodes of the banks {' and '.join(named)} answer at these addresses; nothing was done"
+                )
             yield incarnation
         finally:
             self._titles.pop()

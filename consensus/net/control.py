@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
+from consensus.net.doorkeeper import Doorkeeper
 from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import site_context
 from consensus.net.wire import Wire
@@ -32,6 +33,9 @@ WORKER_PATH: Final = "/ws/worker/"
 
 class ControlOwner(Protocol):
     incarnation: int
+
+    @property
+    def membership(self) -> Doorkeeper: ...
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None: ...
 
@@ -106,6 +110,7 @@ class Control:
             name=f"node-{self._node_id}",
             place=self._place,
             feature_level=FEATURE_LEVEL,
+            affiliation=self._owner.membership.affiliation,
         )
         wire.send(codec.encode(hello))
         wire.flush()  # a hello must be alone in its frame

@@ -13,11 +13,20 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
+from consensus.net.doorkeeper import Doorkeeper
 from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import client_context
-from consensus.net.wire import OVERLOADED, REPLACED, LamportClock, Wire
+from consensus.net.wire import OTHER_BANK, OVERLOADED, REPLACED, LamportClock, Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Hello, Place, Role, Welcome
+from consensus.protocol.messages.control import (
+    FEATURE_LEVEL,
+    IDENTIFIED_VERSION,
+    PROTOCOL_VERSION,
+    Hello,
+    Place,
+    Role,
+    Welcome,
+)
 from consensus.protocol.topology import Node
 from consensus.protocol.types import NodeId
 
@@ -32,6 +41,9 @@ With many peers, the maximum back-off is raised to stay within this rate.
 class PeersOwner(Protocol):
     incarnation: int
     clock: LamportClock
+
+    @property
+    def membership(self) -> Doorkeeper: ...
 
     def wire_dirty(self, wire: Wire) -> None:
         """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
@@ -77,6 +89,7 @@ class Peers:
         self.wires: dict[NodeId, Wire] = {}
         """The open connections. The dict is updated in place, so callers may keep a reference to it."""
         self._connection_names: dict[NodeId, str] = {}
+        self._welcomes: dict[NodeId, Welcome] = {}
         nodes = list(others)
         min_s, max_s = BACK_OFF_S
         self._back_off_s = min_s, max(max_s, len(nodes) / DIALS_PER_S)
@@ -116,6 +129,30 @@ class Peers:
         for wire in list(self.wires.values()):
             wire.check_alive()
 
+    def close_strangers(self) -> None:
+        """Check the peers again, because the node's label has changed."""
+        for node, welcome in list(self._welcomes.items()):
+            if objection := self._owner.membership.objection(welcome):
+                self.wires[node].turn_away(objection)
+
+    def _on_welcome(self, node: NodeId, welcome: Welcome) -> None:
+        wire, membership = self.wires.get(node), self._owner.membership
+        if wire is None:
+            return
+        if welcome.node != node:
+            membership.on_silence(node)
+            wire.turn_away(f"node {welcome.node} answers at the address of node {node}")
+            return
+        self._welcomes[node] = welcome
+        membership.on_answer(welcome)
+        if objection := membership.objection(welcome):
+            wire.turn_away(objection)
+            return
+        self._dialers[node].mark_hello_accepted()
+        wire.takes_pongs = welcome.takes_pongs
+        self._owner.learn_places(welcome.places)
+        self._owner.peer_incarnation(node, welcome.incarnation)
+
     def _make_dialer(self, node: Node, secret: str, queue_bytes_max: int) -> Reconnecting:
         def on_up(wire: Wire) -> None:
             wire.allowed = frozenset((Welcome,))  # the only message type that the peer may send back
@@ -123,8 +160,9 @@ class Peers:
             self._connection_count += 1
             # The start time keeps the names distinct across restarts of this node.
             name = f"{self._started_at_ms:x}.{self._connection_count}"
+            affiliation = self._owner.membership.affiliation
             hello = Hello(
-                PROTOCOL_VERSION,
+                IDENTIFIED_VERSION if affiliation and affiliation.bank else PROTOCOL_VERSION,
                 Role.PEER,
                 self._node_id,
                 wire.incarnation,
@@ -132,6 +170,7 @@ class Peers:
                 lease=self._uses_leases,
                 place=self._place,
                 feature_level=FEATURE_LEVEL,
+                affiliation=affiliation,
             )
             wire.send(codec.encode(hello))
             wire.flush()  # a hello must be alone in its frame
@@ -143,21 +182,20 @@ class Peers:
 
         def on_down(wire: Wire) -> None:
             self.wires.pop(node.id, None)
+            has_answered = self._welcomes.pop(node.id, None) is not None
+            if not (has_answered and wire.close_code == OTHER_BANK):  # a refusal holds until the next attempt
+                self._owner.membership.on_silence(node.id)
             if wire.close_code == OVERLOADED:
                 self._counters["connections_overloaded"] += 1
             elif wire.close_code == REPLACED:
                 self._owner.was_replaced(wire.close_reason)
 
         def on_frame(incarnation: int, messages: list[Any]) -> None:
-            dialer.mark_hello_accepted()  # any frame shows that the peer has accepted the hello
             for welcome in messages:
-                if dialer.wire is not None:
-                    dialer.wire.takes_pongs = welcome.takes_pongs
-                self._owner.learn_places(welcome.places)
-                self._owner.peer_incarnation(node.id, welcome.incarnation)
+                self._on_welcome(node.id, welcome)
 
         tls = client_context(node.tls) if node.tls else None
-        dialer = Reconnecting(
+        return Reconnecting(
             Target(f"node {node.id}", node.host, node.port, tls=tls),
             secret,
             on_up,
@@ -165,5 +203,5 @@ class Peers:
             on_down,
             self._back_off_s,
             queue_bytes_max,
+            on_failure=lambda: self._owner.membership.on_silence(node.id),
         )
-        return dialer

@@ -22,6 +22,7 @@ from websockets.server import ServerProtocol
 
 from consensus.net import descriptors
 from consensus.net.dial import ROLE_HEADER
+from consensus.net.doorkeeper import Doorkeeper
 from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.net.wire import (
     GOING_AWAY,
@@ -39,6 +40,7 @@ from consensus.protocol import codec
 from consensus.protocol.messages.client import ClientRequest
 from consensus.protocol.messages.control import (
     FEATURE_LEVEL,
+    IDENTIFIED_VERSION,
     PROTOCOL_VERSION,
     Command,
     Hello,
@@ -85,6 +87,9 @@ class ServerOwner(Protocol):
     incarnation: int
     clock: LamportClock
 
+    @property
+    def membership(self) -> Doorkeeper: ...
+
     def wire_dirty(self, wire: Wire) -> None: ...
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None: ...
@@ -121,7 +126,6 @@ class Server:
         peers: connections that other nodes dialled, each as (connection name from its hello, wire).
         silent: whether the node simulates a disconnection. If so, the hellos of peers and clients stay
             unanswered until :meth:`resume` is called.
-        bank_level: the lowest feature level that a node of the bank has last announced; 0 until all have.
     """
 
     def __init__(
@@ -137,8 +141,6 @@ class Server:
         self.clients: dict[int, Wire] = {}
         self.peers: dict[NodeId, tuple[str, Wire]] = {}
         self.silent = False
-        self._levels = {**dict.fromkeys(topology.nodes, 0), me.id: FEATURE_LEVEL}
-        self.bank_level = min(self._levels.values())
         self._me = me
         self._cluster = topology.cluster_by_node[me.id]
         self._nodes = topology.nodes
@@ -161,6 +163,8 @@ class Server:
         self._hello_timers: dict[Wire, asyncio.TimerHandle] = {}
         """The timeout of each connection whose hello has not arrived yet."""
         self._unanswered_hellos: dict[Wire, Hello] = {}
+        self._peer_hellos: dict[Wire, Hello] = {}
+        self._logged_objections: dict[NodeId, str] = {}
         self._last_client_number = 0
         self._server: asyncio.Server | None = None
         self._certificate = ServerCertificate(me.tls) if me.tls else None
@@ -218,8 +222,14 @@ class Server:
                 wire.incarnation = incarnation
                 wire.send(welcome)
 
-    def announce_places(self) -> None:
-        """Send the addresses of replaced members on every connection, so that clients find them."""
+    def close_strangers(self) -> None:
+        """Check the peers again, because the node's label has changed."""
+        for wire, hello in list(self._peer_hellos.items()):
+            if objection := self._owner.membership.objection(hello):
+                wire.turn_away(objection)
+
+    def announce(self) -> None:
+        """Send a new Welcome on every connection, because an address or the affiliation has changed."""
         welcome = self._encode_welcome()
         for wire in self._wires:
             if self._hello_was_answered(wire):
@@ -323,10 +333,14 @@ class Server:
             wire.refuse("the first frame has to be one hello")
             return
         hello: Hello = messages[0]
-        if hello.version != PROTOCOL_VERSION:
+        if hello.version != PROTOCOL_VERSION and not (
+            hello.affiliation and hello.version == IDENTIFIED_VERSION
+        ):
             wire.refuse(f"version {hello.version} is not supported, only {PROTOCOL_VERSION}", UNKNOWN_VERSION)
         elif hello.role is Role.PEER and (hello.node not in self._nodes or hello.node == self._me.id):
             wire.refuse(f"node {hello.node} is not a peer of node {self._me.id}", UNKNOWN_VERSION)
+        elif hello.role is Role.PEER and (objection := self._objection_to(hello)):
+            self._turn_away(wire, hello, objection)
         elif self._lease_differs(hello):
             self._counters["connections_refused"] += 1
             our_state, peer_state = ("on", "off") if self._uses_leases else ("off", "on")
@@ -338,12 +352,29 @@ class Server:
         else:
             self._hello_timers.pop(wire).cancel()
             wire.on_undecodable = None
+            if hello.role is Role.PEER:
+                self._peer_hellos[wire] = hello
             if self.silent and hello.role is not Role.OPERATOR:
                 self._unanswered_hellos[wire] = hello
                 wire.on_frame = _ignore
                 wire.allowed = None  # permits every message type; the frames are ignored anyway
             else:
                 self._accept_hello(wire, hello)
+
+    def _objection_to(self, hello: Hello) -> str:
+        self._owner.membership.on_hello(hello)
+        return self._owner.membership.objection(hello)
+
+    def _turn_away(self, wire: Wire, hello: Hello, objection: str) -> None:
+        self._counters["connections_refused"] += 1
+        if self._logged_objections.get(hello.node) != objection:
+            self._logged_objections[hello.node] = objection
+            _log.warning("refused a connection from %s: %s", wire.peer, objection)
+        # A node without data learns its bank from this. An older release would follow our incarnation.
+        if hello.affiliation is not None and not self.silent:
+            wire.send(self._encode_welcome())
+        wire.allowed = None
+        wire.turn_away(objection)
 
     def _lease_differs(self, hello: Hello) -> bool:
         is_member = hello.role is Role.PEER and hello.node in self._cluster.members
@@ -365,8 +396,6 @@ class Server:
                 self._owner.learn_places([hello.place])
             self._owner.peer_incarnation(hello.node, hello.incarnation)
             wire.life = self._sender_life(hello)
-            self._levels[hello.node] = hello.feature_level
-            self.bank_level = min(self._levels.values())
             previous_connection = self.peers.get(hello.node)
             if previous_connection is not None:
                 _, old_wire = previous_connection
@@ -401,6 +430,7 @@ class Server:
                 places=self._owner.places,
                 added=self._added_clusters,
                 feature_level=FEATURE_LEVEL,
+                affiliation=self._owner.membership.affiliation,
             )
         )
 
@@ -421,6 +451,7 @@ class Server:
     def _on_lost(self, wire: Wire, reason: str) -> None:
         self._wires.discard(wire)
         self._unanswered_hellos.pop(wire, None)
+        self._peer_hellos.pop(wire, None)
         hello_timer = self._hello_timers.pop(wire, None)
         if hello_timer is not None:
             hello_timer.cancel()

@@ -38,6 +38,8 @@ SETTINGS_DIFFER: Final = 4402
 """The two nodes disagree on a setting that must be the same throughout their cluster."""
 REPLACED: Final = 4403
 """The connecting node was replaced: a process with a higher life now has its node id."""
+OTHER_BANK: Final = 4404
+"""The two ends are not known to be of the same bank."""
 OVERLOADED: Final = 4408
 """The queue of unsent messages is full, because the other end reads too slowly."""
 
@@ -288,6 +290,11 @@ class Wire(asyncio.Protocol):
         self.close_code, self.close_reason = code, reason
         self._uses_fast_path = False
         self._schedule_abort()
+
+    def turn_away(self, reason: str) -> None:
+        """Close a connection with another bank, and ignore what has already arrived on it."""
+        self.on_frame = lambda incarnation, messages: None
+        self.close(OTHER_BANK, reason[:REASON_BYTES_MAX].encode("ascii", "replace").decode())
 
     def abort(self, reason: str) -> None:
         """Close the connection without a closing handshake."""

@@ -36,7 +36,7 @@ from consensus.node.runtime import EXIT_CONFIG, EXIT_DISK, Node
 from consensus.protocol import topology_file
 from consensus.protocol.types import Ballot, NodeId
 from consensus.storage.breakable_files import NEMESIS_VARIABLE, BreakableFiles
-from consensus.storage.errors import FolderInUse, FolderOutdated, StorageError
+from consensus.storage.errors import FolderInUse, FolderOutdated, StorageError, WrongFolder
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
 
@@ -77,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
         )
     except FolderInUse as error:
         return _report_failure(EXIT_OTHER, str(error))
-    except FolderOutdated as error:
+    except (FolderOutdated, WrongFolder) as error:
         return _report_failure(EXIT_CONFIG, str(error))
     except StorageError as error:
         return _report_failure(EXIT_DISK, str(error))

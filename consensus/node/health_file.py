@@ -20,6 +20,8 @@ def readiness(status: dict[str, Any]) -> str:
     """``ready`` if the node counts towards a majority, with or without a leader; otherwise the reason."""
     if not status["formed"] or status["role"] == "learner" or status["state"] != "up":
         return f"the node does not vote: {status['note'] or status['state']}"
+    if status.get("shut_out"):
+        return f"its cluster does not admit it: {status['note']}"
     if status["one_way"]:  # for a while after a node has moved, DNS still gives its peers the old address
         return f"these nodes do not reach it: {', '.join(map(str, status['one_way']))}"
     return "ready"

@@ -26,11 +26,13 @@ from consensus.node.access_stats import ROWS_MAX, AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
+from consensus.node.membership import Membership
 from consensus.node.sampling import SAMPLED_PER_S
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
-from consensus.protocol.messages.control import Command, CommandReply
+from consensus.protocol.messages.control import FEATURE_LEVEL, IDENTITY_LEVEL, Command, CommandReply
+from consensus.protocol.messages.rows import meta_number
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
@@ -65,6 +67,7 @@ class Operated(Protocol):
     incarnation: int
     engine: Engine
     folder: NodeFolder
+    membership: Membership
     faults: Faults
     telemetry: Telemetry
     access: AccessRecords
@@ -78,6 +81,7 @@ class Operated(Protocol):
     def latency(self) -> dict[str, Any]: ...
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
+    def announce_label(self) -> None: ...
     def switch_incarnation(self, incarnation: int, learner: bool) -> None: ...
 
 
@@ -331,7 +335,12 @@ class CommandHandler:
         if self._claim is None or self._claim.owner == args.owner:
             self._claim = _Claim(args.owner, args.title, wire)
         is_granted = self._claim.owner == args.owner
-        return {"granted": is_granted, "title": self._claim.title, "incarnation": self._node.incarnation}
+        return {
+            "granted": is_granted,
+            "title": self._claim.title,
+            "incarnation": self._node.incarnation,
+            "bank": self._node.folder.label.bank,
+        }
 
     def _drop_claim(self, args: _UnclaimArgs, wire: Wire) -> None:
         if self._claim is not None and self._claim.owner == args.owner:
@@ -408,12 +417,24 @@ class CommandHandler:
             reader.add(args.rows)
             if args.last:
                 self._restore_reader = None
+                self._require_level(meta_number(reader.rows, "level"))
                 reader.finish()
                 node.folder.restore(args.incarnation, reader.rows)
         except ValueError as error:
             raise CommandError(f"the state is damaged: {error}") from error
         except StorageError as error:
             raise CommandError(str(error)) from error
+
+    def _require_level(self, level: int) -> None:
+        """Before a state of this feature level is stored, the label must stop releases that lack it."""
+        node = self._node
+        if older := [node.me] if level > FEATURE_LEVEL else node.membership.nodes_below(level):
+            raise CommandError(
+                f"the backup is of a newer release than node {older[0]} runs; upgrade it first"
+            )
+        if level >= IDENTITY_LEVEL and level > node.folder.label.level:
+            node.folder.relabel(msgspec.structs.replace(node.folder.label, level=level))
+            node.announce_label()
 
     # --- faults ------------------------------------------------------------------------
 

@@ -31,6 +31,7 @@ from consensus.node.clock import read_us
 from consensus.node.engine import STOP_TIMEOUT_S, Engine, describe_journal, wall_offset_us
 from consensus.node.faults import Faults
 from consensus.node.latency import Latencies
+from consensus.node.membership import Membership
 from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
@@ -42,6 +43,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
+from consensus.storage.label import Label, shape_of
 
 EXIT_STOPPED: Final = 0
 EXIT_REPLICA_FAILED: Final = 1
@@ -57,8 +59,8 @@ class Node:
     """One node of one cluster.
 
     Most methods are callbacks. They are documented in the protocols that this class implements:
-    ``ServerOwner``, ``PeersOwner`` and ``ControlOwner`` for the connections, ``Host`` for the engine, and
-    ``Operated`` for the commands of operators.
+    ``ServerOwner``, ``PeersOwner`` and ``ControlOwner`` for the connections, ``Host`` for the engine,
+    ``Member`` for its membership, and ``Operated`` for the commands of operators.
 
     Args:
         folder: the node's data folder, already locked by this process.
@@ -98,7 +100,10 @@ class Node:
         limits = topology.limits
         other_nodes = [node for node in topology.nodes.values() if node.id != me]
         self.clock = LamportClock()
-        stored_state = folder.start(bootstrap and not topology.init, topology.nodes[me].life)
+        stored_state = folder.start(
+            bootstrap and not topology.init, topology.nodes[me].life, shape_of(topology)
+        )
+        self.membership = Membership(me, topology, self)
         self._places = {
             node.id: Place(node.id, node.life, node.host, node.port) for node in other_nodes if node.life
         }
@@ -162,6 +167,7 @@ class Node:
         Raises:
             OSError: the node cannot listen on its address.
         """
+        self.membership.review()
         await self._server.start()
         self._peers.start()
         for site in self._sites:
@@ -307,6 +313,29 @@ class Node:
                 _log.info("ballot %s: node %s leads", ballot, leader or "unknown")
         self.telemetry.record(events)
 
+    # --- membership ------------------------------------------------------------------
+
+    @property
+    def label(self) -> Label:
+        return self.folder.label
+
+    def relabel(self, label: Label) -> None:
+        try:
+            self.folder.relabel(label)
+        except StorageError as error:
+            self.disk_failed(error)
+        else:
+            self.announce_label()
+
+    def announce_label(self) -> None:
+        self._server.close_strangers()
+        self._peers.close_strangers()
+        self._server.announce()
+
+    def _seeks_its_bank(self) -> bool:
+        """Whether this node has no data, and cannot tell yet whether its peers are the right ones."""
+        return not (self.incarnation or self.membership.has_found_bank or self.folder.may_begin())
+
     # --- input from peers ------------------------------------------------------------
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
@@ -318,7 +347,7 @@ class Node:
         Until that command arrives, a node that waits for the bank to be formed accepts an incarnation only
         from members of its own cluster. The whole cluster may be new, and must then wait to be formed too.
         """
-        if incarnation > self.incarnation and not self.faults.failed:
+        if incarnation > self.incarnation and not self.faults.failed and not self._seeks_its_bank():
             stays_learner = self.replica.acceptor.learner and not self.folder.may_begin()
             if stays_learner and self.waits_for_formation and node not in self.replica.ctx.others:
                 return
@@ -333,6 +362,8 @@ class Node:
 
     def learn_places(self, places: Iterable[Place]) -> None:
         """Dial replaced members at their new addresses, and announce these addresses to clients."""
+        if self._seeks_its_bank():
+            return
         newer_places = [
             place
             for place in places
@@ -345,7 +376,7 @@ class Node:
             self._places[place.node] = place
             self._peers.move(place)
         if newer_places:
-            self._server.announce_places()
+            self._server.announce()
 
     def _life_with_address(self, node: NodeId) -> int:
         """The latest life of ``node`` for which an address is known."""
@@ -364,7 +395,7 @@ class Node:
         self._update_send_tracing(node, name, wire)
 
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None:
-        if self.faults.failed:
+        if self.faults.failed or (not incarnation and self._seeks_its_bank()):
             return
         if incarnation != self.incarnation:
             if incarnation < self.incarnation:
@@ -410,7 +441,7 @@ class Node:
                 self.access.read(message.items, now_us)
                 if self.telemetry.level >= 1:
                     self.telemetry.messages.reads.asked(connection, message)
-        self.engine.enqueue(Requests(connection, messages, self._server.bank_level))
+        self.engine.enqueue(Requests(connection, messages, self.membership.bank_level))
 
     def client_lost(self, connection: int) -> None:
         self._latencies.forget(connection)
@@ -428,9 +459,13 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         """The reply to the ``status`` command; docs/protocol/operator-commands.md lists its fields."""
+        trouble = self.membership.trouble
         return {
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),
+            **({"note": trouble} if trouble else {}),
+            "bank": self.label.bank,
+            "shut_out": bool(trouble),
             **describe_journal(self.engine),
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started_s, 3),
@@ -511,6 +546,7 @@ class Node:
         if self.faults.failed:
             self.engine.step(Freeze())  # the injected fault also applies to the new replica
         self.engine.step(Wake())
+        self.membership.review()
 
     def _transaction_totals(self) -> Mapping[str, float]:
         counters = self.replica.ctx.counters

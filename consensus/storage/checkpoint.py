@@ -20,10 +20,11 @@ from queue import SimpleQueue
 from typing import Any, Final
 
 from consensus.core.step_io import Capture
-from consensus.protocol.messages.rows import TABLES, Row
+from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.messages.rows import TABLES, Row, meta_number
 from consensus.protocol.types import Slot
 from consensus.storage import database as database_file
-from consensus.storage.errors import StorageError
+from consensus.storage.errors import NewerData, StorageError
 from consensus.storage.files import THREADS_ADVICE
 
 _log = logging.getLogger(__name__)
@@ -215,6 +216,7 @@ def load(path: Path) -> list[Row]:
 
     Raises:
         CheckpointDamaged: the file is not a valid checkpoint.
+        NewerData: a later release has written it.
         StorageError: the file cannot be opened.
     """
     path = database_file.newest(path)
@@ -228,9 +230,14 @@ def load(path: Path) -> list[Row]:
             version = database.execute("PRAGMA user_version").fetchone()[0]
             if version == 0:
                 return []  # the first checkpoint was not completed
+            if version > FORMAT:
+                raise NewerData(path, "format", version, FORMAT)
             if version != FORMAT:
                 raise CheckpointDamaged(f"{path}: format {version} is not supported, only {FORMAT}")
-            return list(_read_rows(database))
+            rows = list(_read_rows(database))
+            if (level := meta_number(rows, "level")) > FEATURE_LEVEL:
+                raise NewerData(path, "feature level", level, FEATURE_LEVEL)
+            return rows
     except sqlite3.Error as error:
         if database_file.primary_code(error) in _ACCESS_ERRORS:
             raise _storage_error("reading", path, error) from error
@@ -238,10 +245,7 @@ def load(path: Path) -> list[Row]:
 
 
 def slot_in(rows: list[Row]) -> Slot:
-    for row in rows:
-        if row.table == "meta" and row.key == "slot" and row.values and isinstance(row.values[0], int):
-            return row.values[0]
-    return 0
+    return meta_number(rows, "slot")
 
 
 def set_aside(path: Path) -> None:

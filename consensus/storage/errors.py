@@ -37,7 +37,17 @@ class FolderInUse(StorageError):
 
 
 class WrongFolder(StorageError):
-    """The folder belongs to another node."""
+    """The folder belongs to another node, or to a bank with another topology."""
+
+
+class NewerData(WrongFolder):
+    """A later release has written the data. They are left as they are."""
+
+    def __init__(self, path: Path, what: str, found: int, supported: int) -> None:
+        super().__init__(
+            f"{path} was written by a newer release: its {what} is {found}, and this release reads up to "
+            f"{supported}; start the newer release again"
+        )
 
 
 def storage_error(action: str, path: Path | str, error: OSError) -> StorageError:

@@ -8,6 +8,7 @@ Layout::
 
     node-<id>/
       lock                                  locked by the process that uses the folder
+      label.json                            see label.py
       incarnation-<n>/journal/              see segments.py
       incarnation-<n>/checkpoint.sqlite3
       incarnation-0/may-begin               marks a node that has never voted (see NodeFolder.allow_begin)
@@ -24,13 +25,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from consensus import bank_folder
 from consensus.core.step_io import Recovered
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
-from consensus.storage import checkpoint, segments
-from consensus.storage.errors import FolderInUse, FolderOutdated, storage_error
+from consensus.storage import checkpoint, label, segments
+from consensus.storage.errors import FolderInUse, FolderOutdated, WrongFolder, storage_error
 from consensus.storage.files import Files
+from consensus.storage.label import Label
 from consensus.storage.segments import RecoveredJournal, SegmentHeadState
 
 _log = logging.getLogger(__name__)
@@ -69,6 +73,8 @@ class NodeFolder:
     ) -> None:
         self.path = data / f"node-{node}"
         self.files = files or Files()
+        self.label = Label()
+        """As it is on disk, from :meth:`start` on."""
         self._node = node
         self._first_ballot = first
         self._segment_bytes = max(segment_bytes, segments.SEGMENT_BYTES_MIN)
@@ -100,7 +106,7 @@ class NodeFolder:
     def close(self) -> None:
         os.close(self._lock_fd)
 
-    def start(self, bootstrap: bool, life: int = 0) -> OpenedIncarnation:
+    def start(self, bootstrap: bool, life: int = 0, shape: dict[str, str] | None = None) -> OpenedIncarnation:
         """Open the active incarnation.
 
         Args:
@@ -108,13 +114,18 @@ class NodeFolder:
                 the node has lost all its data.
             life: how many times this node has been replaced, according to the topology. A replacement
                 begins with an empty folder, as a learner.
+            shape: the topology's (:func:`label.shape_of`). It is compared with the label, and recorded.
 
         Raises:
             StorageError: the disk fails.
+            WrongFolder: the data are of another shape, or of a newer release. They were not changed.
             FolderOutdated: the folder is left over from before the node was replaced.
         """
         try:
             incarnations = self._incarnation_numbers()
+            self.label = label.read(self.files, self.path)
+            if shape is not None:
+                self._record_shape(shape, has_data=any(incarnations))
             if incarnations:
                 opened_incarnation = self._open(max(incarnations))
                 if opened_incarnation.life_of(self._node) < life:
@@ -131,6 +142,30 @@ class NodeFolder:
         lives = {self._node: life} if life else {}
         placeholder = self.begin(UNKNOWN_INCARNATION, learner=True, lives=lives)
         return placeholder._replace(loss="the node's folder is missing")
+
+    def _record_shape(self, shape: dict[str, str], has_data: bool) -> None:
+        changed = label.difference(self.label.shape, shape)
+        if changed and has_data:
+            raise WrongFolder(
+                f"{self.path} holds the data of another bank: {changed}; start with the bank's own "
+                "topology, or give a new bank empty data folders"
+            )
+        self.relabel(replace(Label() if changed else self.label, shape=shape))
+
+    def relabel(self, new: Label) -> None:
+        """Store the label durably.
+
+        Raises:
+            StorageError: the disk fails.
+        """
+        try:
+            if new.level and (incarnations := self._incarnation_numbers()):
+                label.bar_old_releases(self.files, self._incarnation_folder(max(incarnations)) / "journal")
+            if new != self.label:
+                label.write(self.files, self.path, new)
+        except OSError as error:
+            raise storage_error("labelling", self.path, error) from error
+        self.label = new
 
     def allow_begin(self) -> None:
         """Record durably that this node has never voted, so that it need not begin as a learner.
@@ -179,6 +214,8 @@ class NodeFolder:
             segments.create(
                 files, staging_folder / "journal", self._node, incarnation, initial_state, self._segment_bytes
             )
+            if self.label.level:
+                label.bar_old_releases(files, staging_folder / "journal")
             files.sync_folder(staging_folder)
             files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)

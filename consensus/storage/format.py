@@ -165,6 +165,12 @@ def scan_segment(data: bytes) -> Scan:
         records.append(record)
 
 
+def version_of(data: bytes) -> int:
+    """The format of a segment; 0 if its header is damaged. Later formats keep the header's layout."""
+    fields, crc = data[: _HEADER.size], data[_HEADER.size : _HEADER.size + _U32.size]
+    return int(_HEADER.unpack(fields)[1]) if crc == _U32.pack(crc32c(fields)) else 0
+
+
 def _read_header(data: bytes) -> SegmentId | str:
     """The header's content, or the reason why it is invalid."""
     if len(data) < HEADER_BYTES:

@@ -5,7 +5,7 @@ Records are appended to the last segment, and the earlier ones are *closed*. The
 * ``00000007.segment`` and so on: the segments;
 * ``first``: a small JSON file about removed segments. It gives the number of the oldest segment that must
   still exist, and the slot that a checkpoint must have reached to replace the removed ones;
-* ``*.new``: unfinished files, which recovery removes;
+* ``*.new``: unfinished files, which recovery removes, and the folder that stops old releases (label.py);
 * ``*.damaged``: segments that recovery has set aside because of damage.
 
 A segment gets its final name only when the previous one is closed and synced. So only the last segment can be
@@ -33,9 +33,11 @@ from consensus.protocol.messages.records import (
     Watermark,
 )
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId, Slot
+from consensus.storage.errors import NewerData
 from consensus.storage.files import Files
 from consensus.storage.format import (
     HEADER_BYTES,
+    VERSION,
     SegmentId,
     Verdict,
     encode_header,
@@ -43,7 +45,9 @@ from consensus.storage.format import (
     scan_segment,
     seed_of,
     slot_of,
+    version_of,
 )
+from consensus.storage.label import BAR
 
 SEGMENT_BYTES_MIN: Final = 1 << 16
 _SEGMENT_NAME: Final = re.compile(r"(\d{8})\.segment")
@@ -169,6 +173,7 @@ def recover(
 
     Raises:
         OSError: the disk cannot be read or written.
+        NewerData: a segment has a later format.
     """
     first_number, min_checkpoint_slot, loss = _read_first_file(files, folder)
     segment_numbers = _remove_leftovers(files, folder, first_number)
@@ -263,7 +268,7 @@ def _remove_leftovers(files: Files, folder: Path, first_number: int) -> list[int
         match = _SEGMENT_NAME.fullmatch(name)
         if match is not None and int(match[1]) >= first_number:
             numbers.append(int(match[1]))
-        elif match is not None or name.endswith(".new"):
+        elif match is not None or (name.endswith(".new") and name != BAR):
             files.remove(folder / name)
     return numbers
 
@@ -273,10 +278,14 @@ def _load_segment(
 ) -> tuple[list[Record], str]:
     """Return the valid records of one segment, and a description of the loss (empty if there is none)."""
     segment_label = f"segment {expected_id.number} of the journal"
+    path = segment_path(folder, expected_id.number)
     try:
-        scan = scan_segment(files.read(segment_path(folder, expected_id.number)))
+        data = files.read(path)
     except OSError as error:
         return [], f"{segment_label} cannot be read ({error.strerror})"
+    if (version := version_of(data)) > VERSION:
+        raise NewerData(path, "format", version, VERSION)
+    scan = scan_segment(data)
     if scan.identity is not None and scan.identity[:3] != expected_id[:3]:  # all fields but the nonce
         return [], f"{segment_label} was written by node {scan.identity.node} as {scan.identity.number}"
     if scan.verdict is Verdict.DAMAGED or (scan.verdict is Verdict.TORN and not is_last):

@@ -21,6 +21,8 @@ import msgspec
 from consensus.core.bank import audit
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, StateReader
+from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.messages.rows import meta_number
 from consensus.protocol.types import AccountId, ClusterId, Slot
 
 FORMAT: Final = 1
@@ -125,17 +127,19 @@ def unpack(data: bytes, name: str) -> Contents:
             metadata = msgspec.convert([document[field] for field in Backup._fields], Backup)
             has_cut = CUT_FILE in archive.namelist()
             cut = msgspec.json.decode(archive.read(CUT_FILE), type=Cut) if has_cut else None
-            states = {int(own): _read_state(archive, f"cluster-{own}") for own in metadata.clusters}
+            states = {int(own): _read_state(archive, f"cluster-{own}", name) for own in metadata.clusters}
     except _DAMAGE as error:
         raise BackupError(f"{name} is damaged, or is not a backup of a bank: {error}") from error
     return Contents(metadata, cut, states)
 
 
-def _read_state(archive: ZipFile, member: str) -> BankState:
+def _read_state(archive: ZipFile, member: str, name: str) -> BankState:
     reader = StateReader()
     with archive.open(member) as file:
         while chunk := file.read(CHUNK_STREAM_BYTES):
             reader.add(chunk)
+    if meta_number(reader.rows, "level") > FEATURE_LEVEL:
+        raise BackupError(f"{name} was written by a newer release; use that release")
     return reader.finish()
 
 

@@ -21,6 +21,17 @@ from tests.waiting import until
 SECRET = "open sesame"
 
 
+class OpenDoor:
+    """A doorkeeper that admits every peer."""
+
+    affiliation = None
+
+    def objection(self, greeting):
+        return ""
+
+    on_hello = on_answer = on_silence = objection
+
+
 class Owner:
     """Stands in for the node that owns the network layer, and records the callbacks that it receives.
 
@@ -30,6 +41,7 @@ class Owner:
 
     def __init__(self, incarnation: int = 3) -> None:
         self.incarnation = incarnation
+        self.membership = OpenDoor()
         self.clock = LamportClock()
         self.events: list[tuple[Any, ...]] = []
         self.wires: dict[str, Wire] = {}

@@ -23,7 +23,15 @@ from consensus.net.control import Control, parse_url
 from consensus.net.peers import Peers
 from consensus.net.server import Server
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, CommandReply, Hello, Place, Role
+from consensus.protocol.messages.control import (
+    FEATURE_LEVEL,
+    PROTOCOL_VERSION,
+    Command,
+    CommandReply,
+    Hello,
+    Place,
+    Role,
+)
 from consensus.protocol.messages.paxos import Nack
 from consensus.protocol.topology import Node
 from consensus.protocol.types import Ballot
@@ -180,7 +188,7 @@ async def test_node_connects_to_the_site_as_operator_and_receives_commands() -> 
             f"Bearer {SECRET}",
             "/ws/worker/",
             3,  # the incarnation, which precedes the messages of each frame
-            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=4),
+            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=FEATURE_LEVEL),
             3,
             CommandReply(1, True, {}),
         ]

@@ -19,7 +19,7 @@ from consensus.net.dial import DialError, dial
 from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import WhoLeads
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
+from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Hello, Role, Welcome
 from consensus.protocol.messages.paxos import Accept, Heartbeat, Nack
 from consensus.protocol.types import Ballot
 from tests.net.nodes import SECRET, StubNode, listening_node
@@ -52,7 +52,11 @@ async def connect_as_peer(node: StubNode) -> tuple[Dialler, Wire]:
     wire = await dialler.dial(node)
     wire.incarnation = 3
     wire.send(HELLO)
-    await until(lambda: dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True, feature_level=4)])])
+    await until(
+        lambda: (
+            dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True, feature_level=FEATURE_LEVEL)])]
+        )
+    )
     return dialler, wire
 
 

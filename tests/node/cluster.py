@@ -95,6 +95,15 @@ class Bank:
             lambda: condition({node_id: running.node.status() for node_id, running in self.nodes.items()})
         )
 
+    async def identity(self) -> str:
+        """Wait until all running nodes have the same identity, and return it."""
+
+        def identities() -> set[str]:
+            return {running.folder.label.bank for running in self.nodes.values()}
+
+        await until(lambda: len(identities()) == 1 and all(identities()))
+        return identities().pop()
+
     async def leader(self, besides: NodeId = 0) -> NodeId:
         """Wait until a node other than ``besides`` is up and is an established leader. Returns its id."""
         leaders: list[NodeId] = []

@@ -18,9 +18,10 @@ def short_startup_grace(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 async def bank(tmp_path: Path) -> AsyncIterator[Bank]:
-    """A running cluster of three nodes that has a leader."""
+    """A running cluster of three nodes that has an identity and a leader."""
     bank = Bank(topology(), tmp_path)
     bank.start()
+    await bank.identity()
     await bank.leader()
     yield bank
     await bank.close()

@@ -94,11 +94,11 @@ async def test_init_sees_the_leaders_while_a_node_is_away(
 async def test_node_that_lost_its_disk_returns_as_a_learner(bank: Bank) -> None:
     bank.start()
     await form(bank.topology, SECRET)
-    await bank.leader()
+    await bank.identity()
     await bank.stop()
     shutil.rmtree(bank.data / "node-2")
     bank.start(2, 3)  # if node 2 voted like a new node, these two would be a majority
-    await until(lambda: bank.nodes[2].node.incarnation == 1)
+    await until(lambda: "majority names its bank" in bank.nodes[2].node.status()["note"])
     assert bank.nodes[2].node.replica.acceptor.learner
     assert not await form(bank.topology, SECRET)
     assert bank.nodes[2].node.replica.acceptor.learner

@@ -11,6 +11,7 @@ from channels.testing import WebsocketCommunicator
 from consensus.protocol import codec
 from consensus.protocol.messages.control import (
     PROTOCOL_VERSION,
+    Affiliation,
     Command,
     CommandReply,
     Hello,
@@ -192,3 +193,20 @@ async def test_telemetry_updates_node_status_and_age(site: Site, workers: dict[i
 async def test_new_workers_receive_a_watch_command(site: Site, workers: dict[int, FakeWorker]) -> None:
     await until(lambda: all(worker.received("watch") for worker in workers.values()))
     assert workers[4].received("watch") == [{"hz": 1.0, "level": 0}]
+
+
+async def test_a_node_of_another_bank_is_refused_at_its_hello_or_its_next_report(site, workers):
+    from bankweb.orchestration.node_connections import connections
+
+    connections().identity.name = "ours"
+    own_connection = connections().nodes[1].connection
+    socket = _socket(site, VALID_AUTHORIZATION)
+    await socket.connect()
+    hello = Hello(PROTOCOL_VERSION, Role.OPERATOR, 1, 1, affiliation=Affiliation("theirs"))
+    await socket.send_to(bytes_data=_frame(hello))
+    assert (await socket.receive_output(5)).get("code") == CLOSE_BAD_HELLO
+    await socket.disconnect()
+    for node, bank in ((1, "ours"), (2, "theirs")):
+        await workers[node].send(Telemetry(9, {**workers[node].status, "bank": bank}, []))
+    await until(lambda: workers[2].closed_with == CLOSE_BAD_HELLO)
+    assert connections().nodes[1].connection is own_connection

@@ -11,7 +11,7 @@ import pytest
 from consensus.protocol.messages.rows import TABLES, Row
 from consensus.storage import checkpoint
 from consensus.storage.checkpoint import CheckpointDamaged, CheckpointWriter, load, set_aside, slot_in
-from consensus.storage.errors import StorageError
+from consensus.storage.errors import NewerData, StorageError
 from tests.waiting import until
 
 
@@ -211,12 +211,12 @@ def test_non_database_file_is_damage_unless_empty(
             load(path)
 
 
-def test_newer_format_version_is_damage(tmp_path: Path) -> None:
+def test_newer_format_version_is_no_damage(tmp_path: Path) -> None:
     path = tmp_path / "checkpoint.sqlite3"
     database = sqlite3.connect(path)
     database.execute("PRAGMA user_version=2")
     database.close()
-    with pytest.raises(CheckpointDamaged, match="format 2 is not supported"):
+    with pytest.raises(NewerData, match="format is 2"):
         load(path)
 
 

@@ -14,11 +14,17 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
-FEATURE_LEVEL = 4
+IDENTIFIED_VERSION = 3
+"""The version in a Hello to a peer, once the sender's bank has an identity.
+
+The protocol is the same. Releases that cannot check the identity refuse this number instead.
+"""
+IDENTITY_LEVEL = 5
+FEATURE_LEVEL = 5
 """The feature set that this release supports. It matters when the nodes of a bank run different releases.
 
 Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3
-has bulks, and level 4 packed bulks.
+has bulks, level 4 packed bulks, and level 5 the bank's identity.
 """
 
 
@@ -39,6 +45,19 @@ class Place(Message):
     port: int
 
 
+class Affiliation(Message):
+    """Which bank a node belongs to: the label of its folder (``storage/label.py``).
+
+    ``process`` is drawn at each start. It shows that a Hello and a Welcome come from the same process.
+    """
+
+    bank: str = ""
+    proposal: str = ""
+    level: int = 0
+    process: str = ""
+    shape: dict[str, str] = msgspec.field(default_factory=dict)
+
+
 class Hello(Message, tag=120):
     """The first message on a connection, sent by the process that opened it.
 
@@ -56,6 +75,7 @@ class Hello(Message, tag=120):
     lease: bool | None = None
     place: Place | None = None
     feature_level: int = 1
+    affiliation: Affiliation | None = None
 
 
 class Welcome(Message, tag=121):
@@ -67,6 +87,7 @@ class Welcome(Message, tag=121):
     * ``added``: the members of each cluster that started without accounts. Such a cluster may have been added
       to the running bank, and so be missing from a client's topology.
     * ``feature_level``: as in :class:`Hello`, but nodes below level 3 leave it out.
+    * ``affiliation``: a later Welcome follows when it changes. A peer that is refused for it gets one too.
     """
 
     version: int
@@ -77,6 +98,7 @@ class Welcome(Message, tag=121):
     places: tuple[Place, ...] = ()
     added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
     feature_level: int = 1
+    affiliation: Affiliation | None = None
 
 
 class Command(Message, tag=122):

@@ -118,3 +118,11 @@ def decode_rows(data: bytes) -> list[Row]:
         if columns is None or (row.values is not None and len(row.values) != len(columns) - 1):
             raise ValueError(f"not a row of a known table: {row.table!r}")
     return rows
+
+
+def meta_number(rows: list[Row], key: str) -> int:
+    """The number in a row of the table ``meta``; 0 if there is none."""
+    for row in rows:
+        if row.table == "meta" and row.key == key and row.values and isinstance(row.values[0], int):
+            return row.values[0]
+    return 0

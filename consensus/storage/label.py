@@ -1,0 +1,91 @@
+"""The label of a node's folder, ``label.json``: whose data this is, and what it takes to read them.
+
+It outlasts resets and restores. Releases up to 0.5 do not read it, so :func:`bar_old_releases` stops them.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.topology import Topology
+from consensus.storage.errors import NewerData, WrongFolder
+from consensus.storage.files import Files
+
+FILE: Final = "label.json"
+BAR: Final = "needs-release-0.6.new"
+
+
+class _Level(msgspec.Struct, frozen=True):
+    """The part of a label that every later release keeps."""
+
+    level: int = 0
+    """The feature level that a release needs to open the folder; 0 until the first upgrade is finished."""
+
+
+class Label(_Level, frozen=True):
+    bank: str = ""
+    """The bank's identity. It never changes once it is set."""
+    proposal: str = ""
+    """The identity on which the nodes are about to agree."""
+    shape: dict[str, str] = {}
+
+
+def shape_of(topology: Topology) -> dict[str, str]:
+    """The values on which the meaning of a log depends. They are stored, so their wording must stay."""
+    shape = {"initial_balance": str(topology.initial_balance), "accounts": str(topology.accounts)}
+    for cluster in topology.clusters:
+        accounts = f"accounts {cluster.first_account} to {cluster.last_account}"
+        nodes = ", ".join(map(str, sorted(cluster.members)))
+        shape[f"cluster {cluster.id}"] = (
+            f"nodes {nodes} with {'no accounts' if cluster.begins_empty else accounts}"
+        )
+    return shape
+
+
+def difference(stored: dict[str, str], given: dict[str, str]) -> str:
+    """The first value of the shape ``stored`` that ``given`` changes or lacks, in words; empty if none."""
+    for name, value in stored.items():
+        if given.get(name) != value:
+            return f"{name} is {value} in the data, but {given.get(name, 'missing')} in the topology"
+    return ""
+
+
+def read(files: Files, folder: Path) -> Label:
+    """The label is blank in a new folder, and in one of release 0.5 or earlier.
+
+    Raises:
+        NewerData, WrongFolder, OSError
+    """
+    path = folder / FILE
+    try:
+        data = files.read(path)
+        level = msgspec.json.decode(data, type=_Level).level
+        if level > FEATURE_LEVEL:
+            raise NewerData(folder, "feature level", level, FEATURE_LEVEL)
+        return msgspec.json.decode(data, type=Label)
+    except FileNotFoundError:
+        return Label()
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise WrongFolder(
+            f"{path} is damaged ({error}); copy that file from another node of this bank, or delete it"
+        ) from error
+
+
+def write(files: Files, folder: Path, label: Label) -> None:
+    files.replace_file(folder / FILE, msgspec.json.format(msgspec.json.encode(label)) + b"\n")
+
+
+def bar_old_releases(files: Files, journal_folder: Path) -> None:
+    """Make releases 0.1 to 0.5 exit before they change this journal or its checkpoint.
+
+    Their recovery begins by unlinking every ``*.new`` in the journal, which fails for a folder.
+    """
+    notice = journal_folder / BAR / "README"  # some ways of copying skip empty folders
+    if not notice.exists():
+        notice.parent.mkdir(parents=True, exist_ok=True)
+        notice.write_text("This folder stops releases before 0.6, which would damage the data.\n", "utf-8")
+    files.sync_folder(journal_folder)

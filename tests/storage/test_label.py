@@ -1,0 +1,102 @@
+"""A folder that the topology or the release would misread is refused, and stays as it is."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+from msgspec.structs import replace
+
+from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.messages.rows import Row
+from consensus.protocol.topology import Limits, Node, Timings
+from consensus.protocol.topology_file import generate, with_ports
+from consensus.protocol.types import Ballot
+from consensus.storage import checkpoint, label
+from consensus.storage.errors import NewerData, WrongFolder
+from consensus.storage.folder import NodeFolder
+
+BANK = generate(2, 3, 60, 10)
+GROWN = BANK.with_cluster(3, (Node(7, "127.0.0.1", 7),))
+
+
+def start(path, topology=BANK, bootstrap=True):
+    with closing(NodeFolder(path, 1, Ballot(1, 1), 0)) as folder:
+        opened = folder.start(bootstrap, shape=label.shape_of(topology))
+        folder.files.close(opened.journal.current.fd)
+    return opened
+
+
+def contents(path):
+    return {file: file.read_bytes() for file in path.rglob("*") if file.is_file() and file.name != "lock"}
+
+
+def refusal(path, topology=BANK, kind=WrongFolder):
+    before = contents(path)
+    with pytest.raises(kind) as caught:
+        start(path, topology)
+    assert contents(path) == before
+    return str(caught.value).replace(str(path), "")
+
+
+@pytest.mark.parametrize(
+    ("changed", "values"),
+    [
+        (generate(2, 3, 60, 100), ("is 10 ", "but 100 ")),
+        (generate(2, 3, 90, 10), ("is 60 ", "but 90 ")),
+        (generate(3, 3, 60, 10), ("1 to 30", "1 to 20")),
+        (generate(2, 1, 60, 10), ("nodes 1, 2, 3 with", "nodes 1 with")),
+    ],
+)
+def test_another_shape_is_refused_with_both_values(tmp_path, changed, values):
+    start(tmp_path)
+    reason = refusal(tmp_path, changed)
+    assert all(value in reason for value in values)
+
+
+def test_settings_may_change_and_a_cluster_may_be_added_but_not_removed(tmp_path):
+    start(tmp_path)
+    edited = replace(BANK, timings=Timings(resend_ms=9), limits=Limits(window_slots=2), lease=True)
+    assert not start(tmp_path, with_ports(edited, list(range(1, 7)))).loss
+    assert not start(tmp_path, GROWN).loss
+    assert "cluster 3" in refusal(tmp_path)
+
+
+def test_a_folder_without_data_takes_any_shape(tmp_path):
+    start(tmp_path, GROWN, bootstrap=False)
+    assert start(tmp_path, bootstrap=False).recovered.incarnation == 0
+
+
+def test_a_folder_without_a_label_records_the_shape_of_its_next_start(tmp_path):
+    start(tmp_path)
+    (path := tmp_path / "node-1" / label.FILE).write_text("{")
+    assert "label.json is damaged" in refusal(tmp_path)
+    path.unlink()
+    start(tmp_path, GROWN)
+    assert "cluster 3" in refusal(tmp_path)
+
+
+@pytest.mark.parametrize("part", ["label", "journal", "checkpoint", "state"])
+def test_data_of_a_later_release_are_called_newer(tmp_path, monkeypatch, part):
+    with monkeypatch.context() as patch:
+        if part == "journal":
+            patch.setattr("consensus.storage.format.VERSION", 2)
+            patch.setattr("consensus.storage.segments.VERSION", 2)
+        path = start(tmp_path).checkpoint_path
+    checkpoint.create(path, [Row("meta", "level", (FEATURE_LEVEL + (part == "state"),))])
+    if part == "checkpoint":
+        with closing(sqlite3.connect(path)) as database:
+            database.execute("PRAGMA user_version=2")
+    if part == "label":
+        (tmp_path / "node-1" / label.FILE).write_text(f'{{"level": {FEATURE_LEVEL + 1}, "shape": []}}')
+    assert "newer release" in refusal(tmp_path, kind=NewerData)
+
+
+def test_old_releases_stay_barred_after_a_reset_and_a_restart(tmp_path):
+    assert not (start(tmp_path).journal_folder / label.BAR).exists()
+    with closing(NodeFolder(tmp_path, 1, Ballot(1, 1), 0)) as folder:
+        folder.relabel(label.Label(FEATURE_LEVEL))
+        assert (folder.path / "incarnation-1" / "journal" / label.BAR).is_dir()
+        opened = folder.begin(2, learner=False)
+        folder.files.close(opened.journal.current.fd)
+        assert (opened.journal_folder / label.BAR).is_dir()
+    assert (start(tmp_path).journal_folder / label.BAR).is_dir()
