@@ -51,3 +51,16 @@ def test_file_that_cannot_be_stepped_is_refused_with_its_reason(text: str, named
 
     with pytest.raises(ValueError, match=named):
         _query_of_file(text.encode(), "g.hgr")
+
+
+def test_the_eight_cells_of_a_lecture_on_fiduccia_mattheyses() -> None:
+    """The cells a to h, with three to five on a side."""
+    from bankweb.redistribution.by_hand import _steps
+
+    first = _steps("1-3-5,2-3-4,3-5-6,6-7-8,4-6,5-7", "01001101").flat.passes[0]
+    start, second, *_ = first.positions
+    d, e, f = 3, 4, 5
+    assert start.gains == [0, 1, 1, 1, 2, 1, 2, 0]
+    assert (start.chosen, second.chosen) == (e, d)
+    assert f in second.blocked and second.gains[f] > second.gains[d]
+    assert (start.cut, first.positions[first.kept].cut) == (6, 3)

@@ -69,7 +69,8 @@ function* beatsOfPass(base, pass, explains) {
   }
   const end = sceneAfter(base, pass, last);
   const best = pass.positions[pass.kept].cut;
-  yield { kind: "stuck", caption: `No move is left. The cut was lowest, at ${best}, after ${moves(pass.kept)}.`, scene: end };
+  const why = last < end.sides.length ? "Those that have not moved are on no cut net, or do not fit" : "No move is left";
+  yield { kind: "stuck", caption: `${why}. The cut was lowest, at ${best}, after ${moves(pass.kept)}.`, scene: end };
   const caption = pass.kept < last ? `The pass keeps the ${moves(pass.kept)} up to the lowest cut, and undoes the other ${last - pass.kept}.` : "So FM keeps all moves.";
   yield { kind: "rewind", caption, scene: woundBack(base, pass) };
 }
