@@ -127,7 +127,9 @@ def _is_chosen_twice(world: World, value: str) -> bool:
 
 def _count_acceptances(world: World, node: NodeId, value: str) -> int:
     ballots = {event.ballot for event in world.events if (event.kind, event.value) == ("propose", value)}
-    return sum(world.events[index].node == node for ballot in ballots for index in world.acceptances(ballot))
+    return sum(
+        world.events[index].node == node for ballot in ballots for index in world.acceptances(ballot, value)
+    )
 
 
 def _count_crashes(world: World, node: NodeId) -> int:
@@ -161,7 +163,7 @@ _OF_ONE_VALUE: Final = (
     _Kind("n1 is down", lambda world, node: node in world.down),
     _event("n1 accepts X", _count_acceptances),
     _event("n1 crashes", _count_crashes),
-    _Kind(BROKEN, lambda world: len(world.chosen) > 1, True),
+    _Kind(BROKEN, lambda world: world.is_broken, True),
 )
 
 

@@ -38,6 +38,11 @@ class Shape(NamedTuple):
     names: dict[AccountId, int]
     balances: dict[AccountId, int]
 
+    @property
+    def is_unreplicated(self) -> bool:
+        """Several clusters of one node each: two-phase commit as a database course has it."""
+        return len(self.topology.cluster_by_node) == len(self.topology.clusters) > 1
+
     def account_named(self, name: int) -> AccountId:
         for account, own_name in self.names.items():
             if own_name == name:
@@ -68,6 +73,11 @@ def shape_of(text: str) -> Shape:
     if any(len(cluster.balances) > NAMED_MAX for cluster in listed):
         raise RefusedError(f"A cluster of a sandbox has at most {NAMED_MAX} accounts.")
     return _build(listed, spare=1)
+
+
+def one_cluster(nodes: int) -> Shape:
+    """For One value, which has limits of its own."""
+    return _build([_plain_cluster(0, nodes)], spare=0)
 
 
 def _check_size(clusters: int, nodes: list[int]) -> None:

@@ -4,6 +4,7 @@ from collections import defaultdict
 
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.paxos import Paxos
+from consensus.simulation.sandbox.one_value.moves import name_of
 
 
 def random_move(rng, world, crashes=True):
@@ -14,14 +15,14 @@ def random_move(rng, world, crashes=True):
     roll = rng.random()
     if roll < 0.12 and crashes:
         return f"{'kill' if node in up and roll < 0.04 else 'restart'} {node}"
-    if (roll < 0.4 or not world.flights) and up:
-        return f"prepare {rng.choice(up)} {rng.choice('XYZ')} {some}{fate}"
+    if (roll < 0.4 or not world.flights) and (able := [each for each in up if each in world.proposers]):
+        return f"prepare {rng.choice(able)} {rng.choice('XYZ')} {some}{fate}"
     if not world.flights:
         return f"restart {node}"
     flight = rng.choice(world.flights)
     if roll < 0.6:
         return f"accept {flight.ballot.node} {some}{fate}"
-    name = f"{flight.sender}-{flight.receiver} {flight.kind} {flight.ballot.round}"
+    name = name_of(world, flight)
     return f"drop {name}" if roll < 0.65 else "1" if roll < 0.7 else f"deliver {name}{fate}"
 
 
@@ -31,20 +32,25 @@ class Witness:
         accept, count = Acceptor.accept, Paxos._count_promises
 
         def on_accept(acceptor, ballot, slot, value, traced=False):
-            self.acceptances[ballot, value.decode()].add(acceptor.ctx.me)
+            if acceptor.ctx.me <= self.acceptors:
+                self.acceptances[ballot, value.decode()].add(acceptor.ctx.me)
+                self.first_accepted.setdefault(acceptor.ctx.me, value.decode())
             return accept(acceptor, ballot, slot, value, traced)
 
         def on_count(paxos):
             self.promises[paxos.election.ballot] = {
                 node: [(entry.ballot, entry.value.decode()) for part in parts for entry in part.entries]
                 for node, parts in paxos.election.promises.items()
+                if node <= self.acceptors
             }
             count(paxos)
 
         monkeypatch.setattr(Acceptor, "accept", on_accept)
         monkeypatch.setattr(Paxos, "_count_promises", on_count)
 
-    def reset(self):
+    def reset(self, acceptors=5):
+        self.acceptors = acceptors
+        self.first_accepted = {}
         self.acceptances = defaultdict(set)
         self.promises = {}
 

@@ -13,43 +13,58 @@ from consensus.simulation.sandbox.one_value.rules import RULES, switched_off
 from consensus.simulation.sandbox.one_value.world import ANSWERS, World
 from tests.simulation.one_value.runs import Witness, random_move
 
+PROPOSERS = (0, 0, 0, 1, 3)
+
 
 def state_of(world, witness):
     members = world.members.items()
+    acceptors = [(node, world.members[node]) for node in world.acceptors]
     return SimpleNamespace(
-        promised={node: member.acceptor.promised for node, member in members},
+        rounds={node: disk.last_round for node, disk in world.disks.items()},
+        used={event.ballot for event in world.events if event.kind == "want"},
+        promised={node: member.acceptor.promised for node, member in acceptors},
         vote={
             node: (entry := member.log.get(1)) and (entry.ballot, entry.value.decode())
-            for node, member in members
+            for node, member in acceptors
         },
         knows={node: member.knows for node, member in members},
         ballot={node: member.waits_in for node, member in members},
         down=set(world.down),
         flights=list(world.flights),
-        chosen=witness.chosen(len(members) // 2 + ("majority" not in world.off)),
+        chosen=witness.chosen(len(acceptors) // 2 + ("majority" not in world.off)),
     )
 
 
 def is_true(fact, node, old, new, world, witness):
     """Of one of the fact's nodes, if it has any."""
     vote = (fact.ballot, fact.value)
-    voters = {n for (ballot, _), nodes in witness.acceptances.items() if ballot == fact.ballot for n in nodes}
+    voters = witness.acceptances.get(vote, ())
     promises = witness.promises.get(fact.ballot, {})
     reports = [report for its in promises.values() for report in its]
     values = {value for _, value in reports}
     gone = [each for each in old.flights if each not in new.flights]
-    proposes = lambda: new.vote[node] == vote and fact.number == len(promises) == world.quorum  # noqa: E731
+    own = lambda: (entry := world.members[node].log.get(1)) and (entry.ballot, entry.value.decode())  # noqa: E731
+    is_fresh = lambda: fact.ballot not in old.used or "fresh-ballot" in world.off  # noqa: E731
+    proposes = lambda: own() == vote and fact.number == len(promises) == world.quorum  # noqa: E731
     wish = lambda: world.members[node].wish  # noqa: E731
     answers = lambda flights: [f for f in flights if f.sender == node and f.kind in ANSWERS]  # noqa: E731
     checks = {
-        "wants": lambda: wish() == fact.value and old.promised[node] < new.promised[node] == fact.ballot,
-        "skips": lambda: new.vote[node] == vote and not promises,
+        "wants": lambda: (
+            wish() == fact.value and is_fresh() and world.members[node].acceptor.promised == fact.ballot
+        ),
+        "reuses": lambda: fact.ballot in old.used,
+        "skips": lambda: own() == vote and not promises,
         "promises": lambda: old.promised[node] <= new.promised[node] == fact.ballot,
-        "promises too": lambda: old.promised[node] < new.promised[node] == fact.ballot,
+        "promises too": lambda: (
+            new.promised[node] == fact.ballot
+            and (old.promised[node] < fact.ballot or fact.ballot in old.used)
+        ),
         "reports": lambda: (
             old.vote[node] == vote or any(its.get(node) == [vote] for its in witness.promises.values())
         ),
-        "needs": lambda: len(world.members[node].election.promises) == fact.number < world.quorum,
+        "needs": lambda: (
+            len(world.members[node].election.promises.keys() & world.acceptors) == fact.number < world.quorum
+        ),
         "free": lambda: proposes() and not reports and wish() == fact.value,
         "bound": lambda: proposes() and values == {fact.value},
         "highest": lambda: proposes() and all(b < max(reports)[0] for b, v in reports if v != fact.value),
@@ -59,15 +74,21 @@ def is_true(fact, node, old, new, world, witness):
         "refuses": lambda: (old.promised[node], old.vote[node]) == (fact.ballot, new.vote[node]),
         "accepts": lambda: new.vote[node] == vote and node in voters,
         "breaks": lambda: old.promised[node] == fact.ballot > new.vote[node][0],
+        "stays low": lambda: old.promised[node] == new.promised[node] < new.vote[node][0],
+        "decides": lambda: not old.vote[node] and witness.first_accepted[node] == fact.value,
+        "presumes": lambda: new.knows[node] == fact.value not in new.chosen,
+        "differs": lambda: (
+            world.decided[node] == fact.value and {*new.chosen, *world.decided.values()} > {fact.value}
+        ),
         "short": lambda: len(voters) == fact.number < world.quorum,
         "spread": lambda: [its and its[1] for its in new.vote.values()].count(fact.value) == fact.number,
         "open": lambda: not new.chosen,
-        "chosen": lambda: (old.chosen, new.chosen, fact.number) == (set(), {fact.value}, len(voters)),
+        "chosen": lambda: not old.chosen and fact.number == len(voters) >= world.quorum,
         "chosen again": lambda: fact.value in old.chosen and len(voters) >= world.quorum,
         "chosen too": lambda: (
-            old.chosen and (new.chosen - old.chosen, len(voters)) == ({fact.value}, fact.number)
+            len(new.chosen) > 1 and fact.value in new.chosen - old.chosen and len(voters) == fact.number
         ),
-        "unknown": lambda: not any(new.knows.values()),
+        "unknown": lambda: fact.value not in new.knows.values(),
         "counts": lambda: new.knows[node] == fact.value in new.chosen,
         "counts late": lambda: new.knows[node] == fact.value in old.chosen,
         "told": lambda: old.knows[node] != new.knows[node] == fact.value in old.chosen,
@@ -76,6 +97,7 @@ def is_true(fact, node, old, new, world, witness):
         "ignored": lambda: (
             node not in promises if fact.message == "Promise" else new.ballot[fact.ballot.node] != fact.ballot
         ),
+        "repeats": lambda: node in promises and "fresh-ballot" in world.off,
         "quits": lambda: new.ballot[node] is None and fact.ballot.node == node,
         "late": lambda: any(each not in old.flights for each in answers(new.flights)),
         "lost answer": lambda: all(each in old.flights for each in answers(new.flights)),
@@ -87,6 +109,7 @@ def is_true(fact, node, old, new, world, witness):
         "crashes": lambda: node not in old.down and new.ballot[node] is None,
         "forgets promise": lambda: (old.promised[node], new.promised[node]) == (fact.ballot, BALLOT_NONE),
         "forgets vote": lambda: (old.vote[node], new.vote[node]) == (vote, None),
+        "forgets round": lambda: (old.rounds[node], new.rounds[node]) == (fact.number, 0),
         "forgets choice": lambda: (old.knows[node], new.knows[node]) == (fact.value, ""),
         "keeps promise": lambda: old.promised[node] == new.promised[node] == fact.ballot,
         "keeps vote": lambda: old.vote[node] == new.vote[node] == vote,
@@ -105,17 +128,18 @@ def assert_nothing_is_left_out(facts, old, new, witness):
             told = {(n, (f.ballot, f.value)) for f in facts if f.kind == "reports" for n in f.nodes}
             assert told == {(n, vote) for n, its in witness.promises[fact.ballot].items() for vote in its}
     assert new.chosen - old.chosen == {f.value for f in facts if f.kind in ("chosen", "chosen too")}
+    assert sum(fact.kind == "chosen" for fact in facts) <= 1
     for node in new.vote:
         if new.vote[node] != old.vote[node] or new.promised[node] != old.promised[node]:
             assert any(who == node for _, who in said)
 
 
-def run(seed, off, witness, opening=()):
+def run(seed, off, witness, opening=(), proposers=0):
     """Returns the kinds of the facts, and what is chosen in the end. An ``opening`` is for three nodes."""
     rng, kinds, made = random.Random(seed), set(), []
-    witness.reset()
     with switched_off(off):
-        world = World(3 if opening else rng.choice((3, 3, 4, 5)), off)
+        world = World(3 if opening else rng.choice((3, 3, 4, 5)), off, proposers)
+        witness.reset(len(world.acceptors))
         for beat in range(25):
             old, first = state_of(world, witness), len(world.events)
             made.append(move := opening[beat] if beat < len(opening) else random_move(rng, world))
@@ -135,7 +159,7 @@ def run(seed, off, witness, opening=()):
 @pytest.mark.parametrize("runs", [60, pytest.param(2_000, marks=pytest.mark.deep)])
 def test_with_every_rule_on_the_facts_are_true_and_at_most_one_value_is_chosen(runs, monkeypatch):
     witness = Witness(monkeypatch)
-    ends = [run(seed, frozenset(), witness)[1] for seed in range(runs)]
+    ends = [run(seed, frozenset(), witness, proposers=PROPOSERS[seed % 5])[1] for seed in range(runs)]
     assert {len(chosen) for chosen in ends} == {0, 1}
 
 
@@ -144,8 +168,11 @@ def test_with_any_rules_off_the_facts_are_true_and_every_kind_occurs(runs, monke
     witness, seen = Witness(monkeypatch), set()
     for seed in range(runs):
         off = frozenset(random.Random(-seed).sample(list(RULES), 1 + seed % 3))
-        seen |= run(seed, off, witness)[0]
+        seen |= run(seed, off, witness, proposers=PROPOSERS[seed % 5])[0]
     two_values = ["prepare 1 X 2", "prepare 3 Y 2", "deliver 3-1 Prepare", "restart 1", "prepare 1 Z 3"]
     for rule in ("highest-ballot", "accepted-ballot", "promise"):
         seen |= run(0, frozenset([rule]), witness, two_values)[0]
+    old_answer = "prepare 4 X 1.2,accept 4 1 late,restart 4,prepare 4 Y 2.3,accept 4 2,deliver 1-4 Accepted"
+    for seed in range(runs // 10):
+        seen |= run(seed, frozenset(["fresh-ballot"]), witness, old_answer.split(",")[: 6 - seed % 4], 1)[0]
     assert seen == SENTENCES.keys()

@@ -35,7 +35,7 @@ SCENARIOS = {
     "a minority chooses nothing": (
         5, "kill 3,kill 4,kill 5,prepare 1 X 2.3.4.5,accept 1 2", "", "needs,absent"),
 }  # fmt: skip
-# Without its rule, each chooses two values. With it, the same moves choose only the one that is given.
+# Without its rule, each ends with two values. With it, the same moves choose only the one that is given.
 COUNTEREXAMPLES = {
     "prepare": (3, "prepare 1 X 2,accept 1 2,prepare 3 Y 2,accept 3 2", "X"),
     "promise": (3, "prepare 1 X 2,prepare 3 Y 2,accept 1 2,accept 3 2", "Y"),
@@ -48,6 +48,13 @@ COUNTEREXAMPLES = {
         "prepare 1 X 2,prepare 2 Y 3,accept 2 3 lost,prepare 3 Z 1 lost,restart 1,prepare 3 Z 1,accept 3 1",
         "Y"),
     "majority": (4, "prepare 1 X 2,accept 1 2,prepare 4 Y 3,accept 4 3", ""),
+    "fresh-ballot": (
+        "3p1",
+        "prepare 4 X 1.2,restart 4,prepare 4 Y 1.2,accept 4 1.2,accept 4 2,deliver 4-3 Accept 1.1",
+        "Y"),
+    "accept-promises": (
+        "3p2", "prepare 4 X 1.2,prepare 5 Y 2.3,accept 5 1.2,accept 4 1,prepare 4 Z 1.3,accept 4 1.3", "Y"),
+    "decide-chosen": ("3p2", "prepare 4 X 1.2,accept 4 1,prepare 5 Y 2.3,accept 5 2.3", "Y"),
 }  # fmt: skip
 
 
@@ -69,7 +76,8 @@ def test_a_scenario_shows_its_right_answer(name):
 def test_each_rule_is_needed(rule):
     size, moves, chosen = COUNTEREXAMPLES[rule]
     last = beats_of(size, moves, rule)[-1]
-    assert (last.scene["chosen"], last.end, last.scene["possible"]) == (["X", "Y"], "broken", None)
+    values = {*last.scene["chosen"], *(node["decided"] for node in last.scene["nodes"])} - {""}
+    assert (values, last.end, last.scene["possible"]) == ({"X", "Y"}, "broken", None)
     assert beats_of(size, moves)[-1].scene["chosen"] == list(chosen)
 
 
@@ -85,6 +93,14 @@ def test_nothing_travels_until_a_move_or_play_says_so():
     assert [beat.end for beat in played[1:]] == ["", "", "", "X chosen"]
     assert {node["knows"] for node in last.scene["nodes"]} == {"X"}
     assert beats_of(5, "prepare 1 X,2") == played[:4]
+
+
+def test_a_separate_proposer_is_in_no_quorum_and_reports_nothing():
+    *_, short, _, _, again = beats_of("3p2", "prepare 4 X 1,deliver 4-2 Prepare,accept 4 1,prepare 4 Y 2.3")
+    assert [(each["kind"], each["to"]) for each in short.scene["flights"]] == [("Prepare", 2), ("Prepare", 3)]
+    assert (again.scene["chosen"], again.scene["events"][-1].value) == ([], "Y")
+    assert beats_of("3p2", "prepare 4 X 1.2,accept 4 1.2")[-1].scene["possible"] == ["X"]
+    assert [node["knows"] for node in beats_of("5p3", "prepare 8 Z", ahead=9)[-1].scene["nodes"]] == ["Z"] * 8
 
 
 def test_play_goes_on_with_the_latest_attempt():
@@ -107,6 +123,8 @@ def test_a_story_has_its_beats_and_ends_as_it_says(story):
     [
         ({"one": "6"}, "3, 4 or 5 nodes"),
         ({"one": "three"}, "3, 4 or 5 nodes"),
+        ({"one": "3p4"}, "1 to 3 separate proposers"),
+        ({"one": "3p1", "moves": ["prepare 1 X"]}, "only an acceptor"),
         ({"rule": "once"}, "no rule “once”"),
         ({"moves": ["pay 1 1-2 5"]}, "One value has prepare, accept"),
         ({"moves": [" "]}, "is no move"),

@@ -11,21 +11,26 @@ from consensus.simulation.sandbox.words import ballot_words, nodes_words
 
 SENTENCES: Final = {
     "wants": "{who} wants {value}, and sends Prepare {ballot}.",
-    "skips": "{who} wants {value}. Without a Prepare, it proposes {value} in {ballot}, and accepts it.",
+    "reuses": "It has used that ballot before.",
+    "skips": "{who} wants {value}. Without a Prepare, it proposes {value} in {ballot}{accepts_it}.",
     "promises": "{who} promise{s} {ballot}.",
     "promises too": "{who} promise{s}.",
     "reports": "{who} report{s} {value} from {ballot}.",
-    "needs": "{who} has {count} of the {quorum} promises that it needs, counting its own.",
-    "free": "With {count} of {size} promises and no value reported, {who} proposes {value}, and accepts it.",
-    "bound": "With {count} of {size} promises, {who} must propose {value}, and accepts it.",
-    "highest": "Of the reported ballots, the highest wins: {who} must propose {value}, and accepts it.",
-    "tie": "Their ballots are equal. {who} proposes {value}, and accepts it.",
-    "lowest": "{who} takes the lowest ballot’s value, {value}, and accepts it.",
-    "deaf": "{who} ignores that, proposes {value}, and accepts it.",
+    "needs": "{who} has {count} of the {quorum} promises that it needs{its_own}.",
+    "free": "With {count} of {size} promises and no value reported, {who} proposes {value}{accepts_it}.",
+    "bound": "With {count} of {size} promises, {who} must propose {value}{accepts_it}.",
+    "highest": "Of the reported ballots, the highest wins: {who} must propose {value}{accepts_it}.",
+    "tie": "Their ballots are equal. {who} proposes {value}{accepts_it}.",
+    "lowest": "{who} takes the lowest ballot’s value, {value}{accepts_it}.",
+    "deaf": "{who} ignores that, proposes {value}{accepts_it}.",
     "refuses": "{who} refuse{s} {other}’s {message}, having promised {ballot}.",
     "accepts": "{who} accept{s} {value} in {ballot}.",
     "breaks": "{who} had promised {ballot}.",
-    "short": "So far, {count} of {size} have accepted in {ballot}.",
+    "stays low": "The promise of {who} stays below that.",
+    "decides": "{who} decide{s} {value} at once.",
+    "presumes": "{who} take{s} {value} as chosen, but the answers were for different values.",
+    "differs": "But {who} decided {value}. Consensus is broken.",
+    "short": "So far, {count} of {size} have accepted it in {ballot}.",
     "spread": "{value} is on {count} of {size} nodes, but in different ballots.",
     "open": "Nothing is chosen yet.",
     "chosen": "{value} is chosen: {count} of {size} have accepted it in one ballot{surplus}.",
@@ -38,6 +43,7 @@ SENTENCES: Final = {
     "knew": "{who} knew already that {value} is chosen.",
     "hears": "The {message} of {who} reaches {other}.",
     "ignored": "{who} answer{s} too late to count.",
+    "repeats": "A second promise of {who} does not count.",
     "quits": "{who} gives up its ballot {ballot}.",
     "late": "The {answer} of {who} {is_} still under way.",
     "lost answer": "The {answer} of {who} {is_} lost.",
@@ -47,6 +53,7 @@ SENTENCES: Final = {
     "crashes": "{who} crashes.",
     "forgets promise": "It forgets its promise {ballot}.",
     "forgets vote": "It forgets that it accepted {value}.",
+    "forgets round": "It forgets that it has used round {count}.",
     "forgets choice": "It no longer knows that {value} is chosen.",
     "keeps promise": "Its promise {ballot} is on disk.",
     "keeps vote": "Its acceptance of {value} in {ballot} is on disk.",
@@ -70,7 +77,10 @@ class Fact(NamedTuple):
 
 def sentence_of(fact: Fact, world: World) -> str:
     is_one = len(fact.nodes) == 1
+    is_acceptor = world.proposers == world.acceptors
     return SENTENCES[fact.kind].format(
+        accepts_it=", and accepts it" if is_acceptor else "",
+        its_own=", counting its own" if is_acceptor else "",
         who=nodes_words(fact.nodes) if fact.nodes else "",
         s="s" if is_one else "",
         answer="answer" if is_one else "answers",
@@ -82,7 +92,7 @@ def sentence_of(fact: Fact, world: World) -> str:
         count=fact.number,
         quorum=world.quorum,
         surplus=f", and {world.quorum} would do" if fact.number > world.quorum else "",
-        size=len(world.members),
+        size=len(world.acceptors),
     )
 
 
@@ -103,22 +113,34 @@ class _Beat:
     def all(self, *kinds: EventKind) -> list[Event]:
         return [event for event in self.world.events[self.first :] if event.kind in kinds]
 
+    def earlier(self, *kinds: EventKind) -> list[Event]:
+        return [event for event in self.world.events[: self.first] if event.kind in kinds]
+
     def facts(self) -> Iterator[Fact]:
+        yield from self._wishes()
         yield from self._arrivals()
         yield from self._first_phase()
         yield from self._second_phase()
+        yield from self._disagreement()
         yield from self._missing()
         for event in self.all("ignore"):
+            counted = [self.world.events[index].node for index in self.world.promises(event.ballot)]
+            if event.message == "Promise" and event.sender in counted:
+                yield Fact("repeats", (event.sender,), event.ballot)
             # Nobody misses an acceptance once the proposer knows.
-            if event.message in ANSWERS and (event.message == "Promise" or not self.all("learn")):
+            elif event.message in ANSWERS and (event.message == "Promise" or not self.all("learn")):
                 yield Fact("ignored", (event.sender,), event.ballot, message=event.message)
         yield from (Fact("quits", (event.node,), event.ballot) for event in self.all("quit"))
         yield from self._crashes()
 
-    def _arrivals(self) -> Iterator[Fact]:
+    def _wishes(self) -> Iterator[Fact]:
         for event in self.all("want"):
             kind = "skips" if "prepare" in self.world.off else "wants"
             yield Fact(kind, (event.node,), event.ballot, event.value)
+            if any(each.ballot == event.ballot for each in self.earlier("want")):
+                yield Fact("reuses", (event.node,), event.ballot)
+
+    def _arrivals(self) -> Iterator[Fact]:
         for event in self.all("promise"):
             yield Fact("promises too" if self.all("want") else "promises", (event.node,), event.ballot)
         for event in self.all("accept"):
@@ -126,6 +148,8 @@ class _Beat:
         for event in self.all("accept"):
             if event.promised > event.ballot:
                 yield Fact("breaks", (event.node,), event.promised)
+            elif self.world.members[event.node].promised < event.ballot:
+                yield Fact("stays low", (event.node,), event.ballot)
         for event in self.all("refuse"):
             yield Fact("refuses", (event.node,), event.promised, message=event.message, other=event.sender)
         for event in self.all("absent"):
@@ -180,10 +204,15 @@ class _Beat:
 
     def _second_phase(self) -> Iterator[Fact]:
         world = self.world
-        before = {event.value for event in world.events[: self.first] if event.kind == "chosen"}
+        before = {event.value for event in self.earlier("chosen")}
+        yield from (Fact("decides", (event.node,), value=event.value) for event in self.all("decide"))
+        told = set(before)
         for event in self.all("chosen"):
-            kind = "chosen again" if event.value in before else "chosen too" if before else "chosen"
-            yield Fact(kind, (), event.ballot, event.value, number=len(world.acceptances(event.ballot)))
+            kind = "chosen again" if event.value in told else "chosen too" if told else "chosen"
+            told.add(event.value)
+            yield Fact(
+                kind, (), event.ballot, event.value, number=len(world.acceptances(event.ballot, event.value))
+            )
             if kind == "chosen" and all(member.knows != event.value for member in world.members.values()):
                 yield Fact("unknown", value=event.value)
         for event in self.all("accept")[-1:]:
@@ -191,21 +220,35 @@ class _Beat:
         is_broken = len(world.chosen) > len(before) > 0
         for event in [] if is_broken else self.all("learn"):
             kind = "told" if event.message else "counts" if self.all("chosen") else "counts late"
-            yield Fact(kind, (event.node,), event.ballot, event.value)
+            yield Fact(
+                kind if event.value in world.chosen else "presumes", (event.node,), event.ballot, event.value
+            )
         for event in self.all("ignore"):
             if event.message == "Chosen":
-                yield Fact("knew", (event.node,), value=event.value)
+                yield Fact(
+                    "knew" if event.value in world.chosen else "presumes", (event.node,), value=event.value
+                )
+
+    def _disagreement(self) -> Iterator[Fact]:
+        """Consensus also breaks without a second chosen value, if a node has decided too early."""
+        world, latest = self.world, self.all("decide", "learn", "chosen")[-1:]
+        for event in latest if world.is_broken and len(world.chosen) < 2 else ():
+            right = world.chosen[0] if world.chosen else event.value
+            wrong = min(set(world.decided.values()) - {right})
+            yield Fact(
+                "differs", tuple(node for node, its in world.decided.items() if its == wrong), value=wrong
+            )
 
     def _shortfall(self, event: Event) -> Iterator[Fact]:
         world = self.world
-        count = len(world.acceptances(event.ballot))
+        count = len(world.acceptances(event.ballot, event.value))
         holders = sum(
             bool(member.vote and member.vote.value == event.value) for member in world.members.values()
         )
         if holders >= world.quorum and not world.chosen:
             yield Fact("spread", value=event.value, number=holders)
         elif count < world.quorum:
-            yield Fact("short", (), event.ballot, number=count)
+            yield Fact("short", (), event.ballot, event.value, number=count)
         if not world.chosen:
             yield Fact("open")
 
@@ -214,12 +257,14 @@ class _Beat:
             who, member = (event.node,), self.world.members[event.node]
             yield Fact("crashes", who)
             if event.promised != BALLOT_NONE:
-                is_kept = member.acceptor.promised == event.promised
+                is_kept = member.promised == event.promised
                 yield Fact("keeps promise" if is_kept else "forgets promise", who, event.promised)
             if event.vote:
                 kept = "keeps value" if "accepted-ballot" in self.world.off else "keeps vote"
                 yield Fact(kept if member.vote else "forgets vote", who, *event.vote)
-            if event.value:
+            if event.forgotten_round:
+                yield Fact("forgets round", who, number=event.forgotten_round)
+            if event.value in self.world.chosen:
                 yield Fact("forgets choice", who, value=event.value)
         for event in self.all("restart"):
             vote = self.world.members[event.node].vote

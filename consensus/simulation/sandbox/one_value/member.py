@@ -40,24 +40,38 @@ class _NoBank:
 
 
 class _Acceptor(Acceptor):
+    raises_promise = True
+
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
-        """A restart without the rule ``accepted-ballot`` may have given this ballot to another value."""
+        """Without the rule ``accepted-ballot`` or ``fresh-ballot``, another value may have this ballot."""
         if entry := self.log.get(slot):
             entry.ballot = BALLOT_NONE
-        return super().accept(ballot, slot, value, traced)
+        promised = self.promised
+        position = super().accept(ballot, slot, value, traced)
+        if not self.raises_promise:
+            self.promised = promised
+        return position
 
 
 class Member(Paxos):
     """Proposer, acceptor and learner. ``knows`` is the value that it has learned to be chosen."""
 
-    def __init__(self, ctx: Context, promised: Ballot, vote: Vote | None, last_round: int) -> None:
+    def __init__(
+        self, ctx: Context, promised: Ballot, vote: Vote | None, last_round: int, raises_promise: bool
+    ) -> None:
         log = Log(0)
         if vote:
             log.accept(SLOT, vote.ballot, vote.value.encode())
-        super().__init__(ctx, _NoBank(), _Acceptor(ctx, log, promised, learner=False), {})
+        acceptor = _Acceptor(ctx, log, promised, learner=False)
+        acceptor.raises_promise = raises_promise
+        super().__init__(ctx, _NoBank(), acceptor, {})
         self.election.highest_round = last_round
         self.wish = ""
         self.knows = ""
+
+    @property
+    def promised(self) -> Ballot:
+        return self.acceptor.promised
 
     @property
     def vote(self) -> Vote | None:
@@ -111,3 +125,27 @@ class Member(Paxos):
 
     def on_chosen(self, sender: NodeId, message: Chosen) -> None:
         self.knows = message.entries[0].value.decode()
+
+
+class Proposer(Member):
+    """A proposer and learner that is no acceptor.
+
+    ``Paxos`` always counts its own promise and acceptance. Here they are blanks: they report nothing, and the
+    quorum is larger by one.
+    """
+
+    def __init__(self, ctx: Context, last_round: int) -> None:
+        ctx.majority += 1
+        super().__init__(ctx, BALLOT_NONE, None, last_round, raises_promise=True)
+
+    @property
+    def promised(self) -> Ballot:
+        return BALLOT_NONE
+
+    @property
+    def vote(self) -> None:
+        return None
+
+    def want(self, value: str, prepares: bool = True) -> Ballot:
+        self.log = self.acceptor.log = Log(0)
+        return super().want(value, prepares)

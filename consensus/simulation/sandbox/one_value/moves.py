@@ -8,6 +8,7 @@ from typing import Final
 from consensus.protocol.types import BALLOT_NONE, NodeId
 from consensus.simulation.sandbox.one_value.world import ANSWERS, KINDS, Event, Flight, World
 from consensus.simulation.sandbox.shape import RefusedError
+from consensus.simulation.sandbox.words import nodes_words
 
 VALUES: Final = ("X", "Y", "Z")
 _PHASES: Final = {"prepare": "Prepare", "accept": "Accept", "learn": "Chosen"}
@@ -37,7 +38,7 @@ def make(world: World, move: str) -> str:
             return f"{_PHASES[verb]}→{','.join(f'n{each}' for each in receivers)}"
         case ["deliver" | "drop" as verb, link, kind, *round] if len(round) <= 1 and link.count("-") == 1:
             sender, receiver = (_node(world, each) for each in link.split("-"))
-            flight = _find(world, sender, receiver, _kind(kind), _round(*round), verb)
+            flight = _find(world, sender, receiver, _kind(kind), *_round(*round), verb)
             if flight and verb == "drop":
                 world.lose(flight)
             elif flight:
@@ -86,6 +87,8 @@ def _is_useful(world: World, flight: Flight) -> bool:
 def _prepare(world: World, node: NodeId, value: str, reached: list[NodeId], fate: str) -> str:
     if value not in VALUES:
         raise RefusedError(f"There is no value “{value[:20]}”. A node can propose X, Y or Z.")
+    if node not in world.proposers:
+        raise RefusedError(f"n{node} is only an acceptor. Let {nodes_words(world.proposers)} propose.")
     if node in world.down:
         raise RefusedError(f"n{node} is down, so it cannot propose.")
     world.want(node, value)
@@ -129,16 +132,36 @@ def _answer(world: World, answers: list[Flight], fate: str) -> None:
 
 
 def _find(
-    world: World, sender: NodeId, receiver: NodeId, kind: str, round: int = 0, verb: str = "deliver"
+    world: World,
+    sender: NodeId,
+    receiver: NodeId,
+    kind: str,
+    round: int = 0,
+    newer: int = 0,
+    verb: str = "deliver",
 ) -> Flight | None:
-    """The newest such message. Its absence is no error, so that the same moves play with any rules."""
-    if verb == "drop" or receiver not in world.down:
-        for flight in reversed(world.flights):
-            is_on_link = (flight.sender, flight.receiver) == (sender, receiver)
-            if is_on_link and flight.kind == kind and round in (0, flight.ballot.round):
-                return flight
+    """The newest such message but ``newer``. Its absence is no error, so that moves play with any rules."""
+    alike = _alike(world, sender, receiver, kind, round)
+    if newer < len(alike) and (verb == "drop" or receiver not in world.down):
+        return alike[newer]
     world.events.append(Event("absent", receiver, message=kind, sender=sender))
     return None
+
+
+def _alike(world: World, sender: NodeId, receiver: NodeId, kind: str, round: int) -> list[Flight]:
+    return [
+        each
+        for each in reversed(world.flights)
+        if (each.sender, each.receiver, each.kind) == (sender, receiver, kind)
+        and round in (0, each.ballot.round)
+    ]
+
+
+def name_of(world: World, flight: Flight) -> str:
+    """For a move. Of a ballot that is used twice, two such messages can be under way."""
+    sender, receiver, round = flight.sender, flight.receiver, flight.ballot.round
+    newer = _alike(world, sender, receiver, flight.kind, round).index(flight)
+    return f"{sender}-{receiver} {flight.kind} {round}" + (f".{newer}" if newer else "")
 
 
 def _node(world: World, text: str) -> NodeId:
@@ -160,7 +183,8 @@ def _kind(text: str) -> str:
     return text
 
 
-def _round(text: str = "") -> int:
-    if text and not re.fullmatch("[1-9][0-9]{0,2}", text):
+def _round(text: str = "") -> tuple[int, int]:
+    if text and not re.fullmatch(r"[1-9][0-9]{0,2}(\.[0-9]{1,2})?", text):
         raise RefusedError(f"“{text[:20]}” is neither the round of a ballot, nor “late” or “lost”.")
-    return int(text or 0)
+    round, _, newer = text.partition(".")
+    return int(round or 0), int(newer or 0)

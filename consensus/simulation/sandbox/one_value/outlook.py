@@ -23,7 +23,7 @@ _Reports = dict[NodeId, set[Vote]]
 def may_be_chosen(world: World, values: Iterable[str]) -> list[str]:
     """Those of ``values`` that some continuation gets chosen, or leaves chosen."""
     members = world.members
-    votes = {node: {member.vote or _NOTHING} for node, member in members.items()}
+    votes = {node: {members[node].vote or _NOTHING} for node in world.acceptors}
 
     def offer(node: NodeId, vote: Vote) -> None:
         if vote.ballot >= members[node].acceptor.promised:
@@ -36,7 +36,7 @@ def may_be_chosen(world: World, values: Iterable[str]) -> list[str]:
     for ballot in sorted(member.asks_in for member in members.values() if member.asks_in):
         counted = {world.events[i].node: {world.events[i].vote or _NOTHING} for i in world.promises(ballot)}
         for best in _highest(counted, _further_reports(world, ballot, votes), world.quorum):
-            for node in members:
+            for node in world.acceptors:
                 offer(node, Vote(ballot, best.value or members[ballot.node].wish))
     found = {best.value for best in _highest({}, votes, world.quorum)}
     return sorted(value for value in values if value in found or _NOTHING.value in found)

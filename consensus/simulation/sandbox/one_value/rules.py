@@ -30,6 +30,9 @@ RULES: Final = {
         "A value keeps its ballot", "A node that restarts gives its accepted value the promised ballot."
     ),
     "majority": Rule("A quorum is a majority", "Half of the nodes, rounded down, are a quorum."),
+    "fresh-ballot": Rule("A ballot is used only once", "A proposer that crashes forgets its last round."),
+    "accept-promises": Rule("An Accept raises the promise", "A node accepts, and keeps its lower promise."),
+    "decide-chosen": Rule("Only what is chosen is decided", "A node decides as soon as it accepts."),
 }
 _AS_IN_THE_BANK: Final = ("promise", "earlier-values", "highest-ballot")
 """These are switched off by the patches of the bank's puzzles. ``World`` looks after the others."""

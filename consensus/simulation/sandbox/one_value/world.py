@@ -9,10 +9,9 @@ import msgspec
 from consensus.core.context import Context
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.paxos import Accept, Accepted, Chosen, Nack, Prepare, Promise
-from consensus.protocol.messages.records import AcceptedValue, Promised
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId, majority
-from consensus.simulation.sandbox.one_value.member import Member, Vote
-from consensus.simulation.sandbox.shape import shape_of
+from consensus.simulation.sandbox.one_value.member import Member, Proposer, Vote
+from consensus.simulation.sandbox.shape import one_cluster
 from consensus.simulation.sandbox.words import ballot_words
 
 KINDS: Final = {kind.__name__: kind for kind in (Prepare, Promise, Accept, Accepted, Nack, Chosen)}
@@ -29,6 +28,7 @@ EventKind = Literal[
     "ignore",
     "chosen",
     "learn",
+    "decide",
     "quit",
     "lose",
     "absent",
@@ -59,6 +59,7 @@ class Event(msgspec.Struct, omit_defaults=True):
     vote: Vote | None = None
     basis: list[int] = []
     damage: list[str] = []
+    forgotten_round: int = 0
 
 
 class Flight(NamedTuple):
@@ -76,7 +77,7 @@ class Flight(NamedTuple):
 
 
 class Disk(msgspec.Struct):
-    """A proposer always keeps ``last_round``, so that no ballot is used twice."""
+    """A proposer keeps ``last_round``, so that no ballot is used twice."""
 
     promised: Ballot = BALLOT_NONE
     vote: Vote | None = None
@@ -84,13 +85,18 @@ class Disk(msgspec.Struct):
 
 
 class World:
-    """Use it inside ``rules.switched_off(off)``. A write to a disk takes no time."""
+    """Use it inside ``rules.switched_off(off)``. A write to a disk takes no time.
 
-    def __init__(self, size: int, off: frozenset[str] = frozenset()) -> None:
+    The first ``size`` nodes are acceptors. They also propose, unless separate ``proposers`` follow them.
+    """
+
+    def __init__(self, size: int, off: frozenset[str] = frozenset(), proposers: int = 0) -> None:
         self.off = off
         self.quorum = size // 2 if "majority" in off else majority(size)
-        self._topology = shape_of(f"1x{size}").topology
-        self.disks = {node: Disk() for node in range(1, size + 1)}
+        self._topology = one_cluster(size + proposers).topology
+        self.acceptors = range(1, size + 1)
+        self.proposers = range(size + 1, size + proposers + 1) or self.acceptors
+        self.disks = {node: Disk() for node in range(1, size + proposers + 1)}
         self.members = {node: self._boot(node) for node in self.disks}
         self.down: set[NodeId] = set()
         self.flights: list[Flight] = []
@@ -102,15 +108,31 @@ class World:
         """The values that a quorum has accepted in one ballot, whether or not anybody knows."""
         return sorted({event.value for event in self.events if event.kind == "chosen"})
 
-    def acceptances(self, ballot: Ballot) -> list[int]:
-        """The indexes of their events. A proposer accepts as it proposes."""
-        return self._indexes(ballot, "propose", "accept")
+    @property
+    def decided(self) -> dict[NodeId, str]:
+        """The first value that each node has acted on. A crash cannot take that back."""
+        return {each.node: each.value for each in reversed(self.events) if each.kind in ("decide", "learn")}
+
+    @property
+    def is_broken(self) -> bool:
+        return len({*self.chosen, *self.decided.values()}) > 1
+
+    def acceptances(self, ballot: Ballot, value: str) -> list[int]:
+        """The indexes of their events, one for each node. An acceptor that proposes accepts as it does so."""
+        by_node: dict[NodeId, int] = {}
+        for index in self._indexes(ballot, "propose", "accept"):
+            event = self.events[index]
+            if event.value == value and event.node in self.acceptors:
+                by_node.setdefault(event.node, index)
+        return list(by_node.values())
 
     def promises(self, ballot: Ballot) -> list[int]:
         """The indexes of the promises that the proposer has counted. Its own is part of ``want``."""
-        heard = [self.events[index] for index in self._indexes(ballot, "hear")]
+        want = self._indexes(ballot, "want")[-1]
+        own = [want] if ballot.node in self.acceptors else []
+        heard = [self.events[index] for index in self._indexes(ballot, "hear") if index > want]
         causes = [event.cause for event in heard if event.message == "Promise" and event.cause is not None]
-        return [] if "prepare" in self.off else self._indexes(ballot, "want") + causes
+        return [] if "prepare" in self.off else own + causes
 
     def _indexes(self, ballot: Ballot, *kinds: EventKind) -> list[int]:
         return [i for i, event in enumerate(self.events) if event.ballot == ballot and event.kind in kinds]
@@ -128,8 +150,9 @@ class World:
         node, member = flight.receiver, self.members[flight.receiver]
         self.flights.remove(flight)
         event = self._event_of(flight, "hear")
-        event.promised, event.vote = member.acceptor.promised, member.vote
+        event.promised, event.vote = member.promised, member.vote
         asked_in, waited_in, knew = member.asks_in, member.waits_in, member.knows
+        has_promised = flight.sender in member.election.promises
         member.handlers[type(flight.message)](flight.sender, flight.message)
         is_refused = any(isinstance(send.message, Nack) for send in member.ctx.out.sends)
         match flight.message:
@@ -139,7 +162,7 @@ class World:
                 event.kind, event.value = "refuse" if is_refused else "accept", value.decode()
             case Chosen():
                 event.kind, event.value = "ignore" if member.knows == knew else "learn", member.knows
-            case Promise() if flight.ballot != asked_in:
+            case Promise() if flight.ballot != asked_in or has_promised:
                 event.kind = "ignore"
             case Accepted() if flight.ballot != waited_in:
                 event.kind = "ignore"
@@ -154,13 +177,16 @@ class World:
 
     def crash(self, node: NodeId) -> None:
         member, disk = self.members[node], self.disks[node]
-        event = Event("crash", node, value=member.knows, promised=member.acceptor.promised, vote=member.vote)
+        event = Event("crash", node, value=member.knows, promised=member.promised, vote=member.vote)
         if "promise-on-disk" in self.off and disk.promised != BALLOT_NONE:
             event.damage.append(f"forgets {ballot_words(disk.promised)}")
             disk.promised = BALLOT_NONE
         if "accepted-on-disk" in self.off and disk.vote:
             event.damage.append(f"forgets {disk.vote.value}")
             disk.vote = None
+        if "fresh-ballot" in self.off and disk.last_round > disk.promised.round:
+            event.damage.append(f"forgets round {disk.last_round}")
+            event.forgotten_round, disk.last_round = disk.last_round, 0
         self.events.append(event)
         self.members[node] = self._boot(node)
         self.down.add(node)
@@ -180,7 +206,9 @@ class World:
     def _boot(self, node: NodeId) -> Member:
         ctx, disk = Context(node, self._topology, seed=node), self.disks[node]
         ctx.majority = self.quorum
-        return Member(ctx, disk.promised, disk.vote, disk.last_round)
+        if node not in self.acceptors:
+            return Proposer(ctx, disk.last_round)
+        return Member(ctx, disk.promised, disk.vote, disk.last_round, "accept-promises" not in self.off)
 
     @staticmethod
     def _event_of(flight: Flight, kind: EventKind) -> Event:
@@ -208,18 +236,17 @@ class World:
                 case Chosen():
                     cause = self._note(Event("learn", node, ballot, self.members[node].knows))
             if type(send.message) in KINDS.values():
-                self.flights += [Flight(node, to, send.message, ballot, cause) for to in send.to]
+                is_request = isinstance(send.message, Prepare | Accept)
+                receivers = [to for to in send.to if to in self.acceptors or not is_request]
+                self.flights += [Flight(node, to, send.message, ballot, cause) for to in receivers]
 
     def _sync(self, node: NodeId) -> None:
         """A node counts its own promise or acceptance once it is on disk, and may then write again."""
         member, disk = self.members[node], self.disks[node]
         ctx = member.ctx
         while ctx.out.persist:
-            match ctx.out.persist.pop(0).record:
-                case Promised(ballot=ballot):
-                    disk.promised = max(disk.promised, ballot)
-                case AcceptedValue(ballot=ballot, value=value):
-                    disk.promised, disk.vote = max(disk.promised, ballot), Vote(ballot, value.decode())
+            ctx.out.persist.pop(0)
+            disk.promised, disk.vote = member.promised, member.vote
             ctx.synced += 1
             member.on_persisted()
 
@@ -227,8 +254,10 @@ class World:
         """Returns the event's index."""
         index = len(self.events)
         self.events.append(event)
-        if event.kind in ("propose", "accept"):
-            acceptances = self.acceptances(event.ballot)
-            if len(acceptances) == self.quorum:
+        if event.kind in ("propose", "accept") and event.node in self.acceptors:
+            if "decide-chosen" in self.off and event.node not in self.decided:
+                self.events.append(Event("decide", event.node, event.ballot, event.value))
+            acceptances = self.acceptances(event.ballot, event.value)
+            if len(acceptances) == self.quorum and index in acceptances:
                 self.events.append(Event("chosen", event.node, event.ballot, event.value, basis=acceptances))
         return index

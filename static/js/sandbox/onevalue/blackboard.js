@@ -4,9 +4,10 @@
  * @typedef {[number, number]} Ballot its round and its node
  * @typedef {[Ballot, string]} Vote an accepted value
  * @typedef {object} Scene from consensus/simulation/sandbox/one_value/play.py
- * @property {{id: number, state: "up" | "down", promised?: Ballot, vote?: Vote, knows: string}[]} nodes
+ * @property {{id: number, state: "up" | "down", promised?: Ballot, vote?: Vote, knows: string}[]} nodes each
+ *   `accepts`, `proposes` or both. If the scene `isHasty`, a node has `decided` what it accepted first
  * @property {object[]} events all so far; world.py describes them
- * @property {{from: number, to: number, kind: string, ballot: Ballot, cause: number, isNext: boolean}[]} flights the
+ * @property {{id: string, from: number, to: number, kind: string, ballot: Ballot, cause: number, isNext: boolean}[]} flights the
  *   messages under way, sent by the event `cause`. Those that Play would deliver are next
  * @property {string[]} chosen likewise `possible`, which is null if a rule is off, and in an exercise
  * @property {{title: string, without: string}[]} off the rules that are off, and what happens instead
@@ -47,18 +48,24 @@ function lanesOf(scene, room, picks) {
   const most = Math.min(SCALE.most, pitch / PITCH);
   const times = timesOf(scene, { ...room, most, least: Math.min(most, room.least) });
   const grid = { scene, ...room, ...times, y, pitch, picks, pick: pickerOf(picks) };
-  const r = Math.min(left * 0.31, pitch / 2 - 4);
+  const isApart = scene.nodes.some(({ accepts }) => !accepts);
+  const r = Math.min(left * 0.31, pitch / 2 - 4, isApart ? Math.max(12, pitch / 2 - 9) : Infinity);
+  const roleOf = ({ id, accepts }) =>
+    words("role", left - 14 - r, y(id) + r + 12, accepts ? "acceptor" : "proposer", "centred note", 12);
   const lanes = scene.nodes.map((node) =>
-    laneOf({
-      id: node.id,
-      y: y(node.id),
-      hue: 1,
-      r,
-      nodeX: left - 14 - r,
-      node,
-      picks: { ...grid.pick("node", node.id, stateText(node)), "data-node": node.id },
-      stretches: stretchesOf(node.id, grid),
-    }),
+    laneOf(
+      {
+        id: node.id,
+        y: y(node.id),
+        hue: node.accepts ? 1 : 2,
+        r,
+        nodeX: left - 14 - r,
+        node,
+        picks: { ...grid.pick("node", node.id, stateText(node)), "data-node": node.id },
+        stretches: stretchesOf(node.id, grid),
+      },
+      isApart && pitch > 2 * r + 12 && roleOf(node),
+    ),
   );
   const { ways, offers } = offersOf(grid);
   const [arrows, brackets, headings, events] = [arrowsOf, bracketsOf, headingsOf, eventsOf].map((draw) => draw(grid));
@@ -83,7 +90,7 @@ function roomOf({ nodes, off }, width, height) {
     return { top, bottom: height, left: 78, right: width - TABLE.width - 16, least: SCALE.least };
   const room = { top: off.length > 0 ? top : 38, left: 60, least: SCALE.leastOnPhone };
   const bottom = height - TABLE.height - 6;
-  if (bottom - room.top - HEADINGS_HEIGHT < nodes.length * PITCH * room.least)
+  if (nodes.length > TABLE.columnsMax || bottom - room.top - HEADINGS_HEIGHT < nodes.length * PITCH * room.least)
     return { ...room, bottom: height, right: width - TABLE.narrow - 12 };
   return { ...room, bottom, right: width - 6, isTableBelow: true };
 }

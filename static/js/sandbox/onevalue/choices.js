@@ -11,8 +11,6 @@ const VALUES = ["X", "Y", "Z"];
 const [LARGE, SMALL] = [16, 9];
 const PLUS = "M-1 0H1M0 -1V1";
 
-/** As a move names it. */
-const idOf = ({ from, to, kind, ballot }) => `${from}-${to} ${kind} ${ballot[0]}`;
 const labelOf = (flight, scene) => `${flight.kind} ${valueOf(flight, scene)}`.trim();
 const nameOf = (flight, scene) => `n${flight.from}’s ${labelOf(flight, scene)} ${ballotText(flight.ballot)}`;
 const isDown = (id, { nodes }) => nodes.find((node) => node.id === id).state === "down";
@@ -40,7 +38,7 @@ function placeOf(flight, grid, taken) {
 function offerOf(flight, { x, y, r }, grid) {
   const { scene, scale, pick, picks } = grid;
   const { isNext, to, kind } = flight;
-  const [id, name] = [idOf(flight), nameOf(flight, scene)];
+  const [id, name] = [flight.id, nameOf(flight, scene)];
   const size = r / scale;
   const hasMenu = isNext && picks.has("fate");
   return group(
@@ -85,13 +83,13 @@ export function offersOf(grid) {
     if (!flight.isNext && !isAnswer(flight.kind)) continue;
     const way = wayOf(flight.cause, { x: place.x - place.r, y: place.y }, grid);
     const look = { "data-look": "ask", "data-flying": "", "data-tint": tintOfValue(valueOf(flight, scene)) };
-    ways.push(trailOf(`way ${idOf(flight)} ${flight.cause}`, { way }, look));
+    ways.push(trailOf(`way ${flight.id} ${flight.cause}`, { way }, look));
   }
   return { ways, offers };
 }
 
 function fatesOf(flight, scene) {
-  const id = idOf(flight);
+  const id = flight.id;
   const loss = { label: "Lose it", move: `drop ${id}`, isHarmful: true };
   if (isDown(flight.to, scene)) return [loss];
   const answers = [
@@ -114,8 +112,9 @@ function movesOfNode(id, scene) {
         isRare: true,
       })),
     );
+  const values = scene.nodes.find((node) => node.id === id).proposes ? VALUES : [];
   return [
-    ...VALUES.map((value) => ({ label: `Propose ${value}`, move: `prepare ${id} ${value}` })),
+    ...values.map((value) => ({ label: `Propose ${value}`, move: `prepare ${id} ${value}` })),
     { label: `Crash n${id}`, move: `kill ${id}`, isHarmful: true },
     { label: "Crash and restart", move: `restart ${id}`, isHarmful: true },
     ...waiting,
@@ -129,7 +128,7 @@ export function pointedInOneValue(scene, move) {
   const names = kind
     ? second.split(".").map((to) => `${first}-${to} ${kind} `)
     : [`${first} ${second} ${Number(round) || ""}`];
-  const pointed = names.map((name) => scene.flights.findLast((flight) => idOf(flight).startsWith(name)));
+  const pointed = names.map((name) => scene.flights.findLast((flight) => flight.id.startsWith(name)));
   return {
     ...scene,
     flights: scene.flights.map((flight) => ({ ...flight, isPointed: pointed.includes(flight) })),
@@ -141,7 +140,7 @@ export function pointedInOneValue(scene, move) {
 export function menuOf(scene, kind, id) {
   if (kind === "node") return movesOfNode(Number(id), scene);
   return fatesOf(
-    scene.flights.findLast((flight) => idOf(flight) === id),
+    scene.flights.findLast((flight) => flight.id === id),
     scene,
   );
 }

@@ -1,7 +1,7 @@
 /** What has happened, on the lanes: promises, acceptances, refusals, the messages between them, and what is chosen. */
 
 import { trailOf } from "../../stage/draw/messages.js";
-import { classes, flag, group, mark, round, words } from "../../stage/marks.js";
+import { box, classes, flag, group, mark, round, words } from "../../stage/marks.js";
 import { ballotText } from "../../stage/notation.js";
 import { discOf, promiseOf, tintOfValue, voteOf, voteText } from "./shapes.js";
 import { ANSWER_REACH, isAnswer } from "./times.js";
@@ -38,28 +38,54 @@ function dotOf({ kind, node, message, sender }) {
 const damageOf = ({ damage = [] }) =>
   damage.map((line, row) => words(`damage ${row}`, 0, 28 + 13 * row, line, "centred halo is-bad", NOTE));
 
+const isAcceptor = (id, { nodes }) => nodes[id - 1].accepts;
+
+/** A proposer that is no acceptor only sends, so its mark has neither a promise's outline nor an acceptance's. */
+const sendingOf = (name, { ballot, value }, width) =>
+  mark(
+    "g",
+    "sending",
+    { class: "one-sending one-tinted", "data-tint": tintOfValue(value) },
+    box("box", -width / 2, -12, width, 24, 0),
+    above(name, 8, "strong"),
+    words("ballot", 0, 5, ballotText(ballot), "centred strong", 15),
+  );
+
+/** Whether the event is a promise that has reached its proposer too late to count. */
+const isIgnored = (index, { events }) =>
+  events.some(({ kind, message, cause }) => kind === "ignore" && message === "Promise" && cause === index);
+
 /** By kind of event: its title, and its parts. */
 const LOOKS = {
-  want: (event, _, { scene, form }) =>
-    scene.prepares && [
-      `n${event.node} sends Prepare ${ballotText(event.ballot)}. It promises that itself, ${reportText(event)}`,
+  want(event, _, { scene, form }) {
+    const sends = `n${event.node} sends Prepare ${ballotText(event.ballot)}`;
+    if (!scene.prepares) return null;
+    if (!isAcceptor(event.node, scene)) return [sends, sendingOf("Prepare", { ballot: event.ballot }, form.promise)];
+    return [
+      `${sends}. It promises that itself, ${reportText(event)}`,
       promiseOf(event.ballot, form),
       above("Prepare", 14),
       reportOf(event),
-    ],
-  promise: (event, _, { form }) => [
+    ];
+  },
+  promise: (event, index, { scene, form }) => [
     `n${event.node} promises to refuse ballots below ${ballotText(event.ballot)}, ${reportText(event)}`,
     promiseOf(event.ballot, form),
     reportOf(event),
+    isIgnored(index, scene) && above("ignored", 12),
   ],
-  propose(event, _, grid) {
+  propose(event, index, grid) {
     const { node, ballot, value } = event;
-    const wish = grid.scene.events.find((each) => each.kind === "want" && String(each.ballot) === String(ballot)).value;
+    const wish = grid.scene.events.slice(0, index).findLast((each) => each.kind === "want" && each.node === node).value;
+    const sends = `n${node} sends Accept for ${value} in ${ballotText(ballot)}`;
+    const instead = wish !== value && `instead of ${wish}`;
+    if (!isAcceptor(node, grid.scene))
+      return [sends, sendingOf(`Accept ${value}`, event, grid.form.vote), below(instead, 10)];
     return [
-      `n${node} sends Accept for ${value} in ${ballotText(ballot)}, and accepts that itself`,
+      `${sends}, and accepts that itself`,
       acceptanceOf(event, grid),
       above("Accept", grid.form.voteHeight / 2),
-      wish !== value && below(`instead of ${wish}`, grid.form.voteHeight / 2),
+      below(instead, grid.form.voteHeight / 2),
     ];
   },
   accept: (event, _, grid) => [
@@ -76,6 +102,11 @@ const LOOKS = {
     `n${node} learns that ${value} is chosen`,
     discOf("value", { x: 0, y: 0 }, value),
     below("knows", 13, "note"),
+  ],
+  decide: ({ node, value }) => [
+    `n${node} decides ${value}, without knowing whether it is chosen`,
+    discOf("value", { x: 0, y: 0 }, value),
+    below("decides", 21, "is-bad"),
   ],
   hear: dotOf,
   ignore: dotOf,
@@ -102,7 +133,8 @@ export function eventsOf(grid) {
     const place = { x: middleOf(spans[index]), y: y(event.node), scale };
     const isBroken =
       scene.chosen.length > 1 && scene.events.some(({ kind, basis }) => kind === "chosen" && basis.includes(index));
-    const attributes = { class: classes("one-event", { "is-broken": isBroken }), "data-event": event.kind, title };
+    const states = { "is-broken": isBroken, "is-ignored": isIgnored(index, scene) };
+    const attributes = { class: classes("one-event", states), "data-event": event.kind, title };
     return group(`${index} ${event.kind}`, place, attributes, ...parts);
   });
 }
@@ -147,6 +179,7 @@ export function arrowsOf(grid) {
       "data-look": isAnswer(message) ? "reply" : "ask",
       "data-tint": tintOfValue(valueOf({ kind: message, cause }, scene)),
       "data-lost": flag(lost),
+      "data-ignored": flag(kind === "ignore" && message === "Promise"),
     };
     const reach = lost && !isAnswer(message) ? { ...end, x: end.x + 12 } : end;
     const trail = trailOf(index, { way: wayOf(cause, reach, grid), lost }, attributes);

@@ -26,6 +26,7 @@ function widthOf({ kind, message, damage }, form, prepares) {
     accept: form.vote,
     refuse: 44,
     learn: 2 * DISC,
+    decide: 2 * DISC,
     ignore: DOT,
     chosen: 4,
     crash: 44,
@@ -64,7 +65,7 @@ function spansOf({ events, nodes, flights, prepares }, form) {
     spans.push({ ...event, left, right: left + width, width });
     if (width === 0) continue;
     free.set(node, left + width + (isReply ? DOT : GAP));
-    if (!isReply) [floor, last] = [kind === "chosen" ? left + 2 * GAP : left, sending];
+    if (!isReply && kind !== "decide") [floor, last] = [kind === "chosen" ? left + 2 * GAP : left, sending];
   }
   const heading = (spans.findLast(({ kind }) => kind === "want")?.left ?? 0) + HEADING_WIDTH;
   const next = flights.filter(({ isNext, kind }) => isNext && !isAnswer(kind));
