@@ -18,7 +18,8 @@ EMPTY_BANK: Final = Request().bank
 OWN_CHAPTER: Final = "own"
 COURSE_CHAPTER: Final = "course"
 _SETUP: Final = ("bank", "one", "rule")
-_LINKED: Final = (*_SETUP, "title", "about", "moves", "captions", "questions")
+_STORY_SETUP: Final = (*_SETUP, "variant")
+_LINKED: Final = (*_STORY_SETUP, "title", "about", "moves", "captions", "questions")
 
 
 def own_stories(file: Path) -> list[dict[str, Any]]:
@@ -48,8 +49,8 @@ def own_stories(file: Path) -> list[dict[str, Any]]:
     except ValueError as error:
         raise BuildError(f"{file}: {error}") from None
     return [
-        story | {"link": link, "scenario": "", "chapter": OWN_CHAPTER}
-        for story, link in zip(listed, links, strict=True)
+        entry | {"link": link, "query": story.query, "scenario": "", "chapter": OWN_CHAPTER}
+        for story, entry, link in zip(stories, listed, links, strict=True)
     ]
 
 
@@ -86,6 +87,7 @@ def _of_links(text: str) -> list[dict[str, Any]]:
                 "bank": "" if "one" in link else link.get("bank", EMPTY_BANK),
                 "one": link.get("one", ""),
                 "rule": link.get("rule", ""),
+                "variant": link.get("variant", ""),
                 "moves": link.get("told", link.get("moves", [])),
                 "card": 0 if "told" in link else link.get("at", 0),
                 "captions": {int(beat): words for beat, words in link["captions"].items()},
@@ -96,7 +98,7 @@ def _of_links(text: str) -> list[dict[str, Any]]:
 
 
 def _check(story: Story) -> None:
-    answer = play(Request(story.bank, tuple(story.moves), story.rule, one=story.one))
+    answer = play(Request(story.bank, tuple(story.moves), story.rule, one=story.one, variant=story.variant))
     beyond = [
         beat for beat in (story.card, *story.captions, *story.questions) if not 0 <= beat < len(answer.beats)
     ]
@@ -111,7 +113,7 @@ def _check(story: Story) -> None:
 
 
 def _request_of(story: dict[str, Any]) -> dict[str, Any]:
-    return {name: story[name] for name in _SETUP if story[name]} | {"moves": story["moves"]}
+    return {name: story[name] for name in _STORY_SETUP if story[name]} | {"moves": story["moves"]}
 
 
 def card_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:

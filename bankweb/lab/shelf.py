@@ -10,13 +10,14 @@ from django.urls import reverse
 from consensus.simulation.sandbox.exercises.files import exercises, puzzles
 from consensus.simulation.sandbox.one_value.rules import RULES
 from consensus.simulation.sandbox.stories import CHAPTERS, chapter_of, one_value_stories, stories
+from consensus.simulation.sandbox.variants import VARIANTS
 from consensus.simulation.stepping.rules import RULES as BANK_RULES
 
 
 def shelf() -> dict[str, Any]:
     """A story's ``scenario`` is the address of its counterpart on real processes."""
     listed: list[dict[str, Any]] = [
-        msgspec.to_builtins(story, str_keys=True) | {"chapter": name}
+        msgspec.to_builtins(story, str_keys=True) | {"chapter": name, "query": story.query}
         for name in CHAPTERS
         for story in (*one_value_stories(), *stories())
         if story.chapter == name
@@ -35,5 +36,6 @@ def shelf() -> dict[str, Any]:
         "bank_rules": {
             name: {"without": rule.without, "source": rule.source} for name, rule in BANK_RULES.items()
         },
+        "variants": VARIANTS,
         "one_value_rules": {name: rule._asdict() for name, rule in RULES.items()},
     }

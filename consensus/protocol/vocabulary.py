@@ -3,8 +3,8 @@
 Traces, the sandbox and the pages all take their words from here. After a change, run ``scripts/declared.py``,
 which writes them into ``static/js/base/vocabulary.js``.
 
-The words of Paxos begin with a capital. Those of two-phase commit and of a migration do not, and the prepare
-of two-phase commit is named after what it does: it asks "can commit?", and locks.
+The words of Paxos begin with a capital. Those of two-phase commit and of a migration do not. The prepare
+message reads "can commit?", and its entry is the "prepare record", so neither looks like Paxos's Prepare.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ class EntryWords(NamedTuple):
 
 TRANSFER: Final = EntryWords("transfer", "transfer", "money moves between accounts of this cluster")
 LOCK: Final = EntryWords(
-    "prepare", "prepare", "two-phase commit locks the accounts, and keeps an undo record", label="lock"
+    "prepare",
+    "prepare",
+    "the prepare record of two-phase commit: it locks the accounts, and keeps an undo record",
+    label="prepared",
 )
 DECISION: Final = EntryWords("decision", "decision", "two-phase commit ends")
 """Each row of a decision is a :data:`COMMIT` or an :data:`ABORT`; see :func:`word_of_decision`."""
@@ -59,7 +62,8 @@ SESSION: Final = EntryWords(
 _FINISH: Final = EntryWords(
     "finish",
     "finish",
-    "a finished two-phase commit or migration is forgotten",
+    "the end record: a finished two-phase commit or migration is forgotten",
+    label="end",
     is_housekeeping=True,
     is_incidental=True,
 )
@@ -300,7 +304,7 @@ CAPTIONS: Final = {
     "round_before_vote": "Cluster {cluster} needs a Paxos round before it can vote: {proposes}.",
     "logs_decision": "Cluster {cluster} logs the decision too: {proposes}.",
     "all_ready": "Every cluster is ready. The decision must survive a crash, so {proposes}.",
-    "votes_yes": "Cluster {cluster} votes yes. From now on it must wait for the decision.",
+    "votes_yes": "Cluster {cluster} votes yes. It is in doubt until it hears the decision.",
     "asks_index": "n{node} only follows. It asks the leader which slot it must have applied.",
     "asks_confirmation": "n{node} cannot tell by itself whether it still leads, so it first asks the others.",
 }

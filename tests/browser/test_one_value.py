@@ -178,3 +178,18 @@ def test_a_whole_run_is_one_slide_and_a_page_for_any_frame(visit: Visit, tmp_pat
     frame.goto((tmp_path / "saved.html").as_uri())
     expect(frame.locator(".one-bracket")).to_be_in_viewport(ratio=1)
     frame.close()
+
+
+def test_separate_proposers_are_offered_and_a_late_promise_looks_ignored(visit: Visit, axe: str) -> None:
+    page = opened(visit, "#one=3")
+    page.get_by_label("Nodes in each").select_option("3p2")
+    hand = Hand(page)
+    expect(page.locator(".lane", has_text="proposer")).to_have_count(2)
+    hand.choose(4, "Propose X")
+    hand.deliver(4, "Prepare", 1, 2, 3)
+    expect(page.locator(".one-event.is-ignored")).to_contain_text("n3 promises")
+    hand.deliver(4, "Accept", 1)
+    expect_chosen(page, "")
+    hand.deliver(4, "Accept", 2)
+    expect_chosen(page, "X")
+    assert_is_accessible(page, axe)

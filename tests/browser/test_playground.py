@@ -78,7 +78,7 @@ def page(browser, served):
 
 @pytest.mark.timeout(300)
 def test_the_browsers_engine_answers_exactly_as_native_python(page):
-    requests = [{"bank": story.bank, "moves": story.moves} for story in stories()]
+    requests = [{"bank": story.bank, "moves": story.moves, "variant": story.variant} for story in stories()]
     requests += [
         {"one": story.one, "rule": story.rule, "moves": story.moves} for story in one_value_stories()
     ]

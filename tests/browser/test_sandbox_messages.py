@@ -67,3 +67,30 @@ def test_the_messages_view_marks_a_choice_takes_moves_and_becomes_one_slide(visi
     assert_is_accessible(page, axe)
     page.get_by_role("button", name="Messages").click()
     expect(page.locator(".lane")).to_have_count(0)
+
+
+def test_learn_leads_to_the_diagram_of_a_database_course(visit: Visit, axe: str) -> None:
+    page = visit().page
+    page.goto("/lab/")
+    page.get_by_role("link", name="Commit in two phases").click()
+    expect(page.locator(".disk")).to_have_count(4)
+    page.keyboard.press(".")
+    expect(page.locator(".lane [data-record=prepare]")).to_have_count(2)
+    expect(page.locator(".lane .is-doubt")).to_have_text("in doubt")
+    expect(page.locator(".lane .cell")).to_have_count(0)
+    assert_is_accessible(page, axe)
+    choose(page, "[data-disk='4'] [data-pick=account]", "Pay 3 to 17")
+    expect(page.locator("[data-disk='4'] [data-record=transfer]")).to_be_visible()
+
+
+def test_a_variant_plays_the_same_moves_to_another_end(visit: Visit) -> None:
+    page = opened(visit, "#bank=3x1&moves=pay+1+1-6.11+2,2,restart+1&at=4")
+    page.get_by_role("button", name="Messages").click()
+    page.get_by_role("button", name="Variants").click()
+    page.get_by_label("ask-peers").check()
+    expect(page.locator(".disk [data-record=commit]")).to_have_count(3)
+    page.get_by_label("abort-on-restart").check()
+    expect(page.locator(".disk [data-record=abort]")).to_have_count(3)
+    page.reload()
+    expect(page.locator(".disk [data-record=abort]")).to_have_count(3)
+    assert "variant=abort-on-restart,ask-peers" in page.url

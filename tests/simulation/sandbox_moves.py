@@ -56,7 +56,7 @@ def random_move(bank, rng):
     return rng.choices(list(weights), list(weights.values()))[0]
 
 
-def random_moves(bank, rng, opening=()):
+def random_moves(bank, rng, opening=(), variant=""):
     made = [*opening]
 
     def choose():
@@ -86,7 +86,7 @@ def random_moves(bank, rng, opening=()):
             return replica.leader is None and not replica.acceptor.learner
         return replica.leader is not None and bool(replica.leader.commit_due_us)
 
-    run = Run(Request(bank, choose(), first=1_000, last=1_000, ahead=0))
+    run = Run(Request(bank, choose(), first=1_000, last=1_000, ahead=0, variant=variant))
     for _ in run.beats():
         pass
     return tuple(made)
@@ -98,6 +98,19 @@ def random_request(seed):
         bank, opening = rng.choice(["1x3", "1x5"]), rng.choice(RIVALS).split(",")
         return Request(bank, random_moves(bank, rng, opening), ahead=AHEAD)
     return Request(bank := rng.choice(BANKS), random_moves(bank, rng), ahead=AHEAD)
+
+
+def random_recovery(seed, variant):
+    """A commit with several participants loses a link or its coordinator, and then meets random moves."""
+    rng = random.Random(seed)
+    bank = rng.choice(
+        ["3x1", "3x1", "4x1", "1:1.4.5:1-10.2-10_2:2:6-10.7-3_3:3:11-10", "1:1:1-10_2:2.4.5:6-3_3:3.6:11-10"]
+    )
+    joint = rng.choice(["1-6.11 2", "1.6-11 4", "1-6.11.16 2" if bank == "4x1" else "1-6.11 6"])
+    step = rng.choice(["0", "until 2 vote", "until 3 vote", "until 1 commit chosen", "until 2 commit chosen"])
+    faults = rng.choice([["kill 1"], ["restart 1"], ["cut 1-3"], ["cut 1-3", "kill 1"]])
+    opening = [f"pay 1 {joint}", step, *faults, str(rng.randrange(7))]
+    return Request(bank, random_moves(bank, rng, opening, variant), ahead=AHEAD, variant=variant)
 
 
 def can_move(bank, name, destination):

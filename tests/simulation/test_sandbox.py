@@ -340,7 +340,7 @@ def test_playing_needs_neither_django_nor_a_process():
 
 @pytest.mark.parametrize("story", stories(), ids=lambda story: story.name)
 def test_stories_are_short_and_have_words_only_for_their_beats(story):
-    beats = beats_of(story.bank, ",".join(story.moves))
+    beats = beats_of(story.bank, ",".join(story.moves), variant=story.variant)
     assert 8 <= len(beats) <= 20
     assert beats[-1].end not in ("", "broken")
     assert {story.card, *story.captions, *story.questions} <= set(range(len(beats)))
@@ -353,7 +353,7 @@ def test_stories_come_out_as_their_captions_were_written_for():
     told = "".join(
         f"{story.name} {index}: {beat.caption}\n"
         for story in stories()
-        for index, beat in enumerate(beats_of(story.bank, ",".join(story.moves)))
+        for index, beat in enumerate(beats_of(story.bank, ",".join(story.moves), variant=story.variant))
     )
     if os.environ.get("WRITE_STORIES"):
         STORY_BEATS.write_text(told, encoding="utf-8")

@@ -36,7 +36,7 @@ def test_a_sentence_agrees_with_its_numbers_and_names_only_its_slots():
 
 @pytest.mark.parametrize("story", stories(), ids=lambda story: story.name)
 def test_the_beats_of_a_story_are_told_truly(story):
-    assert list(witnessed(Run(Request(story.bank, tuple(story.moves)))))
+    assert list(witnessed(Run(Request(story.bank, tuple(story.moves), variant=story.variant))))
 
 
 def merged_report(patch):

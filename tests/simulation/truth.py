@@ -669,6 +669,90 @@ class Claims:
     def vote_overdue(self):
         return self.proposes() and not all(self._votes())
 
+    def _logged(self, node, kind, tx):
+        """The rows about a request in the entries of that kind that the node's cluster has chosen."""
+        values = [value for cluster, _, value in self.w.chosen if cluster == self.w.home(node)]
+        found = [each for value in values for each in decode_batch(value).entries if type(each) is kind]
+        return [row for each in found for row in each.rows if row.number == _tx(tx).number]
+
+    def _ever(self, messages, kind, tx):
+        """As (from cluster, to cluster, row), for each row about the request that has left its cluster."""
+        return [
+            (self.w.home(each.source), self.w.home(each.target), row)
+            for each in messages
+            if type(each.message) is kind and self.w.home(each.source) != self.w.home(each.target)
+            for row in each.message.rows
+            if row.number == _tx(tx).number
+        ]
+
+    def _have_all_answered(self, question, answer, tx, attempt):
+        sent, got = self._ever(self.w.ever_sent, question, tx), self._ever(self.w.ever_got, answer, tx)
+        asked = {to for by, to, row in sent if (by, row.attempt_slot) == (self.cluster, attempt)}
+        agreeing = [(by, to, row.attempt_slot) for by, to, row in got if not getattr(row, "status", 0)]
+        return asked and all((each, self.cluster, attempt) in agreeing for each in asked)
+
+    def all_yes(self):
+        attempt = self.w.state(self.cluster).cross.unfinished[_tx(self.tx)].attempt_slot
+        return self._have_all_answered(txn.TxPrepare, txn.TxVote, self.tx, attempt)
+
+    def ends(self):
+        node = self.w.members(self.cluster)[0]
+        return all(
+            (rows := self._logged(node, entries.Finish, tx))
+            and all(self._have_all_answered(txn.TxPrepare, txn.TxAck, tx, row.attempt_slot) for row in rows)
+            for tx in self.f.txs
+        )
+
+    def acknowledges(self):
+        return set(self.f.clusters) <= {to for to, _ in self.w.rows(self.node, txn.TxAck, self.tx)}
+
+    def cannot_prepare(self):
+        return self.w.accepts(self.node) and not self._is_prepared() and 0 not in self._statuses()
+
+    def _has_variant(self, name):
+        return name in self.w.bank.variants.on
+
+    def proposes_abort(self):
+        has_asked = self.w.rows(self.node, txn.TxPrepare, self.tx)
+        is_abort = _entries(self.f, entries.Decide)[0].rows[0].status
+        return self._has_variant("abort-on-restart") and self.proposes() and is_abort and not has_asked
+
+    def aborts_on_restart(self):
+        return self._has_variant("abort-on-restart") and all(
+            _tx(tx) in self.w.locks_before[self.cluster].values()
+            and any(row.status for row in self._logged(self.node, entries.Decide, tx))
+            and not self.w.outcomes_claimed.setdefault(tx, False)
+            for tx in self.f.txs
+        )
+
+    def could_abort(self):
+        return self._fact("takes_up") and not self._has_variant("abort-on-restart")
+
+    def finds_doubt(self):
+        return self._is_prepared() and all(
+            self._logged(self.node, entries.PartPrepare, tx) for tx in self.f.txs
+        )
+
+    def _reaches_peers(self, kind):
+        return self._has_variant("ask-peers") and all(
+            set(self.f.clusters) <= {to for to, _ in self.w.rows(self.node, kind, tx)}
+            and set(self.f.clusters) <= {to for _, to, _ in self._ever(self.w.ever_sent, txn.TxPrepare, tx)}
+            for tx in self.f.txs
+        )
+
+    def asks_peers(self):
+        return self._reaches_peers(txn.TxResolve) and self.in_doubt()
+
+    def passes_on(self):
+        return self._reaches_peers(txn.TxDecision) and all(
+            row in self._logged(self.node, entries.PartDecide, tx) and row.commit == (self.f.word == "commit")
+            for tx in self.f.txs
+            for _, row in self.w.rows(self.node, txn.TxDecision, tx)
+        )
+
+    def does_not_know(self):
+        return self._reaches_peers(txn.TxPending)
+
     def waited_too_long(self):
         return self.proposes() and _entries(self.f, entries.Abort)[0].reason == client.Status.LOCK_TIMEOUT
 
@@ -871,9 +955,28 @@ class Claims:
         return {each for each in self.w.chosen - self.w.was_chosen if each[0] == self.cluster} == set()
 
     def stays_locked(self):
-        return (
-            self._holders() == {self.tx}
-            and not self.w.state(self.cluster).cross.prepared[_tx(self.tx)].coordinates
+        """Together, these facts name every lock of every participant."""
+        names, told = self.w.bank.shape.names, [each for each in self.caption if each.kind == self.f.kind]
+        locked = {
+            (tx, cluster, names[account])
+            for cluster, state in self.w.bank.ahead.items()
+            for account, tx in state.cross.locks.items()
+            if not state.cross.prepared[tx].coordinates
+        }
+        clusters = {(_tx(each.txs[0]), cluster) for each in told for cluster in each.clusters}
+        accounts = {(_tx(each.txs[0]), name) for each in told for name in each.accounts}
+        return clusters == {each[:2] for each in locked} and accounts == {each[::2] for each in locked}
+
+    def peer_knows(self):
+        return not self._has_variant("ask-peers") and all(
+            self._logged(self.w.up(cluster)[0], entries.PartDecide, self.tx) for cluster in self.f.clusters
+        )
+
+    def no_peer_knows(self):
+        asked = self._ever(self.w.ever_sent, txn.TxPrepare, self.tx)
+        last = [to for _, to, row in asked if row.attempt_slot == asked[-1][2].attempt_slot]
+        return self._has_variant("ask-peers") and all(
+            _tx(self.tx) in self.w.state(each).cross.prepared for each in last
         )
 
     def unanswered(self):
@@ -921,6 +1024,16 @@ class Claims:
             if hasattr(each, "value")
         ]
         return self.w.knows(self.node, self.f.slots[0], self.f.old) and self.f.values[0] in offered
+
+    def trusts(self):
+        entry = self.w.log(self.node)[self.f.slots[0]]
+        heard = [each.message for each in self.w.got if each[:2] == (self.f.other, self.node)]
+        return entry.chosen and any(
+            self.f.word.startswith(MESSAGES[type(each)].noun)
+            and each.watermark >= entry.slot
+            and each.ballot > entry.ballot
+            for each in heard
+        )
 
     def disagree(self):
         return self.w.knows(self.f.other, *_held(self.f)[0]) and self.f.old != self.f.values[0]

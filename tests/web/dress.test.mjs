@@ -16,7 +16,7 @@ test("a slot with several entries says of no transfer what is true of another", 
 });
 
 test("an entry that had no effect keeps its value", () => {
-  assert.equal(cellOf({ tx: "A", word: "prepare", amount: -15, isVoid: true }), "A lock, −15 fails");
+  assert.equal(cellOf({ tx: "A", word: "prepare", amount: -15, isVoid: true }), "A prepare fails");
 });
 
 test("a bracket never joins cells of different ballots", () => {

@@ -30,6 +30,7 @@ from consensus.simulation.sandbox.client import Client, Request
 from consensus.simulation.sandbox.damage import Watchman
 from consensus.simulation.sandbox.network import Network, Trip
 from consensus.simulation.sandbox.shape import RefusedError, Shape
+from consensus.simulation.sandbox.variants import Variants
 from consensus.simulation.scene import SESSION, Mark, cells_of, letter_of
 from consensus.simulation.stepping.cluster import Unchecked
 
@@ -43,12 +44,13 @@ _SETTLE_MS: Final = 10
 class Bank(ManualCluster):
     """If the caller has switched a ``rule`` off, only the damage is looked for."""
 
-    def __init__(self, shape: Shape, rule: str = "") -> None:
+    def __init__(self, shape: Shape, rule: str = "", variant: str = "") -> None:
         self.shape = shape
         self.network = Network(shape.topology)
         self.client = Client(shape.topology)
         self.watchman = Watchman(shape, self.client.requests, rule) if rule else None
         self.acceptances = {cluster.id: Acceptances(cluster.members) for cluster in shape.topology.clusters}
+        self.variants = Variants(variant, self.acceptances)
         self.fresh_choices: list[tuple[Cluster, Slot, Choice]] = []
         """The values that were chosen since the caller last cleared this list."""
         self.promises: dict[NodeId, dict[NodeId, list[Promise]]] = {}
@@ -110,6 +112,7 @@ class Bank(ManualCluster):
         self.watch = self._take_note
         for node in self.nodes:
             self.replica(node).trace_level = 1
+            self.variants.equip(self.replica(node))
 
     # --- looking -------------------------------------------------------------------------
 
@@ -344,6 +347,7 @@ class Bank(ManualCluster):
         self.restart(node)
         replica = self.replica(node)
         replica.trace_level = 1
+        self.variants.equip(replica)
         for key in [key for key in self._values if key[0] == node]:
             entry = replica.acceptor.log.get(key[1])
             if entry is None or entry.value != self._values[key]:  # it had not reached the disk

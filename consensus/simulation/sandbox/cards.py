@@ -144,7 +144,9 @@ def _older_copies(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | No
     balance = older[stale[0]] if stale else next(iter(older.values()))
     nodes = [f"n{node}" for node, its in older.items() if its == balance]
     who = ", ".join(nodes) if len(nodes) <= 2 else f"{len(nodes)} nodes"
-    return {"text": f"{who}: still {balance:,}", "tone": "bad" if stale else ""}
+    # With a rule off, a node may have gone another way, rather than lag behind.
+    still = "still " if bank.watchman is None or stale else ""
+    return {"text": f"{who}: {still}{balance:,}", "tone": "bad" if stale else ""}
 
 
 # --- requests ------------------------------------------------------------------------------------------

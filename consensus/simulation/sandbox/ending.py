@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from consensus.core.bank.twophase_state import Prepared
 from consensus.core.replica.replica import Replica
 from consensus.protocol.messages import paxos
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import majority
+from consensus.protocol.types import ClusterId, majority
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact
+from consensus.simulation.sandbox.variants import ASK_PEERS, PeerRow
 from consensus.simulation.sandbox.words import listed
 from consensus.simulation.scene import letter_of
+
+_Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
+"""For each attempt, the participants that are in doubt about it."""
 
 
 class Ending(NamedTuple):
@@ -58,19 +64,12 @@ def check_at_rest(bank: Bank) -> None:
 
 def ending_of(bank: Bank) -> Ending:
     stalled = [cluster for cluster in bank.topology.clusters if not _can_choose(bank, cluster)]
-    locks = [
-        (cluster, account, tx)
-        for cluster, state in bank.ahead.items()
-        for account, tx in state.cross.locks.items()
-        if not state.cross.prepared[tx].coordinates
-    ]
     waiting = tuple(request.letter for request in bank.client.requests if request.is_open)
     cause = _why_stalled(bank, stalled[0]) if stalled else fact("undelivered")
-    if locks:
-        cluster, account, tx = locks[0]
-        names = (bank.shape.names[account],)
-        kept = fact("stays_locked", clusters=(cluster,), txs=(letter_of(*tx),), accounts=names)
-        return Ending("blocked", [fact("blocked"), cause, kept])
+    if doubts := _doubts(bank):
+        return Ending(
+            "blocked", [fact("blocked"), cause, *_who_is_blocked(bank, doubts), *_peers(bank, doubts)]
+        )
     if waiting:
         return Ending("blocked", [fact("blocked"), cause, fact("unanswered", txs=waiting)])
     word, outcomes = _outcomes(bank)
@@ -79,7 +78,40 @@ def ending_of(bank: Bank) -> Ending:
             word or ("stuck" if cause.kind in ("undelivered", "no_progress") else "no majority"),
             [*outcomes, cause],
         )
+    if outcomes and bank.shape.is_unreplicated:
+        return Ending(word, outcomes)
     return Ending(word or "at rest", [*outcomes, _state_of_logs(bank)])
+
+
+def _doubts(bank: Bank) -> _Doubts:
+    doubts: _Doubts = {}
+    for cluster, state in sorted(bank.ahead.items()):
+        for tx, prepared in state.cross.prepared.items():
+            if not prepared.coordinates:
+                attempt = PeerRow(*tx, prepared.attempt_slot, prepared.coordinator)
+                doubts.setdefault(attempt, {})[cluster] = prepared
+    return doubts
+
+
+def _who_is_blocked(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
+    for attempt, parts in doubts.items():
+        names = tuple(bank.shape.names[account] for part in parts.values() for account in part.legs[::2])
+        txs = (letter_of(attempt.session, attempt.number),)
+        yield fact("stays_locked", clusters=tuple(parts), txs=txs, accounts=names)
+
+
+def _peers(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
+    """What the variant ask-peers has to do with the last of the blocked transactions."""
+    attempt, parts = [*doubts.items()][-1]
+    variants, txs = bank.variants, (letter_of(attempt.session, attempt.number),)
+    knowing = [each for each, state in bank.ahead.items() if variants.decision_at(each, state, attempt)]
+    up = {cluster.id for cluster in bank.topology.clusters if _can_choose(bank, cluster)}
+    if up.isdisjoint(parts):
+        return
+    if ASK_PEERS not in variants.on and (able := up.intersection(knowing)):
+        yield fact("peer_knows", clusters=tuple(sorted(able)), txs=txs)
+    elif ASK_PEERS in variants.on and len(variants.participants[attempt]) == len(parts) > 1:
+        yield fact("no_peer_knows", txs=txs)
 
 
 def _can_choose(bank: Bank, cluster: Cluster) -> bool:

@@ -23,7 +23,9 @@ from consensus.simulation.node import FAR_US
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
 from consensus.simulation.sandbox.facts import Fact, fact
+from consensus.simulation.sandbox.moment import Moment
 from consensus.simulation.sandbox.network import SLOW_US, Trip
+from consensus.simulation.sandbox.news import transactions
 from consensus.simulation.sandbox.shape import RefusedError
 
 REQUESTS_MAX: Final = 26
@@ -88,18 +90,22 @@ def _kill(bank: Bank, node: NodeId) -> list[Fact]:
 def _restart(bank: Bank, node: NodeId) -> list[Fact]:
     was_up = bank.nodes[_known(bank, node)].up
     bank.start(node)
-    _resume_alone(bank, node)
+    recovery = _resume_alone(bank, node)
     if bank.replica(node).acceptor.learner:
         return [fact("starts_blank", node)]
-    return [fact("restarts" if was_up else "is_back", node)]
+    return [fact("restarts" if was_up else "is_back", node), *recovery]
 
 
-def _resume_alone(bank: Bank, node: NodeId) -> None:
+def _resume_alone(bank: Bank, node: NodeId) -> list[Fact]:
     """A cluster of one node elects it without any message, so there is nothing to wait for."""
     replica = bank.replica(node)
-    if not replica.ctx.others and not replica.acceptor.learner:
-        bank.hurry(node, lambda: replica.leads)
-        bank.notes.clear()
+    if replica.ctx.others or replica.acceptor.learner:
+        return []
+    notes, election = bank.notes, Moment(bank)  # its notes are kept apart, since the election is no news
+    bank.hurry(node, lambda: replica.leads)
+    notes[:] = [Note("started", node, None)]
+    bank.notes = notes
+    return transactions.recovery(election, node)
 
 
 def _wipe(bank: Bank, node: NodeId) -> list[Fact]:
@@ -213,8 +219,8 @@ def _deliver(bank: Bank, name: str, crash: str) -> list[Fact]:
         each for each in bank.network.trips if each.id >= first_answer and type(each.message) in _VOUCHING
     ]
     bank.notes.clear()
-    _resume_alone(bank, trip.target)
-    return [_fate("arrives_at_crash", trip), *(_fate("left_early", each) for each in answers[:1])]
+    recovery = _resume_alone(bank, trip.target)
+    return [_fate("arrives_at_crash", trip), *(_fate("left_early", each) for each in answers[:1]), *recovery]
 
 
 def _hold(bank: Bank, name: str) -> list[Fact]:

@@ -16,6 +16,8 @@ from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.damage import Damage
 from consensus.simulation.sandbox.moment import Moment, News
 from consensus.simulation.sandbox.network import Trip
+from consensus.simulation.sandbox.records import records_in
+from consensus.simulation.sandbox.variants import is_between_peers
 from consensus.simulation.sandbox.words import is_worth_naming
 from consensus.simulation.scene import Mark
 
@@ -47,6 +49,11 @@ def scene_of(
         "faults": _faults(bank),
         "arcs": _arcs(bank),
     }
+    if bank.shape.is_unreplicated:
+        for cluster in clusters:
+            (node,) = cluster["nodes"]
+            node |= _records(bank, cluster["id"], node["id"], is_blocked)
+            node["hasRestarted"] = node["id"] in dict(moment.noted("started"))
     if focus is not None:
         marks["active"] = moment.cluster(focus.node)
     if damage is not None:
@@ -155,6 +162,20 @@ def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
     return mark | _deciding_votes(moment, node)
 
 
+def _records(bank: Bank, cluster: ClusterId, node: NodeId, is_blocked: bool) -> Mark:
+    """What the disk of a cluster's only node holds about the visitor's transfers."""
+    records = [
+        _with_effect(bank, cluster, slot, record._asdict())
+        for slot in bank.cells_on_disk(node)
+        if slot >= bank.first_slot[cluster] and (value := bank.value_at(node, slot))
+        for record in records_in(value)
+    ]
+    is_in_doubt = records and any(
+        not each.coordinates for each in bank.ahead[cluster].cross.prepared.values()
+    )
+    return {"records": records, "doubt": ("blocked" if is_blocked else "in doubt") if is_in_doubt else ""}
+
+
 def _with_effect(bank: Bank, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:
     """A transfer or a lock can be chosen and yet do nothing, for lack of money or because of a move."""
     is_void = deed["word"] in ("transfer", "prepare") and (cluster, slot, deed["tx"]) not in bank.effective
@@ -210,7 +231,7 @@ def _confirmations(moment: Moment, node: NodeId) -> Mark:
 
 
 def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
-    marks = []
+    marks, homes = [], bank.topology.cluster_by_node
     deposing = next(filter(bank.deposes, bank.network.trips), None)
     for trip in bank.network.trips:
         mark = scene.message_of(trip.source, trip.target, trip.message) | {
@@ -225,6 +246,8 @@ def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
             mark["isQuiet"] = True
         if isinstance(trip.message, paxos.Accepted):
             mark["tx"] = _letter_in(bank, trip)
+        if is_between_peers(trip.message, homes[trip.source].id, homes[trip.target].id):
+            mark["isPeers"] = True
         mark["isOld"] = trip.id < first_trip
         mark["isHeld"] = trip.is_held
         mark["lost"] = bank.loses(trip)

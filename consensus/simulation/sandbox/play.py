@@ -24,11 +24,11 @@ from consensus.simulation.sandbox.damage import Damage, DamageError
 from consensus.simulation.sandbox.ending import check_at_rest, ending_of, is_at_rest
 from consensus.simulation.sandbox.facts import Fact, fact
 from consensus.simulation.sandbox.moment import Moment, News
-from consensus.simulation.sandbox.news import news_of, rounds
+from consensus.simulation.sandbox.news import news_of, rounds, transactions
 from consensus.simulation.sandbox.one_value import play as one_value
 from consensus.simulation.sandbox.picture import scene_of
 from consensus.simulation.sandbox.referee import PASS, Referee
-from consensus.simulation.sandbox.shape import RefusedError, Shape, shape_of
+from consensus.simulation.sandbox.shape import RefusedError, Shape, one_cluster, shape_of
 from consensus.simulation.stepping import rules
 
 MOVES_MAX: Final = 100
@@ -55,6 +55,7 @@ class Request(msgspec.Struct, frozen=True):
         one: the number of nodes of the mode *One value*, which has moves and rules of its own, and no bank.
         goal: the conditions of an exercise. The moves must then begin with its ``start``, and be ``allowed``.
         solution: of that exercise. If it is given, the answer has a hint for the end of the moves.
+        variant: those of two-phase commit that are on, with commas between them.
     """
 
     bank: str = "2x3"
@@ -69,6 +70,7 @@ class Request(msgspec.Struct, frozen=True):
     allowed: tuple[str, ...] = ()
     goal: tuple[str, ...] = ()
     solution: tuple[str, ...] = ()
+    variant: str = ""
 
 
 class Beat(msgspec.Struct, omit_defaults=True):
@@ -177,12 +179,14 @@ def attempt(request: Request, shown: int = 0) -> Attempt:
 
 
 def shape_for(request: Request) -> Shape:
-    return shape_of(f"1x{request.one}" if request.one else request.bank)
+    return one_cluster(sum(one_value.size_of(request.one))) if request.one else shape_of(request.bank)
 
 
 def _check_limits(request: Request) -> None:
     if request.rule and request.rule not in rules.RULES and not request.one:
         raise RefusedError(f"There is no rule “{request.rule[:40]}”. A bank has {', '.join(rules.RULES)}.")
+    if request.variant and (request.one or request.goal):
+        raise RefusedError("One value and exercises have no variants of two-phase commit.")
     for listed in (request.moves, request.start + request.solution):
         if len(listed) > 2 * MOVES_MAX or sum(map(_is_by_hand, listed)) > MOVES_MAX:
             raise RefusedError(f"A sandbox takes {MOVES_MAX} moves. Go back, or start again.")
@@ -223,8 +227,8 @@ def _is_by_hand(move: str) -> bool:
 
 
 def _with_the_rule(request: Request) -> Answer:
-    broken = play(Request(request.bank, request.moves, request.rule, ahead=0)).beats
-    kept = play(Request(request.bank, request.moves, ahead=0)).beats
+    broken = play(Request(request.bank, request.moves, request.rule, ahead=0, variant=request.variant)).beats
+    kept = play(Request(request.bank, request.moves, ahead=0, variant=request.variant)).beats
     same = next(
         (index for index, pair in enumerate(zip(broken, kept, strict=False)) if _differ(*pair)), len(kept)
     )
@@ -268,7 +272,7 @@ class Run:
 
     def __init__(self, request: Request) -> None:
         self._request = request
-        self.bank = Bank(shape_of(request.bank), request.rule)
+        self.bank = Bank(shape_of(request.bank), request.rule, request.variant)
         self.facts: list[Fact] = []
         """Those of the last beat's caption."""
         self._holdups: list[Fact] = []
@@ -354,7 +358,9 @@ class Run:
 
     def _broken(self, damage: Damage) -> Beat:
         self._end = "broken"
-        return self._beat(damage.facts, [], damage)
+        is_misled = self._request.rule == "same-ballot" and damage.slot
+        cause = rounds.misread_announcement(self._moment, damage.slot) if is_misled else []
+        return self._beat([*cause, *damage.facts], [], damage)
 
     def _beat(self, opening: list[Fact], news: list[News], damage: Damage | None = None) -> Beat:
         bank = self.bank
@@ -374,7 +380,11 @@ class Run:
     def _caption(self, opening: list[Fact], news: list[News]) -> list[Fact]:
         """It ends with what has been chosen or held up since the last beat."""
         holdups = rounds.holdups(self.bank)
-        closing = [*rounds.choices(self.bank), *(each for each in holdups if each not in self._holdups)]
+        closing = [
+            *rounds.choices(self.bank),
+            *transactions.end_records(self.bank),
+            *(each for each in holdups if each not in self._holdups),
+        ]
         self.bank.fresh_choices.clear()
         self._holdups = holdups
         first = next((each for each in news if not each.is_aside), None)

@@ -38,6 +38,7 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     bank: str = ""
     one: str = ""
     rule: str = ""
+    variant: str = ""
     moves: list[str]
     card: int
     captions: dict[int, str] = {}
@@ -54,6 +55,14 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     def chapter(self) -> str:
         return chapter_of(self.bank, self.moves)
 
+    @property
+    def query(self) -> str:
+        """Of its address. Plain two-phase commit with several participants opens as a diagram."""
+        shape = shape_of(self.bank) if self.chapter == "clusters" else None
+        return (
+            "?view=messages" if shape and shape.is_unreplicated and len(shape.topology.clusters) > 2 else ""
+        )
+
 
 class Chapter(NamedTuple):
     title: str
@@ -63,7 +72,9 @@ class Chapter(NamedTuple):
 CHAPTERS: Final = {
     "one-value": Chapter("One value", "How nodes agree, although messages get lost and nodes crash."),
     "log": Chapter("A log", "A leader gets one value after another chosen: the transfers of a bank."),
-    "clusters": Chapter("Two clusters", "Two-phase commit: one transfer changes several logs."),
+    "clusters": Chapter(
+        "Two-phase commit", "One transfer changes several logs: first without Paxos, then on top of it."
+    ),
     "moving": Chapter("Moving accounts", "Accounts that pay each other belong in one cluster."),
 }
 

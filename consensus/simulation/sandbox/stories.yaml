@@ -188,20 +188,156 @@
         - A linearizable read must reflect every transfer that finished before it began, and A has finished.
         - n3 cannot reach the leader to check that its copy is up to date. It gives no answer rather than a wrong one.
 
+- name: plain-commit
+  title: All or nothing
+  about: Votes first, and then the decision.
+  bank: 3x1
+  moves: [pay 1 1-6.11 4]
+  card: 3
+  captions:
+    0: Account 1 is about to pay 4 each to accounts 6 and 11. Each is on another node, here a cluster of its own. All three must change, or none.
+    1: Phase one. The coordinator, n1, asks the participants to vote. It holds account 1 and so takes part too, with a prepare record of its own.
+    2: n2 locks account 6, and writes a prepare record, with which it can commit even after a crash. Only then does it vote yes.
+    3: n3 does the same. From its yes until it hears the decision, a participant is in doubt.
+    4: Phase two. Every vote is yes, so n1 writes the commit record. That is the commit point. Then it tells the client and the participants.
+    5: n2 writes a commit record, releases its lock, and sends its acknowledgement.
+    6: So does n3.
+    7: With both acknowledgements, n1 writes the end record. It never needs to send this decision again.
+  questions:
+    3:
+      ask: What may it do alone?
+      choices: ["Commit", "Abort", "Neither"]
+      answer: 2
+      why:
+        - It knows only its own vote. Another participant may have voted no.
+        - For all it knows, every vote was yes, and the coordinator has committed.
+        - The decision may be either, so it keeps its lock and waits.
+
+- name: one-no
+  title: Three clusters, one no
+  about: The votes differ.
+  bank: "1:1:1-10_2:2:6-2_3:3:11-10"
+  moves: [pay 1 1.6-11 5, deliver 1-3 TxPrepare, deliver 3-1 TxVote]
+  card: 4
+  captions:
+    0: Accounts 1 and 6 are about to pay 5 each to account 11, but account 6 has only 2.
+    1: Cluster 1 coordinates. It locks account 1, and asks both participants whether they can commit.
+    2: Cluster 3 can. It logs a prepare record, locks account 11, and votes yes.
+    3: The yes arrives. To commit, the coordinator needs one from every participant.
+    4: Account 6 has too little money, so cluster 2 locks nothing, and votes no.
+    5: One no is enough. The coordinator logs an abort record, undoes its debit, and tells both participants.
+    6: Cluster 2 has nothing to undo. It logs the abort and acknowledges it. In a textbook, it would have aborted as soon as it voted no.
+    7: Cluster 3 has voted yes, and is told to abort. Its undo record takes account 11 back to 10.
+    8: Both acknowledgements have arrived, so the coordinator logs the end record. All three accounts are as they were.
+  questions:
+    4:
+      ask: Who commits?
+      choices: ["Clusters 1 and 3", "Only cluster 3", "Nobody"]
+      answer: 2
+      why:
+        - Two-phase commit is no majority vote. Account 11 would get 10, of which only 5 were paid.
+        - Its yes only says that it can commit. It must wait for the coordinator’s decision.
+        - The coordinator may commit only if every participant votes yes.
+
+- name: coordinator-restarts
+  title: The coordinator restarts
+  about: It had not decided yet.
+  bank: 3x1
+  variant: abort-on-restart
+  moves: [pay 1 1-6.11 4, "2", kill 1, restart 1]
+  card: 5
+  captions:
+    0: The coordinator is about to crash between the two phases. It will recover as in most textbooks, which is the variant abort-on-restart.
+    4: n1 crashes before the votes arrive. Its disk has no decision.
+    5: n1 restarts, and finds no commit record, so nobody can have committed. With abort-on-restart, it logs an abort record, and then tells both.
+    9: A has aborted although every vote was yes. Without this variant, n1 asks for the votes again, and commits. Both ways are safe.
+  questions:
+    4:
+      ask: May it abort when it is back?
+      choices: ["Yes", "No, both have voted yes"]
+      answer: 0
+      why:
+        - It sends a decision only after logging it. So no participant has been told to commit.
+        - A yes binds only the participant. The coordinator may abort until it has logged a commit record.
+
+- name: told-one
+  title: Only one is told
+  about: A decision is lost on its way.
+  bank: 3x1
+  moves: [pay 1 1-6.11 4, "3", drop 1-3 TxDecision, kill 1]
+  card: 8
+  captions:
+    0: Account 1 is about to pay 4 each to accounts 6 and 11. This time, the coordinator will crash after it has decided.
+    4: Both votes are yes. The coordinator logs its commit record, and sends that decision to both participants.
+    6: The coordinator dies. Its decision is on its way to cluster 2 only.
+    7: Cluster 2 commits. Cluster 3 hears nothing, and stays in doubt.
+    8: It must not abort, since another may have committed, as cluster 2 has. It asks the coordinator, and nobody answers.
+    9: Cluster 3 is blocked. Cluster 2 could tell it, but in this bank a participant asks only the coordinator. The next story changes that.
+  questions:
+    7:
+      ask: May it abort after a timeout?
+      choices: ["Yes", "No"]
+      answer: 1
+      why:
+        - Cluster 2 has committed. If cluster 3 aborted, account 1 would have paid 8, and only 4 would arrive.
+        - With its yes, it gave up the right to abort on its own. The decision may be commit, as it is here.
+
+- name: ask-a-peer
+  title: Participants ask each other
+  about: One of them has the decision.
+  bank: 3x1
+  variant: ask-peers
+  moves: [pay 1 1-6.11 4, "3", drop 1-3 TxDecision, kill 1]
+  card: 9
+  captions:
+    0: Again, only one participant will hear the decision. But with the variant ask-peers, one that stays in doubt also asks the others.
+    8: n3 has waited too long. It asks the coordinator, which is down, and n2.
+    9: n2 has a commit record, and passes that decision on.
+    11: Thanks to ask-peers, A has committed everywhere while the coordinator is down. Textbooks call this cooperative termination.
+  questions:
+    8:
+      ask: May it act on n2’s answer?
+      choices: ["Yes", "Only on n1’s"]
+      answer: 0
+      why:
+        - n2 only repeats what the coordinator has decided, and a decision never changes.
+        - Only n1 makes the decision, but whoever has heard it can pass it on.
+
+- name: all-in-doubt
+  title: Nobody knows
+  about: Why two-phase commit blocks.
+  bank: 3x1
+  variant: ask-peers
+  moves: [pay 1 1-6.11 4, "3", drop 1-2 TxDecision, drop 1-3 TxDecision, kill 1]
+  card: 9
+  captions:
+    0: The participants still ask each other. This time, the decision will reach neither of them.
+    11: n2 does not know either. Each has found out only that the other has no decision.
+    12: n2 and n3 are blocked, even with ask-peers. They would have seen just the same if n1 had logged an abort. Only its disk can tell.
+  questions:
+    11:
+      ask: What can they do together?
+      choices: ["Commit", "Abort", "Only wait"]
+      answer: 2
+      why:
+        - You can see n1’s commit record, but they cannot. n1 might have missed a vote, and aborted.
+        - n1 has committed, and has told the client. Account 1 would have paid 8 that never arrive.
+        - Either decision may be on n1’s disk, so they keep their locks until n1 is back.
+
 - name: across-clusters
-  title: Across two clusters
-  about: Two logs, one transfer.
+  title: Paxos underneath
+  about: Each record takes a round.
   bank: 2x3
   moves: [pay 1 1-6 5]
   card: 6
   scenario: across-clusters
   captions:
-    0: Accounts 1 and 6 are in different clusters, with different logs. Both must change, or neither.
-    1: The payer’s cluster coordinates a two-phase commit. Its leader proposes a lock, and asks the other cluster whether it can commit.
-    3: n1 learns that the lock is chosen, and applies it. Account 1 is debited provisionally, for an abort would undo that.
-    8: A majority has accepted the decision, so it is chosen. This is the commit point, though no node knows it yet.
+    0: One dead node can block two-phase commit. So now coordinator and participant are three nodes each, and Paxos chooses every record.
+    1: The payer’s cluster coordinates a two-phase commit. Its leader proposes the prepare record, and asks the other cluster whether it can commit.
+    3: n1 learns that the prepare record is chosen, and applies it. Account 1 is locked and debited. An abort would undo that.
+    8: A majority has accepted the commit record, so it is chosen. This is the commit point, though no node knows it yet.
     9: n1 learns it, and releases the lock. It tells the client, and cluster 2.
-    13: Two clusters and two phases take four log entries. A fifth only notes that cluster 1 need not send its decision again.
+    13: Each cluster has a prepare and a commit record, now on three disks. The end record notes that cluster 1 has the acknowledgement.
   questions:
     7:
       ask: What is the commit point?
@@ -211,6 +347,72 @@
         - A yes binds only the participant. The coordinator may still abort.
         - From then on, every leader of cluster 1 will find the decision in its log, whichever node crashes.
         - Cluster 2 only learns the outcome. If that message is lost, A is committed all the same.
+
+- name: coordinator-dies
+  title: The coordinator’s leader dies
+  about: A transfer is half done.
+  bank: "1:1.2.3:1-10_2:4:6-10"
+  moves: [pay 1 1-6 5, until 2 vote, kill 1]
+  card: 12
+  scenario: coordinator-dies
+  captions:
+    0: A lone coordinator that dies can block two-phase commit. This one is a cluster of three.
+    5: The coordinator’s leader dies, and the vote is lost with it.
+    12: The new leader finds A’s prepare record in the log, without a decision. It takes A up, and asks for the vote again.
+    18: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
+  questions:
+    5:
+      ask: What becomes of A?
+      choices: ["It waits for n1", "A new leader finishes it"]
+      answer: 1
+      why:
+        - The coordinator is the whole cluster. n2 and n3 are a majority, and both have A’s prepare record.
+        - A’s prepare record is chosen in the log, so any new leader finds it, and can ask for the vote again.
+
+- name: blocking
+  title: The coordinator falls silent
+  about: It loses two of its three nodes.
+  bank: 2x3
+  moves: [pay 1 1-6 5, until 2 vote, kill 1, kill 2]
+  card: 10
+  captions:
+    0: A transfer between clusters is about to lose its coordinator at the worst moment.
+    7: The coordinator’s leader dies before the vote arrives.
+    8: A second node dies. Cluster 1 has no majority, and can decide nothing.
+    10: Cluster 2 cannot know whether cluster 1 has committed. All it can do is ask, and nobody answers.
+    11: Cluster 2 is blocked. Account 6 stays locked until cluster 1 has a majority again. Click n2, restart it, and play on.
+  questions:
+    8:
+      ask: May cluster 2 abort?
+      choices: ["Never on its own", "Yes, after a timeout"]
+      answer: 0
+      why:
+        - It has voted yes, so for all it knows, cluster 1 has committed. It must keep its lock and wait.
+        - A timeout does not tell it whether cluster 1 fell silent before or after committing.
+
+- name: overdraft
+  title: An overdraft
+  about: The payer has too little money.
+  bank: 2x3
+  moves: [pay 1 1-6 15]
+  card: 6
+  captions:
+    0: Account 1 has 10, and is about to pay 15 to another cluster.
+    1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
+    3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
+    4: The request arrives first. Cluster 2 knows of no abort, and its leader proposes a prepare record.
+    6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
+    7: The abort arrives, and needs a slot of its own.
+    9: The undo record takes account 6 back to 10.
+    11: Both accounts are as they were.
+  questions:
+    4:
+      ask: How will cluster 2 vote?
+      choices: ["Yes", "No"]
+      answer: 0
+      why:
+        - A participant judges only its own part, and account 6 can take the money. A yes alone commits nothing.
+        - Cluster 2 does not know the balance of account 1, and has not logged the abort yet.
 
 - name: lock-conflict
   title: Two transfers cross
@@ -237,120 +439,6 @@
       why:
         - If newcomers could push older transfers aside, a slow transfer might never finish.
         - Only an older transfer may wait for a younger one. So no two transfers can wait for each other.
-
-- name: overdraft
-  title: An overdraft
-  about: The payer has too little money.
-  bank: 2x3
-  moves: [pay 1 1-6 15]
-  card: 6
-  captions:
-    0: Account 1 has 10, and is about to pay 15 to another cluster.
-    1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
-    3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
-    4: The request arrives first. Cluster 2 knows of no abort, and its leader proposes a lock.
-    6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
-    7: The abort arrives, and needs a slot of its own.
-    9: The undo record takes account 6 back to 10.
-    11: Both accounts are as they were.
-  questions:
-    4:
-      ask: How will cluster 2 vote?
-      choices: ["Yes", "No"]
-      answer: 0
-      why:
-        - A participant judges only its own part, and account 6 can take the money. A yes alone commits nothing.
-        - Cluster 2 does not know the balance of account 1, and has not logged the abort yet.
-
-- name: one-no
-  title: Three clusters, one no
-  about: The votes differ.
-  bank: "1:1:1-10_2:2:6-2_3:3:11-10"
-  moves: [pay 1 1.6-11 5, deliver 1-3 TxPrepare, deliver 3-1 TxVote]
-  card: 4
-  captions:
-    0: Accounts 1 and 6 are about to pay 5 each to account 11, but account 6 has only 2. Here each cluster is one node.
-    1: Cluster 1 coordinates. It locks account 1, and asks both participants whether they can commit.
-    2: Cluster 3 can. It locks account 11, and votes yes.
-    3: The yes arrives. To commit, the coordinator needs one from every participant.
-    4: Account 6 has too little money, so cluster 2 locks nothing, and votes no.
-    5: One no is enough. The coordinator logs the abort, undoes its debit, and tells both participants.
-    6: Cluster 2 has locked nothing, so the decision changes nothing there.
-    7: Cluster 3 has voted yes, and is told to abort. Its undo record takes account 11 back to 10.
-    8: All three accounts are as they were.
-  questions:
-    4:
-      ask: Who commits?
-      choices: ["Clusters 1 and 3", "Only cluster 3", "Nobody"]
-      answer: 2
-      why:
-        - Two-phase commit is no majority vote. Account 11 would get 10, of which only 5 were paid.
-        - Its yes only says that it can commit. It must wait for the coordinator’s decision.
-        - The coordinator may commit only if every participant votes yes.
-
-- name: blocking
-  title: The coordinator falls silent
-  about: It loses two of its three nodes.
-  bank: 2x3
-  moves: [pay 1 1-6 5, until 2 vote, kill 1, kill 2]
-  card: 10
-  captions:
-    0: A transfer between clusters is about to lose its coordinator at the worst moment.
-    7: The coordinator’s leader dies before the vote arrives.
-    8: A second node dies. Cluster 1 has no majority, and can decide nothing.
-    10: Cluster 2 cannot know whether cluster 1 has committed. All it can do is ask, and nobody answers.
-    11: Blocked. Account 6 stays locked until cluster 1 has a majority again. Click n2, restart it, and play on.
-  questions:
-    8:
-      ask: May cluster 2 abort?
-      choices: ["Never on its own", "Yes, after a timeout"]
-      answer: 0
-      why:
-        - It has voted yes, so for all it knows, cluster 1 has committed. It must keep its lock and wait.
-        - A timeout does not tell it whether cluster 1 fell silent before or after committing.
-
-- name: coordinator-dies
-  title: The coordinator’s leader dies
-  about: A transfer is half done.
-  bank: "1:1.2.3:1-10_2:4:6-10"
-  moves: [pay 1 1-6 5, until 2 vote, kill 1]
-  card: 12
-  scenario: coordinator-dies
-  captions:
-    0: A lone coordinator that dies can block two-phase commit. This one is a cluster of three.
-    5: The coordinator’s leader dies, and the vote is lost with it.
-    12: The new leader finds A’s lock in the log, without a decision. It takes A up, and asks for the vote again.
-    18: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
-  questions:
-    5:
-      ask: What becomes of A?
-      choices: ["It waits for n1", "A new leader finishes it"]
-      answer: 1
-      why:
-        - The coordinator is the whole cluster. n2 and n3 are a majority, and both have A’s lock.
-        - A’s lock is chosen in the log, so any new leader finds it, and can ask for the vote again.
-
-- name: told-one
-  title: Only one is told
-  about: A decision is lost on its way.
-  bank: 3x1
-  moves: [pay 1 1-6.11 4, "3", drop 1-3 TxDecision, kill 1]
-  card: 8
-  captions:
-    0: Account 1 is about to pay 4 each to accounts 6 and 11. Here each cluster is one node.
-    4: Both votes are yes. The coordinator logs “commit A”, and sends that decision to both participants.
-    6: The coordinator dies. Its decision is on its way to cluster 2 only.
-    7: Cluster 2 commits. Cluster 3 has voted yes, and hears nothing.
-    8: It must not abort, since another may have committed, as cluster 2 has. It asks the coordinator, and nobody answers.
-    9: Blocked. Cluster 2 could tell it, but in this bank a participant asks only the coordinator. Restart n1, and play on.
-  questions:
-    7:
-      ask: May it abort after a timeout?
-      choices: ["Yes", "No"]
-      answer: 1
-      why:
-        - Cluster 2 has committed. If cluster 3 aborted, account 1 would have paid 8, and only 4 would arrive.
-        - With its yes, it gave up the right to abort on its own. The decision may be commit, as it is here.
 
 - name: batch-moves
   title: An account moves

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from consensus.protocol.types import NodeId, Slot
-from consensus.protocol.vocabulary import LOCK, NO_OP, TRANSFER
+from consensus.protocol.vocabulary import ABORT, COMMIT, LOCK, NO_OP, TRANSFER
 from consensus.simulation.scene import Deed, deeds_of, is_housekeeping
 
 REASONS: Final = {
@@ -14,7 +14,7 @@ REASONS: Final = {
     "lock_timeout": "it could not get a lock in time",
     "lock_conflict": "it gave way",
     "participant_unavailable": "a vote did not come in time",
-    "coordinator_timeout": "it timed out",
+    "coordinator_timeout": "it was interrupted",
     "moved": "an account is moving, or has moved",
 }
 
@@ -51,13 +51,13 @@ def reason_words(reason: str) -> str:
 def deed_words(deed: Deed) -> str:
     if deed.word == TRANSFER.word:
         return deed.tx or "a transfer"
-    if deed.word == LOCK.word:
-        return f"{deed.tx}’s {LOCK.label}"
+    if deed.word in (LOCK.word, COMMIT.word, ABORT.word):
+        return f"{deed.tx}’s {deed.word} record"
     if deed.word == NO_OP.word:
         return f"a {NO_OP.word}"
     if deed.leader:
         return f"n{deed.leader}’s {deed.word}"
-    return f"“{deed.word} {deed.tx}”" if deed.tx else f"“{deed.word}”"
+    return "an end record" if deed.word == "finish" else f"“{deed.word}”"
 
 
 def value_words(*values: bytes) -> str:

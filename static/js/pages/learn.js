@@ -25,9 +25,9 @@ function showProgress() {
 }
 
 async function draw(engine, card) {
-  const { bank, one, rule, moves, card: beat } = card.dataset;
+  const { bank, one, rule, variant, moves, card: beat } = card.dataset;
   const [first, last] = [Number(beat), Number(beat)];
-  const { beats } = await engine({ bank, one, rule, moves: moves.split(",").filter(Boolean), first, last });
+  const { beats } = await engine({ bank, one, rule, variant, moves: moves.split(",").filter(Boolean), first, last });
   const [{ scene }] = beats;
   const [width, height] = one ? [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT] : [WIDTH, HEIGHT];
   const picture = svg("svg", { viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });

@@ -5,6 +5,11 @@ import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/not
 const CARGO_MAX = 2;
 /** In a lone cluster, the ballots of each node have a colour. */
 const BALLOT_HUES = [1, 2, 3, 5, 7];
+/** In the variant ask-peers. */
+const BETWEEN_PEERS = {
+  "tx.pending": { label: "don’t know", short: "don’t know", meaning: "This participant has no decision to pass on." },
+  "tx.decision": { meaning: "The coordinator’s decision, passed on by a participant that has logged it." },
+};
 
 /** The scenes of a branch's beats. All keep room for the most accounts that any shows, so that nothing jumps. */
 export function dressed(scenes) {
@@ -109,6 +114,7 @@ const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${d
 /** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
 function lettering(deeds) {
   const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
+  if (deeds.length === 1 && deeds[0].isVoid && deeds[0].word === "prepare") return { txs, label: "prepare fails" };
   if (deeds.length === 1) return { txs, label: `${ownedText(deeds[0])}${deeds[0].isVoid ? " fails" : ""}` };
   const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
   const others = deeds.filter((deed) => wordOf(deed) === "…").map(deedWords);
@@ -141,7 +147,7 @@ function merged(messages) {
 export function dressMessage(message, styles) {
   if (message.from === "client" || message.to === "client") return { ...message, look: "client" };
   const { hueOf, hasRivalBallots, ballot } = styles?.get(message.from) ?? { hueOf: () => undefined };
-  const written = writeMessage(message, hasRivalBallots);
+  const written = { ...writeMessage(message, hasRivalBallots), ...(message.isPeers && BETWEEN_PEERS[message.type]) };
   const label = message.count > 1 ? `${written.label} +${message.count - 1}` : written.label;
   return {
     ...message,

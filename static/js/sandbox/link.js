@@ -10,7 +10,7 @@
 
 import { mendedFields } from "./mend.js";
 
-const WORDS = ["exercise", "one", "story", "bank", "rule", "title", "task", "about", "reenacts", "kept"];
+const WORDS = ["exercise", "one", "story", "bank", "rule", "variant", "title", "task", "about", "reenacts", "kept"];
 const OF_EXERCISE = ["start", "allowed", "goal"];
 const LISTS = ["moves", "told", "tried", ...OF_EXERCISE];
 /** The fields that hold a person's sentences, whose punctuation is part of them. */
@@ -83,6 +83,7 @@ export function parseLink(fragment) {
     ...Object.fromEntries(
       OF_EXERCISE.filter((name) => fields.get(name)).map((name) => [name, listOf(fields.get(name))]),
     ),
+    ...(fields.get("variant") && { variant: shortened(fields.getAll("variant").join()) }),
     moves: listOf(fields.get("moves")),
     told: listOf(fields.get("told")),
     tried: fields.getAll("tried").map(listOf),

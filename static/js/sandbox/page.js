@@ -216,7 +216,10 @@ export class SandboxPage {
       listed,
       sandbox,
     } = this;
-    const go = (fields, link) => () => location.assign(`${this.root.dataset.address}${link ?? linkText(fields)}`);
+    const go =
+      (fields, { link, query = "" } = {}) =>
+      () =>
+        location.assign(`${this.root.dataset.address}${query}${link ?? linkText(fields)}`);
     if (next) {
       sandbox.point(next);
       return ["Make that move", () => sandbox.make(next)];
@@ -225,7 +228,7 @@ export class SandboxPage {
     if (end === "broken" && sandbox.setup.one && !listed)
       return ["With all rules", go({ one: sandbox.setup.one, moves: movesOf(sandbox.path, true), at: "end" })];
     const following = listed && stories[stories.indexOf(listed) + 1];
-    return following && isOver ? ["Next story", go({ story: following.name }, following.link)] : [];
+    return following && isOver ? ["Next story", go({ story: following.name }, following)] : [];
   }
 
   #leadFromExercise(end, go) {
@@ -274,6 +277,7 @@ export class SandboxPage {
         bank: setup.bank,
         one: setup.one,
         rule: setup.rule,
+        variant: setup.variant,
         title: telling.title,
         about: telling.about,
         captions: telling.captions,
@@ -326,12 +330,13 @@ function subjectOf(link, shelf) {
   const { one, rule } = story ?? link;
   if (one) return { story, given: story ?? { moves: [] }, setup: { one, rule } };
   const given = story ?? { bank: DEFAULT_BANK, moves: [] };
-  return { story, given, setup: { bank: link.bank ?? given.bank, rule: link.rule, kept: Boolean(link.kept) } };
+  const { bank, variant } = { ...given, ...link };
+  return { story, given, setup: { bank, variant, rule: link.rule, kept: Boolean(link.kept) } };
 }
 
-function noteOn({ state, ms }, { one }) {
+function noteOn({ state, ms }, { one, variant }) {
   if (one) return "one value";
-  return state ? `state ${state}` : `simulated time, ${count(ms)} ms`;
+  return state ? `state ${state}` : `${variant?.replaceAll(",", ", ") || "simulated time"}, ${count(ms)} ms`;
 }
 
 /** The beat of the last move by hand, and those that numbers after it let pass. */

@@ -54,7 +54,7 @@ const isAborted = (moment) =>
 function proposeLock(moment) {
   const { head, story } = moment;
   const asked = sent(moment, "tx.prepare");
-  const proposes = `n${head.n} proposes A's lock for slot ${head.s}`;
+  const proposes = `n${head.n} proposes A's prepare record for slot ${head.s}`;
   if (asked.length > 0) return `${proposes}, and asks ${others(moment, asked)} to vote.`;
   if (clusterOf(moment, head.n) === story.clusters[0]) return `${proposes}.`;
   if (isAborted(moment)) return `The request for a vote left before A aborted, and arrives first: ${proposes}.`;

@@ -23,14 +23,43 @@ const PAUSE_US = 100_000;
 const nodeIn = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
 const isAlike = (a, b) => a.from === b.from && a.to === b.to && a.type === b.type;
 
+/** Nodes with `records` are coordinators and participants, not leaders. A migration has no records, so it keeps slots. */
+function withRoles(beats) {
+  if (!beats[0].scene.clusters[0]?.nodes[0]?.records) return beats;
+  const messages = beats.flatMap(({ scene }) => scene.messages);
+  const hasMigration = messages.some(({ type }) => type.startsWith("move."));
+  const is = (end, id) => messages.some((message) => message.type === "tx.prepare" && message[end] === id);
+  const roleOf = (id) =>
+    is("from", id) ? (is("to", id) ? "both roles" : "coordinator") : is("to", id) ? "participant" : "node";
+  const recast = (node) =>
+    hasMigration
+      ? { ...node, records: undefined }
+      : { ...node, role: roleOf(node.id), note: node.note.replace("leader", roleOf(node.id)) };
+  return beats.map(({ scene, ...beat }) => ({
+    ...beat,
+    scene: {
+      ...scene,
+      // At the end, only repetitions have set out.
+      messages: scene.messages.filter(({ isOld }) => isOld !== false || beat.end !== "blocked"),
+      clusters: scene.clusters.map((cluster) => ({ ...cluster, nodes: cluster.nodes.map(recast) })),
+    },
+  }));
+}
+
 /** A column for each beat up to `index`. A message arrives in the first beat that no longer shows it. */
-export function exchangeOfBeats(beats, index) {
+export function exchangeOfBeats(given, index) {
+  const beats = withRoles(given);
   const arrows = new Map();
   const past = beats.slice(0, index + 1);
   for (const [column, { scene }] of past.entries()) {
     const flying = [...arrows.values()].filter(({ isFlying }) => isFlying);
     for (const arrow of flying) Object.assign(arrow, landingOf(arrow, scene));
     for (const message of (scene.messages ?? []).filter(({ isQuiet }) => !isQuiet)) {
+      // Its cross stays where it was lost, and does not follow a receiver that restarts.
+      if (isLostOnItsWay(message, arrows, scene)) {
+        arrows.get(message.id).lost = true;
+        continue;
+      }
       // A message that shared another's pill left with it.
       const start = (arrows.get(message.id) ?? flying.find((arrow) => message.isOld && isAlike(arrow, message)))?.start;
       // The cells on the lanes say which slot it is.
@@ -78,6 +107,8 @@ function labelOf({ type, from, label, cargo = [] }) {
   const briefly = ({ tx, text }) => (tx ? text.replace(/.* in slot \d+/, tx) : text.replace(/ in slot \d+/, ""));
   return `Promise: n${from} has ${cargo.map(briefly).join(", ")}`;
 }
+
+const isLostOnItsWay = ({ id, lost }, arrows, { isByHand }) => isByHand && lost && arrows.has(id);
 
 const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });
 

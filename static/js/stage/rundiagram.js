@@ -1,6 +1,6 @@
 /** Beats as a space-time diagram: up to the one that is shown, or all of them in one picture. Both are drawings (drawing.js). */
 
-import { diagramOf, sizeOf } from "./draw/diagram.js";
+import { diagramOf, hasRecords, sizeOf } from "./draw/diagram.js";
 import { pickerOf } from "./drawing.js";
 import { exchangeOfBeats, partOf } from "./exchange.js";
 import { group } from "./marks.js";
@@ -22,7 +22,13 @@ export const playerDrawing =
     const beats = player.beats.with(player.index, { ...player.beats[player.index], scene });
     const exchange = exchangeOfBeats(beats, player.index);
     const lanes = { hasClient: hasClient(beats), opens: false };
-    const scale = Math.max(SCALE_MIN, Math.min(1, (height - BAND) / sizeOf({ ...exchange, first: 0 }, lanes).height));
+    const size = sizeOf({ ...exchange, first: 0 }, lanes);
+    // Plain two-phase commit is short enough to stay in sight as a whole.
+    const fit =
+      hasRecords(exchange) && width >= 700
+        ? width / sizeOf({ ...exchangeOfBeats(beats, beats.length - 1), first: 0 }, lanes).width
+        : 1;
+    const scale = Math.max(SCALE_MIN, Math.min(1, fit, (height - BAND) / size.height));
     const room = { ...lanes, width: width / scale, height: height / scale, top: BAND / scale };
     return [group("diagram", { x: 0, y: 0, scale }, {}, diagramOf(exchange, room, pickerOf(picks)))];
   };

@@ -25,6 +25,7 @@ _FINDERS: Final = (
     rounds.counts,
     transactions.lock_waits,
     transactions.reminders,
+    transactions.peers,
     transactions.late_votes,
     rounds.catching_up,
     rounds.announcements,

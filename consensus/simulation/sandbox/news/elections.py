@@ -142,6 +142,9 @@ def victories(moment: Moment) -> Iterator[News]:
         if fields.get("leader") != node:
             continue
         proposed = {each["s"]: each["batch"] for _, each in moment.events("paxos.accepted", node)}
+        if moment.size(node) == 1:  # it may have gone on beyond its NEW-VIEW at once
+            view_slot = moment.bank.replica(node).leader.view_slot
+            proposed = {slot: value for slot, value in proposed.items() if slot <= view_slot}
         quorum = fields["quorum"]
         facts = [fact("elected" if len(quorum) > 1 else "elected_alone", *quorum, other=node)]
         recovery = _recovery(node, proposed, reports_in(moment.bank.promises[node]))

@@ -9,6 +9,7 @@ from consensus.protocol.messages import paxos
 from consensus.protocol.messages.records import AcceptedValue
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import Ballot, NodeId, Slot, majority
+from consensus.protocol.vocabulary import MESSAGES
 from consensus.simulation.chosen import Choice
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact, held
@@ -203,7 +204,10 @@ def learning(moment: Moment) -> Iterator[News]:
         if not moment.leads(node) or not values:
             continue
         named = {slot: value for slot, value in applied.items() if is_worth_naming(value)}
-        facts = [_how_it_knows(moment, node, named), *transactions.effects(moment, node)]
+        facts = [
+            *transactions.with_reason(moment, _how_it_knows(moment, node, named)),
+            *transactions.effects(moment, node),
+        ]
         if moment.bank.replica(node).leader.view_slot in applied:
             facts.append(fact("serves", node))
         steps = tuple(step for value in values.values() for step in _steps(value, "chosen"))
@@ -231,6 +235,18 @@ def announcements(moment: Moment) -> Iterator[News]:
         if entry is not None and deeds_of(entry.value)[0].tx:
             facts = [fact("announces", node, slots=(slot,))]
             yield News(facts, node, ("announces", node, slot), slot=slot, about=paxos.Commit)
+
+
+def misread_announcement(moment: Moment, slot: Slot) -> list[Fact]:
+    """Without the rule ``same-ballot``: the message on which a node has taken an older value as chosen."""
+    for kind in (paxos.Commit, paxos.Accept, paxos.Heartbeat):
+        for node, message in moment.received(kind):
+            entry = moment.bank.replica(node).acceptor.log.get(slot)
+            is_wrong = entry and entry.chosen and not _are_chosen(moment.bank, node, {slot: entry.value})
+            if is_wrong and message.watermark >= slot and entry.ballot < message.ballot:
+                word = f"Accept for slot {message.slot}" if kind is paxos.Accept else MESSAGES[kind].noun
+                return [fact("trusts", node, other=message.ballot.node, slots=(slot,), word=word)]
+    return []
 
 
 def catching_up(moment: Moment) -> Iterator[News]:

@@ -8,12 +8,15 @@ from typing import Any
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries, migration, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.types import ClusterId, NodeId, Slot, TxId, parse_tx_id
-from consensus.protocol.vocabulary import MESSAGES, MOVE_STEPS, word_of_decision
+from consensus.protocol.vocabulary import LOCK, MESSAGES, MOVE_STEPS, word_of_decision
+from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact, held
 from consensus.simulation.sandbox.locks import waits_in
 from consensus.simulation.sandbox.moment import Fields, Moment, News
+from consensus.simulation.sandbox.records import END, records_in
+from consensus.simulation.sandbox.variants import INTERRUPTED, is_between_peers
 from consensus.simulation.scene import deeds_of, letter_of
 
 
@@ -61,6 +64,8 @@ def _purpose(entry: entries.Entry) -> str:
             return "round_before_vote"
         case entries.PartDecide(rows=[_, *_]):
             return "logs_decision"
+        case entries.Decide(rows=[row, *_]) if row.status == INTERRUPTED:
+            return "proposes_abort"
         case entries.Decide(rows=[row, *_]) if row.status:
             return "vote_overdue" if row.status == Status.PARTICIPANT_UNAVAILABLE else "one_no"
         case entries.Decide(rows=[_, *_]):
@@ -68,6 +73,32 @@ def _purpose(entry: entries.Entry) -> str:
         case entries.Abort():
             return "waited_too_long"
     return ""
+
+
+def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
+    """A cluster of one node has no beat for its proposal. So why it logs a record is told with the record."""
+    deed, *others = (deed for value in applied.values for deed in deeds_of(value))
+    (node,), txs = applied.nodes, (deed.tx,)
+    if applied.kind != "logs" or others:
+        return [applied]
+    locked = {letter_of(*tx) for tx in moment.bank.replica(node).machine.state.cross.prepared}
+    if deed.word == LOCK.word and deed.tx not in locked:
+        return [fact("cannot_prepare", node, txs=txs)]
+    if "all_ready" in map(_purpose, decode_batch(applied.values[0]).entries):
+        return [fact("all_yes", node, txs=txs), applied]
+    return [applied]
+
+
+def end_records(bank: Bank) -> list[Fact]:
+    """Those since the last beat. Nobody waits for one, so it has no beat of its own."""
+    return _joined(
+        [
+            fact("ends", clusters=(cluster.id,), txs=(record.tx,))
+            for cluster, _, choice in bank.fresh_choices
+            for record in records_in(choice.value)
+            if record.word == END
+        ]
+    )
 
 
 def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
@@ -100,6 +131,8 @@ def _outcome(moment: Moment, node: NodeId, fields: Fields) -> Iterator[Fact]:
     about: dict[str, Any] = {"txs": (request.letter,), "clusters": (cluster,)}
     commits, is_part = fields["outcome"] == "committed", _is_part(moment, node, fields)
     kind = ("commits" if commits else "aborts") + ("_part" if is_part else "")
+    if fields.get("why") == reason_name(INTERRUPTED) and moment.size(node) == 1:
+        kind = "aborts_on_restart"
     yield fact(kind, node, word=fields.get("why") or "", **about)
     told = () if is_part else _addressed(moment, node, txn.TxDecision, request.letter)
     if (names := moment.was_locked(cluster, request)) and tx not in moment.bank.ahead[cluster].cross.prepared:
@@ -108,6 +141,8 @@ def _outcome(moment: Moment, node: NodeId, fields: Fields) -> Iterator[Fact]:
             yield fact("informs", node, txs=(request.letter,), clusters=told)
     elif told and not commits:
         yield fact("abort_follows", node, **about)
+    if is_part and (coordinators := _addressed(moment, node, txn.TxAck, request.letter)):
+        yield fact("acknowledges", node, txs=(request.letter,), clusters=coordinators)
 
 
 def _is_part(moment: Moment, node: NodeId, fields: Fields) -> bool:
@@ -167,8 +202,9 @@ def reminders(moment: Moment) -> Iterator[News]:
     if moment.events("paxos.accepted") or (moment.events("paxos.applied") and not is_takeover):
         return
     for kind in (txn.TxPrepare, txn.TxDecision, txn.TxResolve, txn.TxPending):
+        to_peers = [flight.message for flight in _between_peers(moment, kind)]
         for node, message in moment.sent(kind):
-            if moment.leads(node) or kind is txn.TxPending:
+            if (moment.leads(node) or kind is txn.TxPending) and message not in to_peers:
                 facts = [_reminder(moment, node, message, row, is_takeover) for row in message.rows]
                 yield News(_joined(facts), node, (kind, node, _letters(message)))
     for move_kind in (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback):
@@ -189,6 +225,43 @@ def _reminder(moment: Moment, node: NodeId, message: Message, row: Any, is_takeo
         return fact("undecided", node, txs=txs)
     has_voted = TxId(row.session, row.number) in moment.bank.replica(node).machine.state.cross.prepared
     return fact("in_doubt" if has_voted else "inquires", node, txs=txs, clusters=(moment.cluster(node),))
+
+
+def recovery(moment: Moment, node: NodeId) -> list[Fact]:
+    """What a cluster of one node makes of its records when it restarts."""
+    facts = [each for each in effects(moment, node) if each.kind == "aborts_on_restart"]
+    for kind in (txn.TxDecision, txn.TxPrepare):
+        for _, message in moment.sent(kind):
+            facts += [_reminder(moment, node, message, row, is_takeover=True) for row in message.rows]
+    if moment.sent(txn.TxPrepare):
+        facts.append(fact("could_abort", node))
+    for tx, prepared in moment.bank.replica(node).machine.state.cross.prepared.items():
+        if not prepared.coordinates:
+            facts.append(fact("finds_doubt", node, txs=(letter_of(*tx),)))
+    return _joined(facts)
+
+
+def _between_peers(moment: Moment, kind: type[Message]) -> list[Any]:
+    return [
+        each
+        for each in moment.flights(kind)
+        if is_between_peers(each.message, moment.cluster(each.source), moment.cluster(each.target))
+    ]
+
+
+def peers(moment: Moment) -> Iterator[News]:
+    """The questions and answers of the variant ask-peers."""
+    kinds = {txn.TxResolve: "asks_peers", txn.TxDecision: "passes_on", txn.TxPending: "does_not_know"}
+    addressed: dict[Fact, set[ClusterId]] = {}
+    for kind, name in kinds.items():
+        for node, target, message in _between_peers(moment, kind):
+            word = word_of_decision(message.rows[0]) if kind is txn.TxDecision else ""
+            if moment.cluster(node) != moment.cluster(target):
+                addressed.setdefault(fact(name, node, txs=_letters(message), word=word), set()).add(
+                    moment.cluster(target)
+                )
+    for each in _joined([each._replace(clusters=tuple(sorted(its))) for each, its in addressed.items()]):
+        yield News([each], each.nodes[0], (each,))
 
 
 def _joined(facts: list[Fact]) -> list[Fact]:
