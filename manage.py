@@ -7,14 +7,15 @@ import sys
 
 
 def main() -> None:
+    from bankweb.program import execute, refuse_windows
+
+    refuse_windows()
     try:
         import django  # noqa: F401
     except ImportError as error:
         raise SystemExit(
             f"Django cannot be imported ({error}); run `make setup`, then use .venv/bin/python"
         ) from error
-    from bankweb.program import execute
-
     execute(sys.argv)
 
 

@@ -17,8 +17,8 @@ from typing import Any, Final, TextIO
 RUN: Final = "run"
 """The command that ``paxos-bank`` runs if none is named."""
 ALIASES: Final = {RUN: "runbank"}
-HIDDEN_COMMANDS: Final = frozenset({"runbank", "runsite"})
-"""Commands not listed in the help: ``runbank`` appears as ``run``, and ``runsite`` is internal."""
+HIDDEN_COMMANDS: Final = frozenset({"runbank", "runserver", "runsite"})
+"""Commands not listed in the help: the first two appear as ``run``, and ``runsite`` is internal."""
 HELP_WORDS: Final = ("--help", "-h", "help")
 
 
@@ -67,11 +67,19 @@ def _outliving_its_reader(stream: TextIO | None, original: TextIO | None) -> Tex
     )
 
 
+def refuse_windows() -> None:
+    """Exit with advice on Windows, where importing any command would fail."""
+    if sys.platform == "win32":
+        sys.stderr.write("Paxos Bank needs Unix sockets and signals. On Windows, use WSL 2: wsl --install\n")
+        raise SystemExit(2)
+
+
 def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None) -> None:
     """Run a command. Like ``sys.argv``, ``arguments`` begins with the name of the program.
 
     ``run`` is the function that runs the command. The default offers the bank's commands and Django's.
     """
+    refuse_windows()
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     folder = data_folder(arguments[1:])
     if folder:
@@ -108,7 +116,11 @@ def _run_any_command(arguments: list[str]) -> None:
     from bankweb.light_command import load_site_without_data
 
     name = arguments[1] if len(arguments) > 1 else "help"
-    if name == "--version" or ALIASES.get(name, name) in commands():
+    subject = arguments[2] if name == "help" and len(arguments) > 2 else name
+    if subject == "test":
+        sys.stderr.write("test: the tests use pytest; run `make test`, which also installs what they need\n")
+        raise SystemExit(2)
+    if name == "--version" or ALIASES.get(subject, subject) in commands():
         _run_own_command(arguments)
         return
     if name in HELP_WORDS:

@@ -8,6 +8,12 @@ export UV_SYSTEM_CERTS=${UV_SYSTEM_CERTS:-true} UV_NATIVE_TLS=${UV_NATIVE_TLS:-t
 say() { printf '==> %s\n' "$*" >&2; }
 fail() { printf 'setup: %s\n' "$*" >&2; exit 2; }
 
+versions='>=3.11' needed='Python 3.11 or later'
+case $(uname -sm) in
+  MINGW* | MSYS* | CYGWIN*) fail "Paxos Bank needs Unix sockets and signals. On Windows, use WSL 2: wsl --install" ;;
+  'Darwin x86_64') versions='>=3.11,<3.14' needed='Python 3.11 to 3.13 (numba supports no later one on an Intel Mac)' ;;
+esac
+
 have_uv() { command -v uv >/dev/null 2>&1 && uv --version >/dev/null 2>&1; }
 
 own_uv() { # the pinned one: pip takes minutes for what uv does in seconds
@@ -24,8 +30,10 @@ with_pip() { # REQUIREMENTS
   .venv/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes -r "$1"
 }
 
-usable_python() { # 3.11 or later, and it runs
-  "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1
+usable_python() { # it runs, and the requirements exist for it
+  "$1" -c 'import platform, sys
+is_intel_mac = (platform.system(), platform.machine()) == ("Darwin", "x86_64")
+sys.exit(not (3, 11) <= sys.version_info < ((3, 14) if is_intel_mac else (4,)))' >/dev/null 2>&1
 }
 
 find_python() {
@@ -35,7 +43,7 @@ find_python() {
     echo /usr/bin/python3
     return
   fi
-  for name in "${PYTHON:-}" python3 python3.14 python3.13 python3.12 python3.11 python; do
+  for name in "${PYTHON:-}" python3 python3.15 python3.14 python3.13 python3.12 python3.11 python; do
     if [ -n "$name" ] && command -v "$name" >/dev/null 2>&1 && usable_python "$name"; then
       command -v "$name"
       return
@@ -52,17 +60,18 @@ apt_install() { # root on a Debian only
 
 make_venv() {
   if [ -e .venv ] && ! usable_python .venv/bin/python; then
-    say "the environment in .venv is incomplete or older than Python 3.11; making it anew"
+    say "the environment in .venv is incomplete or lacks $needed; making it anew"
     rm -rf .venv
   fi
   [ -e .venv ] && return
   local python
+  [ -z "${PYTHON:-}" ] || usable_python "$PYTHON" || say "$PYTHON is not $needed; looking for another"
   python=$(find_python)
   say "making .venv"
   if have_uv; then
-    uv venv --quiet --python "${python:->=3.11}" .venv || fail "uv could not make .venv (see above)"
+    uv venv --quiet --python "${python:-$versions}" .venv || fail "uv could not make .venv with $needed (see above)"
   else
-    [ -n "$python" ] || fail "Python 3.11 or later is needed and was not found; set PYTHON=/path/to/python3"
+    [ -n "$python" ] || fail "$needed is needed and was not found; set PYTHON=/path/to/python3"
     if ! "$python" -m venv .venv 2>/dev/null; then
       rm -rf .venv
       apt_install python3-venv && "$python" -m venv .venv ||

@@ -17,7 +17,7 @@ import pytest
 
 from consensus.supervisor import control_socket, ports
 from consensus.supervisor.folder import DataFolder
-from tests.process.served import runbank, until
+from tests.process.served import RunningBank, runbank, until
 from tests.supervisor.conftest import ROOT
 
 WAIT_S = 60.0
@@ -82,3 +82,23 @@ def test_bank_runs_in_a_folder_whose_name_is_not_utf8(tmp_path: Path) -> None:
         transfer = {"sender": 1, "receiver": 2, "amount": 1}
         until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "the bank is ready")
         assert bank.rest("POST", "transactions/", transfer)[1]["outcome"] == "committed"
+
+
+def test_migrate_and_runserver_lead_to_a_committed_transfer(tmp_path: Path) -> None:
+    folder = DataFolder(tmp_path / "bank")
+    manage = [sys.executable, str(ROOT / "manage.py")]
+    environment = {**os.environ, "PAXOS_BANK_DATA": str(folder.path)}
+    subprocess.run([*manage, "migrate"], env=environment, check=True)
+    (port,) = ports.free_ports(1)
+    options = [f"127.0.0.1:{port}", "--noreload", "--clusters", "1", "--nodes", "1", "--no-open"]
+    with subprocess.Popen([*manage, "runserver", *options], env=environment) as process:
+        try:
+            until(lambda: folder.url_path.exists() or process.poll() is not None, "the site has started")
+            bank = RunningBank(process.pid, folder)
+            assert bank.base == f"http://127.0.0.1:{port}"
+            until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "the bank is ready")
+            transfer = {"sender": 1, "receiver": 2, "amount": 1}
+            assert bank.rest("POST", "transactions/", transfer)[1]["outcome"] == "committed"
+        finally:
+            process.terminate()
+    assert process.returncode == 0

@@ -12,6 +12,7 @@ import pytest
 
 from bankweb import program
 from bankweb.light_command import default_data_folder
+from bankweb.orchestration.management.commands import runbank
 from consensus import project
 
 
@@ -54,3 +55,55 @@ def test_data_folder_is_in_the_working_directory(tmp_path, monkeypatch):
 def test_project_folder_contains_the_bundled_files():
     names = {path.name for path in project.folder().iterdir()}
     assert {"manage.py", "config", "static", "templates", "testcases"} <= names
+
+
+@pytest.fixture
+def manage(monkeypatch):
+    """Runs ``manage.py``, where a bank prints its address instead of starting."""
+    monkeypatch.setattr(runbank.Command, "handle", lambda self, host, port, **_: print(host, port))
+    with mock.patch.dict(os.environ):
+        yield lambda line: program.execute(["manage.py", *line.split()])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "address"),
+    [
+        ("", "127.0.0.1 8000"),
+        ("--noreload 8100", "127.0.0.1 8100"),
+        ("--port 8100", "127.0.0.1 8100"),
+        ("localhost:8100", "localhost 8100"),
+        ("0:8100", "0.0.0.0 8100"),
+        ("[::1]:8100", "::1 8100"),
+        ("-6", "::1 8000"),
+    ],
+)
+def test_runserver_takes_addresses_as_django_does(manage, capsys, arguments, address):
+    manage(f"runserver {arguments}")
+    assert capsys.readouterr().out.strip() == address
+
+
+@pytest.mark.parametrize(
+    ("line", "status", "advice"),
+    [
+        ("runserver localhost", 2, "ADDRESS:PORT"),
+        ("runserver 8100 --port 8200", 2, "either"),
+        ("runserver -6 127.0.0.1:8100", 2, "IPv6"),
+        ("runserver --nothreading", 2, "--nothreading is not supported"),
+        ("help runserver", 0, "--clusters"),
+        ("test tests.core", 2, "make test"),
+    ],
+)
+def test_habits_from_django_get_advice(manage, capsys, line, status, advice):
+    with pytest.raises(SystemExit) as exit_info:
+        manage(line)
+    assert exit_info.value.code == status
+    assert advice in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("module", ["manage", "bankweb.program"])
+def test_windows_is_sent_to_wsl(module):
+    as_windows = "sys.platform = 'win32'; sys.modules.update(fcntl=None, resource=None, django=None)"
+    code = f"import sys; {as_windows}; from {module} import main; main()"
+    command = [sys.executable, "-c", code, "--help"]
+    result = subprocess.run(command, cwd=project.folder(), capture_output=True, text=True, check=False)
+    assert result.returncode == 2 and "use WSL 2" in result.stderr, result.stderr

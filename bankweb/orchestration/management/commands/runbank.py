@@ -36,6 +36,7 @@ _LOOPBACK_BY_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1", "": "127.0.
 
 class Command(LightCommand):
     help = "Start the local nodes of a bank and its site, and print the URL. Ctrl-C stops both."
+    name = "runbank"
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("--host", default="127.0.0.1", help="address of the site (default: 127.0.0.1)")
@@ -62,7 +63,7 @@ class Command(LightCommand):
         try:
             asyncio.run(self._run(options))
         except (topology_file.TopologyError, FolderError, ports.PortBusyError, StartError) as error:
-            self.stderr.write(f"runbank: {error}")
+            self.stderr.write(f"{self.name}: {error}")
             sys.exit(2)
         finally:
             _drop_unwritten_output()
