@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-import time
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -111,12 +110,11 @@ async def test_folder_without_a_bank_raises_with_advice(tmp_path: Path, fake_ban
         await connect(tmp_path / "var")
 
 
-async def test_stopped_bank_is_not_waited_for(fake_bank: FakeBank, tmp_path: Path) -> None:
+async def test_stopped_bank_is_not_waited_for(fake_bank: FakeBank, tmp_path: Path, monkeypatch) -> None:
     await fake_bank.stop()
-    started_at = time.monotonic()
+    monkeypatch.setattr("consensus.client.connecting.TIMEOUT_S", 86_400)  # a call that waits would never end
     with pytest.raises(UnreachableError, match=r"no bank runs in .*Connect call failed.*start one"):
         await connect(tmp_path / "var")
-    assert time.monotonic() - started_at < 3
 
 
 async def test_starting_bank_is_waited_for(fake_bank: FakeBank, tmp_path: Path, mark_running) -> None:

@@ -1,6 +1,6 @@
 """Large inputs and large results do not block the site's event loop.
 
-``loop_watch.watching()`` fails the test if a callback on the loop uses more than ``LONGEST_S`` of CPU time.
+``loop_watch.watching()`` fails the test if a callback on the loop does too much at once.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ import asyncio
 import gzip
 import json
 import sys
-import time
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
@@ -18,7 +17,7 @@ import pytest
 
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Site
-from tests.site.loop_watch import LONGEST_S, LoopWatch
+from tests.site.loop_watch import IS_TIMED, LIMIT, LoopWatch
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 LARGE_CSV = b"Set Number,Transactions,Live Nodes\n" + b"".join(
@@ -46,18 +45,18 @@ async def get_all(site: Site, paths: list[str], loop_watch: LoopWatch | None = N
             assert (await site.get(path, token=token)).status == 200, path
 
 
+@pytest.mark.skipif(IS_TIMED, reason="tests the count of lines")
 async def test_loop_watch_detects_only_other_tasks_that_block_the_loop(loop_watch: LoopWatch) -> None:
-    async def work(seconds: float) -> None:
-        deadline = time.thread_time() + seconds
-        while time.thread_time() < deadline:
+    async def work(lines: int) -> None:
+        for _ in range(lines // 2):
             pass
 
     with loop_watch.watching():
-        await asyncio.create_task(work(LONGEST_S / 5))
-        await asyncio.to_thread(time.sleep, 2 * LONGEST_S)
-        await work(2 * LONGEST_S)  # work in the test's own task does not count
+        await asyncio.create_task(work(LIMIT - 100))
+        await asyncio.to_thread(lambda: [None for _ in range(2 * LIMIT)])
+        await work(2 * LIMIT)  # work in the test's own task does not count
     with pytest.raises(AssertionError, match="work"), loop_watch.watching():
-        await asyncio.create_task(work(1.2 * LONGEST_S))
+        await asyncio.create_task(work(LIMIT))
 
 
 async def test_posting_a_large_test_set_does_not_block(site: Site, loop_watch: LoopWatch) -> None:

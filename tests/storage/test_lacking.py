@@ -52,6 +52,15 @@ def system_calls(monkeypatch: pytest.MonkeyPatch) -> SystemCallSpy:
     return SystemCallSpy(monkeypatch)
 
 
+@pytest.fixture
+def synchronous_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Take the path of ``RWF_DSYNC`` also on a Python that lacks the flag, such as conda's."""
+    if not hasattr(os, "RWF_DSYNC"):
+        monkeypatch.setattr(Files, "_can_write_and_sync", True)
+        monkeypatch.setattr(Files, "_can_full_sync", False)
+        monkeypatch.setattr(os, "fdatasync", os.fsync, raising=False)  # macOS lacks it
+
+
 def write_pieces(files: Files, path: Path, *pieces: bytes) -> None:
     fd = files.open(path)
     offset = 0
@@ -61,6 +70,17 @@ def write_pieces(files: Files, path: Path, *pieces: bytes) -> None:
     files.close(fd)
 
 
+def test_without_the_flag_each_write_is_followed_by_a_sync(
+    system_calls: SystemCallSpy, synchronous_writes: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(Files, "_can_write_and_sync", False)
+    for name in ("pwritev", "pwrite", "fdatasync"):
+        system_calls.watch(name)
+    write_pieces(Files(), tmp_path / "file", b"one", b"two")
+    assert system_calls.names == ["pwrite", "fdatasync"] * 2
+
+
+@pytest.mark.usefixtures("synchronous_writes")
 def test_durable_write_is_one_system_call(system_calls: SystemCallSpy, tmp_path: Path) -> None:
     for name in ("pwritev", "pwrite", "fdatasync", "fsync"):
         system_calls.watch(name)
@@ -69,6 +89,7 @@ def test_durable_write_is_one_system_call(system_calls: SystemCallSpy, tmp_path:
 
 
 @pytest.mark.parametrize("error_number", [errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM])
+@pytest.mark.usefixtures("synchronous_writes")
 def test_refused_pwritev_falls_back_to_pwrite_and_fdatasync(
     system_calls: SystemCallSpy, tmp_path: Path, error_number: int
 ) -> None:
@@ -83,6 +104,7 @@ def test_refused_pwritev_falls_back_to_pwrite_and_fdatasync(
 
 
 @pytest.mark.parametrize("error_number", [errno.EIO, errno.ENOSPC])
+@pytest.mark.usefixtures("synchronous_writes")
 def test_disk_error_in_a_write_triggers_no_fallback(
     system_calls: SystemCallSpy, tmp_path: Path, error_number: int
 ) -> None:
