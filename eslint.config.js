@@ -1,5 +1,8 @@
+import { readFileSync } from "node:fs";
 import js from "@eslint/js";
 import globals from "globals";
+
+const OLD_SCRIPTS = readFileSync(new URL(".prettierignore", import.meta.url), "utf8").match(/^static.*/gm);
 
 /** The rooms of static/js, from the top floor down (docs/architecture.md). A room imports only from lower floors. */
 const FLOORS = [["pages"], ["panels"], ["sandbox", "partitioner"], ["map"], ["stage", "charts"], ["shell"], ["feed"], ["base"]];
@@ -30,7 +33,8 @@ export default [
     },
   },
   {
-    files: ["playground/js/*.js", "static/js/sandbox/**/*.js", "static/js/stage/**/*.js", "static/js/pages/{cluster,judgedrun,learn,step}.js", "static/js/panels/{drawings,recordedviews,replay,stageviews,views}.js"],
+    files: ["static/js/**/*.js", "playground/js/*.js"],
+    ignores: OLD_SCRIPTS,
     rules: { complexity: ["error", 14] },
   },
   ...roomRules,
