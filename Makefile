@@ -1,4 +1,4 @@
-# Each target installs its dependencies into this folder; tests also install Debian's Chromium.
+# Each target installs its dependencies into this folder; run as root, tests also install Debian's Chromium if there is no browser.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test controls deep test-kubernetes sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs screenshots requirements clean
+.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -65,8 +65,18 @@ check: $(DEV) $(NODE) ## Lint and the fast tests
 	@scripts/lint.sh
 	@scripts/test.sh fast
 
-test: $(DEV) $(NODE) ## Every test: fast, JavaScript, real processes, a real browser
-	@scripts/setup.sh chromium
+# Node.js and the browser are optional here: the tests that need them report what is missing.
+test-tools: $(DEV)
+	@if scripts/setup.sh has-node; then $(MAKE) --silent $(NODE); fi
+	@scripts/setup.sh chromium optional
+
+test: test-tools ## The fast tests, and a sample of simulations, real processes and a real browser
+	@scripts/test.sh short
+
+test-long: test-tools ## The tests that make test leaves out
+	@scripts/test.sh long
+
+test-all: test-tools ## Both in one pass
 	@scripts/test.sh all
 
 controls: $(DEV) $(NODE) ## Use every control of every page in a real browser
@@ -105,6 +115,9 @@ bench-rest: $(RUN) ## Transfers over REST, single and in batches: ARGS="--durati
 
 bench-live: $(RUN) ## Throughput with and without a reader of /ws/live/: ARGS="--rounds 9"
 	@exec $(PY) -m consensus.cli.live_bench $(ARGS)
+
+bench-loop: $(DEV) ## The longest stall of the site's event loop under large inputs, against a limit of 50 ms
+	@LOOP_WATCH=time $(PY) -m pytest -q -s tests/site/test_event_loop.py
 
 bench-sizes: $(RUN) ## Throughput by clusters, clients, accounts and slot size: ARGS="--only accounts --rounds 3"
 	@exec $(PY) -m consensus.cli.sizes_bench $(ARGS)

@@ -1,5 +1,6 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Every linter, as many at once as there are cores; the exit status says whether all passed.
+# It must work in bash 3.2, which macOS has, so it uses nothing that dash lacks.
 set -u
 cd "$(dirname "$0")/.."
 bin=.venv/bin

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install what a make target needs. setup.sh venv [REQUIREMENTS] | node | chromium | jdk | go | servers
+# Install what a make target needs. setup.sh venv [REQUIREMENTS] | node | has-node | chromium [optional] | jdk | go | servers
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # Trust what the system trusts, as pip and curl do (older versions of uv know the second name only).
@@ -95,21 +95,22 @@ install_venv() {
     fail "pip could not install $requirements (see above); without pip in .venv, on Debian: apt-get install python3-venv, then make clean"
 }
 
+has_node() {
+  command -v npm >/dev/null 2>&1 && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' 2>/dev/null
+}
+
 install_node() { # linters and tests of static/ only; the site itself needs no Node.js
-  [ -f package.json ] || return 0
-  local version
-  version=$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/') || true
-  command -v npm >/dev/null 2>&1 && [ "${version:-0}" -ge 20 ] ||
-    fail "Node.js 20 or later with npm is needed for the tests and linters of static/ (found: ${version:-none}); see https://nodejs.org"
+  has_node || fail "Node.js 20 or later with npm is needed for the tests and linters of static/; see https://nodejs.org"
   say "installing node_modules"
   npm ci --no-audit --no-fund --loglevel=error >&2 </dev/null || fail "npm ci failed (see above)"
 }
 
-install_chromium() { # the one the browser tests drive: Debian's, without its windows
-  local program=/usr/bin/chromium-headless-shell
-  [ ! -x "$program" ] || return 0
-  apt_install chromium-headless-shell && [ -x "$program" ] ||
-    fail "$program is missing and could not be installed here; the browser tests need it: apt-get install chromium-headless-shell, as root"
+install_chromium() { # [optional]
+  local advice
+  advice=$(.venv/bin/python -c 'from tests import programs
+try: print("" if programs.find_browser() else programs.NO_BROWSER)
+except OSError as error: raise SystemExit(f"setup: {error}")')
+  [ -z "$advice" ] || apt_install chromium-headless-shell || [ "$1" = optional ] || fail "$advice"
 }
 
 install_program() { # PROGRAM PACKAGE
@@ -121,7 +122,8 @@ install_program() { # PROGRAM PACKAGE
 case "${1:-}" in
   venv) install_venv "${2:-}" ;;
   node) install_node ;;
-  chromium) install_chromium ;;
+  has-node) has_node ;;
+  chromium) install_chromium "${2:-}" ;;
   jdk) install_program javac default-jdk-headless ;;
   go) install_program go golang-go ;;
   servers)
@@ -131,5 +133,5 @@ case "${1:-}" in
     # Up to Debian 12, promtool is part of the package prometheus.
     command -v promtool >/dev/null 2>&1 || apt_install promtool || install_program promtool prometheus
     ;;
-  *) fail "usage: setup.sh venv [REQUIREMENTS] | node | chromium | jdk | go | servers" ;;
+  *) fail "usage: setup.sh venv [REQUIREMENTS] | node | has-node | chromium [optional] | jdk | go | servers" ;;
 esac

@@ -1,36 +1,65 @@
 #!/usr/bin/env bash
-# Runs the tests and prints their totals. Usage: test.sh fast | all | deep | controls
+# Runs the tests and prints their totals. Usage: test.sh fast | short | long | all | deep | controls
 #   fast      tests that need neither a real bank nor a browser, except those marked "long" (make check)
-#   all       four phases: fast tests, JavaScript, real processes, the browser (make test)
+#   short     every kind of test, the slow kinds as the sample in tests/short_run.py (make test)
+#   long      what "short" leaves out (make test-long)
+#   all       "short" and "long" in one pass (make test-all)
 #   deep      tests that are too slow for "all", and the simulation from a random seed (make deep)
 #   controls  every browser test; fails if a page has a control that no test used (make controls)
-set -uo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
-results=$(mktemp -d)
-trap 'rm -rf "$results"' EXIT
+# TEST_CORES replaces the number of cores. TEST_RESULTS names a folder in which to keep the JUnit files.
+# It must work in bash 3.2, which macOS has, so it uses nothing that dash lacks.
+set -u
+cd "$(dirname "$0")/.."
+mode=${1:-all}
+if [ -n "${TEST_RESULTS:-}" ]; then
+  mkdir -p "$TEST_RESULTS" && results=$(mktemp -d "$TEST_RESULTS/$mode.XXXXXX") || exit 2
+else
+  results=$(mktemp -d) || exit 2
+  trap 'rm -rf "$results"' EXIT
+fi
 # The tests start thousands of Python processes, which must not compile the same modules again and again.
 unset PYTHONDONTWRITEBYTECODE
-started=$SECONDS
-broken=()
+started=$(date +%s)
+broken=
+
+cores=$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+[ "$cores" -le 6 ] || cores=6 # a worker may have a bank and a browser, so memory is the next limit
+cores=${TEST_CORES:-$cores}
+case $cores in 0* | *[!0-9]*) echo "test.sh: TEST_CORES must be a positive number" >&2; exit 2 ;; esac
+half=$(((cores + 1) / 2))
 
 phase() { # NAME COMMAND...
-  local name=$1
+  local name="$1"
   shift
   printf '\n--- %s\n' "$name"
   "$@" </dev/null && return
-  broken+=("$name")
+  broken="$broken $name"
   return 1
 }
 
-py() { # NAME MARKERS EXTRA...
-  local name=$1 markers=$2
-  shift 2
-  phase "$name" nice -n "${niceness:-0}" .venv/bin/python -m pytest -q -p no:cacheprovider -m "$markers" \
+py() { # NAME MARKERS WORKERS EXTRA...
+  local name="$1" markers="$2" workers="$3"
+  shift 3
+  [ "$workers" = 1 ] || set -- -n "$workers" --dist worksteal "$@"
+  phase "$name" nice -n "${niceness:-0}" .venv/bin/python -m pytest -q -rfE -p no:cacheprovider -m "$markers" \
     --junitxml="$results/$name.xml" "$@"
 }
 
-# Each worker needs three seconds to import all tests, so the later phases name their own files.
-process=($(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort))
+running=
+py_in_background() { # as py
+  py "$@" >"$results/$1.log" 2>&1 &
+  running="$running $1:$!"
+}
+
+wait_for_background() {
+  local job
+  for job in $running; do
+    wait "${job#*:}" || broken="$broken ${job%:*}"
+    cat "$results/${job%:*}.log"
+  done
+}
+
+ignoring() { printf ' --ignore=%s' tests/browser tests/process "$@"; }
 
 compile_partitioner() { # once, instead of in every site that a test starts
   .venv/bin/python -c 'from consensus.redistribution.partitioner import cache; raise SystemExit(cache.is_warm())' &&
@@ -38,50 +67,56 @@ compile_partitioner() { # once, instead of in every site that a test starts
 }
 
 fast_in_parts() { # four processes, each of which imports only its own tests
-  local part markers="not process and not browser and not long and not deep"
-  local -A running folders=(
-    [site]="tests/site"
-    [nodes]="tests/client tests/net tests/node"
-    [tools]="tests/benchmark tests/course tests/supervisor"
-  )
-  local elsewhere=(${folders[@]} tests/browser tests/process)
-  for part in "${!folders[@]}"; do
-    py "$part" "$markers" ${folders[$part]} >"$results/$part.log" 2>&1 &
-    running[$part]=$!
-  done
-  py others "$markers" "${elsewhere[@]/#/--ignore=}" tests
-  for part in "${!folders[@]}"; do
-    wait "${running[$part]}" || broken+=("$part")
-    cat "$results/$part.log"
-  done
+  local markers="not process and not browser and not long and not deep"
+  local nodes="tests/client tests/net tests/node" tools="tests/benchmark tests/course tests/supervisor"
+  py_in_background site "$markers" 1 tests/site
+  py_in_background nodes "$markers" 1 $nodes
+  py_in_background tools "$markers" 1 $tools
+  py others "$markers" 1 $(ignoring tests/site $nodes $tools) tests
 }
 
-parallel=(-n 2 --dist worksteal)
-if [ "${1:-all}" = fast ]; then
-  fast_in_parts
-elif [ "$1" = deep ]; then
-  py deep deep "${parallel[@]}"
-  phase seeds .venv/bin/python manage.py simulate --random-seeds 300
-elif [ "$1" = controls ]; then
-  export BROWSER_CONTROLS="$results/controls"
-  py browser "not alone" "${parallel[@]}" tests/browser
-  py browser-alone alone tests/browser
-  phase controls .venv/bin/python scripts/check_controls.py "$BROWSER_CONTROLS"
-else
-  computing=(tests/core tests/simulation tests/topology tests/transcripts)
-  compile_partitioner &
-  # Many tests wait for timers and disks, so it takes more than two workers to keep two cores busy.
-  py fast "not process and not browser and not deep" -n 4 --dist worksteal "${computing[@]/#/--ignore=}" \
-    --ignore=tests/browser --ignore=tests/process tests
-  wait
-  [ -f package.json ] && phase javascript npm test --silent
-  # These fast tests never wait. At a low priority, they use the processor while the next two phases wait.
-  niceness=10 py computing "not deep" --timeout=900 "${computing[@]}" >"$results/computing.log" 2>&1 &
-  computing_pid=$!
-  py process "process and not deep" -n 3 --dist worksteal "${process[@]}"
-  py browser "not controls" "${parallel[@]}" tests/browser
-  wait "$computing_pid" || broken+=(computing)
-  cat "$results/computing.log"
-fi
+javascript() {
+  if [ -n "${CI:-}" ] || scripts/setup.sh has-node; then
+    phase javascript npm test --silent
+  else
+    echo "the JavaScript tests: they need Node.js 20 or later" >"$results/javascript.skipped"
+  fi
+}
 
-.venv/bin/python scripts/test_summary.py "$results" "$((SECONDS - started))" "${broken[@]}"
+every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
+  local computing="tests/core tests/simulation tests/topology tests/transcripts" process
+  # Each worker needs three seconds to import all tests, so the later phases name their own files.
+  process=$(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort)
+  compile_partitioner &
+  # Many tests wait for timers and disks, so it takes two workers to keep a core busy.
+  py fast "not process and not browser and not deep $1" $((2 * cores)) $(ignoring $computing) tests
+  wait
+  # These fast tests never wait. At a low priority, they use the processor while the next phases wait.
+  niceness=10
+  py_in_background computing "not deep $1" "$half" --timeout=900 $computing
+  niceness=0
+  [ "$mode" = long ] || javascript
+  py process "process and not deep $1" "$2" $process
+  py browser "not controls $1" "$3" tests/browser
+}
+
+case $mode in
+  fast) fast_in_parts ;;
+  short) every_kind "and short" "$half" "$half" ;; # each worker starts a bank, which few tests do not repay
+  long) every_kind "and not short" $((cores + half)) "$cores" ;;
+  all) every_kind "" $((cores + half)) "$cores" ;;
+  deep)
+    py deep deep "$cores"
+    phase seeds .venv/bin/python manage.py simulate --random-seeds 300
+    ;;
+  controls)
+    export BROWSER_CONTROLS="$results/controls"
+    py browser "not alone" "$cores" tests/browser
+    py browser-alone alone 1 tests/browser
+    phase controls .venv/bin/python scripts/check_controls.py "$BROWSER_CONTROLS"
+    ;;
+  *) echo "usage: test.sh fast | short | long | all | deep | controls" >&2; exit 2 ;;
+esac
+wait_for_background
+
+.venv/bin/python scripts/test_summary.py "$results" "$(($(date +%s) - started))" $broken

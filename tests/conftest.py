@@ -19,6 +19,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.short_run import is_short
+
 # `make test` is deterministic: Hypothesis draws the same examples each time, and has no time limits.
 settings.register_profile(
     "repeatable", deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow]
@@ -65,6 +67,14 @@ def pytest_configure(config: pytest.Config) -> None:
     assert _DATA_FOLDER.resolve() == django_settings.BANK_DATA
     # A pytest-xdist worker would inherit this variable, and would then load the settings too early.
     del os.environ["DJANGO_SETTINGS_MODULE"]
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    marks = [mark.name for mark in item.iter_markers()]
+    # The folders "process" and "browser" give their names to their tests as marks, but only after this hook.
+    folder = item.nodeid.removeprefix("tests/").partition("/")[0]
+    if is_short(item.nodeid, [*marks, folder]):
+        item.add_marker(pytest.mark.short)
 
 
 def pytest_collection_finish() -> None:

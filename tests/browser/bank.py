@@ -1,4 +1,4 @@
-"""Starts a real bank with its Django site, and Debian's Chromium, for browser tests and screenshots."""
+"""Starts a real bank with its Django site, and Chromium, for browser tests and screenshots."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from consensus.cli.served_bank import runbank
 from consensus.protocol.topology import Timings
 from consensus.protocol.topology_file import dump, generate, with_ports
 from consensus.supervisor import ports
+from tests.programs import NO_BROWSER, find_browser
 
 ROOT = Path(__file__).resolve().parents[2]
 CHROMIUM_SCRIPT = Path(__file__).parent / "chromium.sh"
@@ -66,10 +67,14 @@ def running_bank(folder: Path, *options: str) -> Iterator[str]:
 
 @contextlib.contextmanager
 def chromium(*extra_flags: str) -> Iterator[Browser]:
-    """Launch Debian's Chromium, headless and with its background network traffic disabled."""
+    """Launch Chromium, headless and with its background network traffic disabled."""
+    program = find_browser()
+    if program is None:
+        raise FileNotFoundError(NO_BROWSER)
+    environment: dict[str, str | float | bool] = {**os.environ, "CHROMIUM": program}
     flags = [*CHROMIUM_FLAGS, *extra_flags, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=CHROMIUM_SCRIPT, args=flags)
+        browser = playwright.chromium.launch(executable_path=CHROMIUM_SCRIPT, args=flags, env=environment)
         try:
             yield browser
         finally:

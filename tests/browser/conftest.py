@@ -16,6 +16,7 @@ from playwright.sync_api import Browser, BrowserContext, Error, Page, expect
 
 from tests.browser.bank import ROOT, chromium, running_bank, write_long_timeout_config
 from tests.browser.controls import ControlTracker
+from tests.programs import NO_BROWSER, find_browser, require_nodejs, skip_or_fail
 
 AXE_PATH = ROOT / "node_modules" / "axe-core" / "axe.min.js"
 WAIT_MS = 15_000
@@ -43,6 +44,12 @@ def pytest_runtest_makereport(
     if report.when == "call":
         item.stash[HAS_FAILED_KEY] = report.failed
     return report
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _require_browser() -> None:
+    if find_browser() is None:
+        skip_or_fail(NO_BROWSER)
 
 
 @pytest.fixture(scope="session")
@@ -215,5 +222,6 @@ def visit(request: pytest.FixtureRequest, browser: Browser, site: str) -> Iterat
 
 @pytest.fixture(scope="session")
 def axe() -> str:
-    """The source of axe-core; ``make setup`` installs it."""
+    """The source of axe-core; ``make test`` installs it with npm."""
+    require_nodejs()
     return AXE_PATH.read_text(encoding="utf-8")

@@ -6,6 +6,7 @@ import subprocess
 
 from bankweb.packed_scripts import packed
 from consensus import project
+from tests.programs import require_nodejs
 from tests.site.fakes import Site
 
 STATIC = project.folder() / "static"
@@ -28,6 +29,7 @@ def test_packing_changes_no_script_and_no_line_number() -> None:
         for name, source in sources.items()
     ]
     assert all(source.count("\n") == sent.count("\n") for _, source, sent in rows)
+    require_nodejs()
     command = ["node", "--input-type=module", "--eval", CHANGED_SCRIPT]
     changed = subprocess.check_output(command, input=json.dumps(rows), text=True, cwd=project.folder())
     assert json.loads(changed) == ["a literal that looks like a comment"]

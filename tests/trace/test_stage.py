@@ -20,6 +20,7 @@ from consensus.simulation.small_limits import tightened
 from consensus.simulation.tracing import TracedWorld, Tracer
 from consensus.simulation.world import World
 from consensus.trace.slot_summary import slot_fields
+from tests.programs import require_nodejs
 
 COMPARER = Path(__file__).parents[1] / "web" / "stagetruth.mjs"
 STEPS = 1_500
@@ -111,6 +112,7 @@ class Witness(Tracer):
 
 
 def compare(seeds: range, folder: Path) -> dict[str, Any]:
+    require_nodejs()
     for seed in seeds:
         config = config_of(seed)
         witness = Witness(config.topology, seed)

@@ -1,0 +1,40 @@
+"""Which tests ``make test`` runs. They get the mark ``short``, and ``make test-long`` runs the others.
+
+An entry of either list is the beginning of a test's id, after ``tests/``: a folder, a file or a function.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+SLOW_MARKS = frozenset({"long", "process", "browser"})
+
+INCLUDED = (
+    # The core, and what earlier releases rely on
+    "core/bank/test_stateful.py",
+    "compatibility/test_surface.py",
+    # The simulators
+    "simulation/test_seeds.py",
+    # Real processes
+    "process/test_audit.py::test_the_total_is_exact_while_a_leader_dies",
+    "process/test_kill.py::test_all_nine_at_once",
+    "process/test_kill.py::test_a_lost_disk_is_rebuilt",
+    "process/test_kill.py::test_paused_leader_is_replaced",
+    "process/test_migration.py::test_accounts_move_under_load",
+    "process/test_runbank.py::test_migrate_and_runserver",
+    # The main ways through the pages
+    "browser/test_first_visit.py::test_first_visit_covers",
+    "browser/test_one_value.py::test_nothing_travels_until_play",
+    "browser/test_sandbox.py::test_what_if_kills_the_coordinator",
+    "browser/test_testsets.py::test_one_click_on_the_list",
+    "browser/test_transfer.py::test_form_shows",
+)
+"""Tests that run although they have a slow mark."""
+
+EXCLUDED = ("site/test_event_loop.py", "trace/test_stage.py")
+"""Tests that do not run although they have none."""
+
+
+def is_short(test_id: str, marks: Iterable[str]) -> bool:
+    name = test_id.removeprefix("tests/")
+    return name.startswith(INCLUDED) or (SLOW_MARKS.isdisjoint(marks) and not name.startswith(EXCLUDED))
