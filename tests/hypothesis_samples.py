@@ -1,4 +1,4 @@
-"""A decorator that runs a Hypothesis test on few examples in ``make test``, and on many in ``make deep``."""
+"""A decorator that runs a Hypothesis test on few examples by default, and on many in ``make deep``."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from scripts import fuzz
 def test_no_answer_is_undocumented_and_none_is_an_error_of_the_site(tmp_path: Path, examples: int) -> None:
     """Every response is documented, and none is a server error.
 
-    ``make test`` sends one example to each endpoint. ``make deep`` also sends the boundary values.
+    CI sends one example to each endpoint. ``make deep`` also sends the boundary values.
     """
     with fuzz.running_bank(tmp_path) as bank:
         if examples == 1:

@@ -128,7 +128,7 @@ def test_crash_points_cover_every_message_and_write(name: str) -> None:
 def test_a_crash_at_every_point_leaves_one_end(name: str, victim_index: int, stride: int) -> None:
     """Wherever a crash happens, the balances match the statuses that the clients received.
 
-    ``make deep`` crashes at each point. ``make test`` crashes at every 17th point, with a different offset
+    ``make deep`` crashes at each point. CI crashes at every 17th point, with a different offset
     for each victim.
     """
     scenario = SCENARIOS[name]

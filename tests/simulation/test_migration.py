@@ -342,7 +342,7 @@ VICTIMS = ((SOURCE,), (DESTINATION,), (SOURCE, DESTINATION), DESTINATION_MAJORIT
 def test_a_crash_at_any_point_leaves_each_account_with_one_owner(
     victims: tuple[NodeId, ...], downtime_ms: int, stride: int
 ) -> None:
-    """``make deep`` crashes at each point, ``make test`` at every seventh, with an offset by victim."""
+    """``make deep`` crashes at each point, CI at every seventh, with an offset by victim."""
     final_owners = set()
     for point in range(1 + VICTIMS.index(victims) % stride, len(POINT_NAMES) + 1, stride):
         clusters = create_three_clusters()

@@ -94,7 +94,7 @@ async def test_no_odd_request_causes_a_server_error(
 ) -> None:
     """``make deep`` sends every odd request to every URL.
 
-    ``make test`` sends only a third of them to each URL, and which third varies from URL to URL.
+    CI sends only a third of them to each URL, and which third varies from URL to URL.
     """
     example_arguments = (await populate(site, workers)).examples
     await site.sign_in()

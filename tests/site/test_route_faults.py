@@ -7,7 +7,7 @@ The test's client retries after a 503 and looks up the id of a 202. After a brok
 a request with an Idempotency-Key. A 503 must have changed no node, and a 504 must have an id. The final
 response is then compared with the bank, the nodes, and the database as the restarted site finds it.
 
-``make deep`` tries every fault at every point. ``make test`` tries a sample: at least one fault per request.
+``make deep`` tries every fault at every point. CI tries a sample: at least one fault per request.
 """
 
 from __future__ import annotations
