@@ -5,10 +5,11 @@ A node closes the connection on a malformed message, which would also hit the ot
 
 from __future__ import annotations
 
+import inspect
 import itertools
 import math
 import operator
-from collections.abc import Iterable, Mapping, Sequence, Set, Sized
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set, Sized
 from typing import Any, Final
 
 from consensus.protocol.messages.client import Level
@@ -32,8 +33,16 @@ _LEVELS: Final[dict[object, Level]] = {key: level for level in Level for key in 
 def plain(value: Any) -> Any:
     """Convert a NumPy scalar or array, or any other kind of integer, to built-in types."""
     if hasattr(value, "tolist"):
-        return value.tolist()
-    return operator.index(value) if hasattr(value, "__index__") and type(value) is not bool else value
+        return value if _is_time(value) else value.tolist()
+    try:
+        return operator.index(value) if hasattr(value, "__index__") and type(value) is not bool else value
+    except TypeError:  # an Arrow null has `__index__`, but no number
+        return value
+
+
+def _is_time(value: object) -> bool:
+    """NumPy would turn such dates and durations into their numbers of nanoseconds."""
+    return getattr(getattr(value, "dtype", None), "kind", None) in ("M", "m")
 
 
 def check_integer(value: object, name: str) -> int:
@@ -156,9 +165,27 @@ def check_level(level: Level | str) -> Level:
 def check_seconds(seconds: object, name: str = "deadline_s") -> float:
     """Return ``seconds`` as a ``float``, or raise ValueError."""
     number = seconds if type(seconds) is float else plain(seconds)
-    if not hasattr(number, "__float__") or math.isnan(number):
+    try:
+        is_number = (type(number) is float or not _is_time(number)) and not math.isnan(number)
+    except TypeError:
+        is_number = False
+    if not is_number:
         raise ValueError(f"{name}: must be a number of seconds, not {seconds!r:.40}")
     return float(number)
+
+
+def check_save(save: Callable[[bytes], object] | None) -> Callable[[bytes], Awaitable[None]] | None:
+    """Return ``save``, which may be a plain function, as one to await."""
+    if save is None:
+        return None
+    if not callable(save):
+        raise ValueError(f"save: must be a function that stores the progress, not {save!r:.40}")
+
+    async def save_and_wait(progress: bytes) -> None:
+        if inspect.isawaitable(saving := save(progress)):
+            await saving
+
+    return save_and_wait
 
 
 def check_tx_id(tx_id: object) -> TxId:

@@ -89,6 +89,16 @@ def require_complete(result: BulkResult) -> BulkResult:
     )
 
 
+def attach_result(interruption: BaseException, result: BulkResult) -> BulkResult:
+    """Let Ctrl-C or a cancellation carry ``result``. Its type stays, since asyncio and shells rely on it."""
+    vars(interruption)["result"] = result
+    interruption.add_note(
+        f"transfer_many was interrupted at {result.counts}. The statuses are in error.result and in the "
+        "client's attribute `interrupted`; repeat the call with resume=bank.interrupted.progress"
+    )
+    return result
+
+
 def require_answered(values: ReadValues) -> ReadValues:
     if values.outcome == "ok":
         return values

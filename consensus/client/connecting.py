@@ -38,10 +38,11 @@ def connect(
         async with connect() as bank:
             await bank.transfer(21, 700, amount=2)
 
-    There are two other ways to call it:
+    There are three other ways to call it:
 
     * ``with connect() as bank:`` is for programs without an event loop. The client has the same methods.
     * ``bank = await connect()`` gives a client that you must close with ``await bank.close()``.
+    * ``bank = connect().open()`` gives such a client with blocking calls, as a notebook needs.
 
     Args:
         source: the bank's data folder or its site's URL (the URL printed at start-up includes the token). The
@@ -51,7 +52,7 @@ def connect(
         timeout_s: seconds to wait for the bank to start and answer. By default, the call waits up to 10 s if
             the bank is starting, and fails immediately if it is not running.
 
-    Entering the context manager, or awaiting the result, raises:
+    Entering, awaiting or opening the result raises:
         UnreachableError: no bank runs at ``source``; the message says what to do.
         SecretError: the bank refuses the secret or the token.
     """
@@ -79,7 +80,7 @@ def connect(
 
 
 class Connector:
-    """The result of :func:`connect`; use it in ``async with``, ``with`` or ``await``."""
+    """The result of :func:`connect`; use it in ``async with``, ``with`` or ``await``, or open it."""
 
     def __init__(self, open_client: Callable[[], Coroutine[Any, Any, BankClient]]) -> None:
         self._open_client = open_client
@@ -97,8 +98,12 @@ class Connector:
         if self._client is not None:
             await self._client.close()
 
+    def open(self) -> SyncBankClient:
+        """A blocking client that lasts until its ``close()``, or until the program ends."""
+        return SyncBankClient.opened_by(self._open_client)
+
     def __enter__(self) -> SyncBankClient:
-        self._sync_client = SyncBankClient.opened_by(self._open_client)
+        self._sync_client = self.open()
         return self._sync_client
 
     def __exit__(self, *_: object) -> None:

@@ -14,15 +14,23 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from consensus import project
-from consensus.client.arguments import check_columns, check_flat, check_integer, check_level, check_tx_id
+from consensus.client.arguments import (
+    check_columns,
+    check_flat,
+    check_integer,
+    check_level,
+    check_save,
+    check_tx_id,
+)
 from consensus.client.bank import BankClient
 from consensus.client.bulks import Save
-from consensus.client.checks import require_complete
+from consensus.client.checks import attach_result, require_complete
 from consensus.client.errors import ClientError, SecretError, UnknownTransactionError, UnreachableError
 from consensus.client.rest import Answer, RestApi
 from consensus.client.results import (
     ABORTED,
     IN_DOUBT,
+    INTERRUPTED,
     REFUSED,
     STATUS_NAMES,
     UNKNOWN,
@@ -89,6 +97,15 @@ def _part_of(result: dict[str, Any]) -> _Part:
         reason, detail = "undone", "a reset or a restore has undone transfers"
     codes = bytes(map(_CODES.__getitem__, result["statuses"]))
     return _Part(codes, reason, detail, result.get("id", ""), result.get("incarnation", 0))
+
+
+def _codes_so_far(parts: list[_Part], requests: int, size: int) -> bytes:
+    """A request is in doubt if it has no answer, or one from before a restore."""
+    newest, in_doubt = max((part.incarnation for part in parts), default=0), bytes([IN_DOUBT])
+    codes = b"".join(
+        in_doubt * len(part.codes) if 0 < part.incarnation < newest else part.codes for part in parts
+    )
+    return codes.ljust(min(size, requests * BULK_REQUEST_MAX), in_doubt).ljust(size, bytes([NOT_RUN]))
 
 
 async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteClient:
@@ -216,7 +233,7 @@ class SiteClient(BankClient):
 
         ``resume`` works for 23 hours, with the same user's token.
         """
-        columns = check_columns(senders, receivers, amounts)
+        columns, store = check_columns(senders, receivers, amounts), check_save(save)
         self.require_running()
         started_s, until_s = (
             self.now(),
@@ -224,24 +241,32 @@ class SiteClient(BankClient):
         )
         progress = _start_progress(zlib.crc32(msgspec.msgpack.encode(columns)), resume)
         parts: list[_Part] = []
-        for number, start in enumerate(range(0, len(columns[0]), BULK_REQUEST_MAX)):
-            part_columns = [column[start : start + BULK_REQUEST_MAX] for column in columns]
-            was_sent = number < progress.requests
-            reasons = {part.reason for part in parts} - {None}
-            # A restore ends the call, but what it has left of the later requests can still be asked.
-            if reasons and not (was_sent and reasons <= _OUTLIVED):
-                parts.append(_Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(part_columns[0])))
-                continue
-            if not was_sent:
-                progress = progress._replace(requests=number + 1)
-                if save is not None:
-                    await save(msgspec.msgpack.encode(progress))
-            parts.append(await self._send_bulk(f"{progress.key}-{number}", part_columns, until_s, was_sent))
-        newest = max((part.incarnation for part in parts), default=0)
-        parts = [
-            await self._look_up_bulk(part.id, len(part.codes)) if 0 < part.incarnation < newest else part
-            for part in parts
-        ]
+        try:
+            for number, start in enumerate(range(0, len(columns[0]), BULK_REQUEST_MAX)):
+                part_columns = [column[start : start + BULK_REQUEST_MAX] for column in columns]
+                was_sent = number < progress.requests
+                reasons = {part.reason for part in parts} - {None}
+                # A restore ends the call, but what it has left of the later requests can still be asked.
+                if reasons and not (was_sent and reasons <= _OUTLIVED):
+                    parts.append(_Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(part_columns[0])))
+                    continue
+                if not was_sent:
+                    progress = progress._replace(requests=number + 1)
+                    if store is not None:
+                        await store(msgspec.msgpack.encode(progress))
+                parts.append(
+                    await self._send_bulk(f"{progress.key}-{number}", part_columns, until_s, was_sent)
+                )
+            newest = max((part.incarnation for part in parts), default=0)
+            parts = [
+                await self._look_up_bulk(part.id, len(part.codes)) if 0 < part.incarnation < newest else part
+                for part in parts
+            ]
+        except (asyncio.CancelledError, KeyboardInterrupt) as interruption:
+            codes = _codes_so_far(parts, progress.requests, len(columns[0]))
+            result = BulkResult(codes, INTERRUPTED, "", msgspec.msgpack.encode(progress))
+            self.interrupted = attach_result(interruption, result)
+            raise
         codes = b"".join(part.codes for part in parts)
         reason, detail = next(((part.reason, part.detail) for part in parts if part.reason), (None, ""))
         latency_ms = (self.now() - started_s) * 1e3

@@ -7,9 +7,12 @@ import inspect
 import os
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Any, Self, TypeVar
+from concurrent.futures import Future
+from typing import Any, Final, Self, TypeVar
 
 from consensus.client.bank import BankClient
+from consensus.client.bulks import Save
+from consensus.client.checks import attach_result
 from consensus.client.errors import ClientError
 from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
@@ -17,6 +20,8 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId
 
 T = TypeVar("T")
+
+_NEVER_AWAITED: Final = "save: must be a plain function, because this client would never await it"
 
 
 class SyncBankClient:
@@ -30,6 +35,9 @@ class SyncBankClient:
 
     After a fork, the child's first call opens connections and a session of its own.
     """
+
+    interrupted: BulkResult | None = None
+    """The result so far of the latest :meth:`transfer_many` that Ctrl-C has ended."""
 
     def __init__(self, topology: Topology, secret: str, *, name: str = "sync-client") -> None:
         async def open_client() -> BankClient:
@@ -62,6 +70,10 @@ class SyncBankClient:
         self.close()
 
     def _call(self, call: Callable[[BankClient], Coroutine[Any, Any, T]]) -> T:
+        background = self._background()
+        return background.run(call(background.client))
+
+    def _background(self) -> _Background:
         if self._is_closed:
             raise ClientError("the client is closed; connect again")
         pid = os.getpid()
@@ -69,8 +81,7 @@ class SyncBankClient:
             with self._lock:
                 if pid not in self._background_by_pid:
                     self._background_by_pid[pid] = _Background(self._open_client, self._name)
-        background = self._background_by_pid[pid]
-        return background.run(call(background.client))
+        return self._background_by_pid[pid]
 
     def ready(self, timeout_s: float = 10.0) -> bool:
         """Wait until the client has a session in every cluster; see :meth:`BankClient.ready`."""
@@ -131,20 +142,24 @@ class SyncBankClient:
         keep: bool = False,
     ) -> BulkResult:
         """See :meth:`BankClient.transfer_many`. ``save`` may block; it is called in another thread."""
-        if inspect.iscoroutinefunction(save):
-            raise ValueError("save: must be a plain function, because this client would never await it")
-        save_in_thread = None if save is None else lambda progress: asyncio.to_thread(save, progress)
-        return self._call(
-            lambda client: client.transfer_many(
+        background = self._background()
+        call = _InterruptibleCall(
+            background.client.transfer_many(
                 senders,
                 receivers,
                 amounts,
                 deadline_s=deadline_s,
-                save=save_in_thread,
+                save=_in_thread(save),
                 resume=resume,
                 keep=keep,
             )
         )
+        try:
+            return background.start(call.run()).result()
+        except BaseException as error:  # a signal's handler may raise anything
+            if error is not call.error and (result := background.start(call.stop()).result()) is not None:
+                self.interrupted = attach_result(error, result)
+            raise
 
     def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
         """See :meth:`BankClient.resolve_many`."""
@@ -220,6 +235,45 @@ class SyncBankClient:
             background.close()
 
 
+def _in_thread(save: Save | None) -> Save | None:
+    if inspect.iscoroutinefunction(save):
+        raise ValueError(_NEVER_AWAITED)
+    if not callable(save):
+        return save  # the async client checks it
+
+    async def save_in_thread(progress: bytes) -> None:
+        if inspect.iscoroutine(saving := await asyncio.to_thread(save, progress)):
+            saving.close()
+            raise ValueError(_NEVER_AWAITED)
+
+    return save_in_thread
+
+
+class _InterruptibleCall:
+    """A ``transfer_many`` on the background loop, whose result outlives the wait for it."""
+
+    def __init__(self, call: Coroutine[Any, Any, BulkResult]) -> None:
+        self._call = call
+        self._task: asyncio.Task[BulkResult] | None = None
+        self.error: BaseException | None = None
+
+    async def run(self) -> BulkResult:
+        self._task = asyncio.current_task()
+        try:
+            return await self._call
+        except BaseException as error:
+            self.error = error
+            raise
+
+    async def stop(self) -> BulkResult | None:
+        """Cancel the call unless it has just ended. Returns None if it never began, or has no result."""
+        if self._task is None:
+            return None
+        self._task.cancel()
+        await asyncio.wait([self._task])
+        return self._task.result() if self.error is None else getattr(self.error, "result", None)
+
+
 class _Background:
     """An async client, and the thread that runs its event loop."""
 
@@ -233,8 +287,11 @@ class _Background:
             self._stop_thread()
             raise
 
+    def start(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        future = self.start(coroutine)
         try:
             return future.result()
         finally:

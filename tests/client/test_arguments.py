@@ -141,9 +141,27 @@ async def test_only_an_explicit_deadline_limits_all_portions_together(
             await client.balances(range(1, 41), deadline_s=deadline_s)
 
 
+class ArrowNull:
+    def __index__(self):
+        return None  # noqa: PLE0305
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"save": "progress.bin"}, {"deadline_s": np.timedelta64(5, "ns")}, {"deadline_s": ArrowNull()}],
+)
+async def test_bad_options_of_many_transfers_are_named(options, bank, connect):
+    client = await connect(bank)
+    with pytest.raises(ValueError, match=f"{next(iter(options))}: must be"):
+        await client.transfer_many([1], [2], [1], **options)
+
+
 @pytest.mark.parametrize(
     ("columns", "text"),
     [
+        ((np.array(["2026-01-31"], "datetime64[ns]"), [2], [1]), r"senders\[0\]"),
+        (([1], [2], [np.timedelta64(5, "ns")]), r"amounts\[0\]"),
+        (([1, 1], [2, ArrowNull()], [1, 1]), r"receivers\[1\]"),
         (([1, 2], [2, 3], [1]), "same length"),
         (([1, 2], [2, 2], [1, 1]), r"receivers\[1\]"),
         (([1, 2], [2, 3], [1, 0]), r"amounts\[1\]"),

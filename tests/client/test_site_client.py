@@ -226,3 +226,22 @@ async def test_requests_that_were_answered_before_a_restore_are_asked_again(site
         with pytest.raises(IncompleteError, match="in a new call") as raised:
             await bank.transfer_many([1, 2], [3, 4], [1, 1], save=save)
     assert raised.value.result.statuses == ["not_run", "committed"]
+
+
+async def test_a_cancelled_call_is_resumed_under_the_same_keys(site, monkeypatch):
+    body = {"state": "complete", "reason": None, "detail": None, "statuses": ["committed"], "counts": {}}
+    site.answers["/api/transactions/bulk/"] = (200, body)
+    monkeypatch.setattr(site_client, "BULK_REQUEST_MAX", 1)
+    columns, saved = ([1, 2, 3], [4, 5, 6], [1, 1, 1]), []
+
+    def save(progress):
+        saved.append(progress)
+        if len(saved) == 2:
+            call.cancel()
+
+    async with connect(f"{site.url}/?token=tok") as bank:
+        call = asyncio.create_task(bank.transfer_many(*columns, save=save))
+        await asyncio.wait([call])
+        assert bank.interrupted.statuses == ["committed", "unknown", "not_run"]
+        assert (await bank.transfer_many(*columns, resume=bank.interrupted.progress)).committed == 3
+    assert len({headers["Idempotency-Key"] for *_, headers in site.received_requests[1:]}) == 3

@@ -103,6 +103,48 @@ def test_every_example_of_the_guide(
     assert int(run(PROGRAMS[1])) == balance_before - (2 + 2 + 3 + 20 + 2 + 2) - 7 * by_url
 
 
+async def test_the_first_example_and_an_opened_client_work_inside_an_event_loop(served, monkeypatch):
+    """That is where a notebook runs its cells."""
+    monkeypatch.setenv("PAXOS_BANK_DATA", str(served[0] / "var"))
+    bank = connect().open()
+    before = bank.balance(21)
+    exec(PROGRAMS[0], {})
+    with pytest.raises(ValueError, match="never await"):
+        bank.transfer_many([21], [22], [1], deadline_s=30, save=lambda _: asyncio.sleep(0))
+    assert bank.balance(21) == before - 2
+    bank.close()
+
+
+CTRL_C_AT_THE_SECOND_BULK = """
+import asyncio, itertools, signal, threading
+from consensus.client import bulk_call, connect
+
+announce, count = bulk_call.Call._announce, itertools.count(1)
+
+async def press(call, flights):
+    if next(count) == 2:
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        await asyncio.Event().wait()
+    return await announce(call, flights)
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+bulk_call.BULK_MAX, bulk_call.Call._announce = 10, press
+columns = [41] * 30, [42] * 30, [1] * 30
+with connect() as bank:
+    try:
+        bank.transfer_many(*columns, deadline_s=30)
+    except KeyboardInterrupt as error:
+        assert error.result is bank.interrupted and "resume=" in error.__notes__[0]
+    assert bank.interrupted.counts["not_run"] == 1_030 - bank.balance(42)
+    result = bank.transfer_many(*columns, deadline_s=30, resume=bank.interrupted.progress)
+    print(result.committed, bank.balance(42))
+"""
+
+
+def test_ctrl_c_leaves_a_result_from_which_the_rest_is_paid(served):
+    assert run_program(CTRL_C_AT_THE_SECOND_BULK, served[0]) == "30 1030\n"
+
+
 async def pay_while_leader_is_killed(bank: LocalBank) -> None:
     """Check that no transfer is lost or executed twice when the leader of cluster 1 is killed."""
     async with connect(bank.data_dir) as client:
@@ -126,7 +168,7 @@ async def pay_while_leader_is_killed(bank: LocalBank) -> None:
 async def test_guide_programs_run_and_transfers_survive_a_killed_leader(tmp_path: Path) -> None:
     folder = tmp_path / "var"
     async with LocalBank(small_topology(clusters=1, nodes=3, accounts=1_200, balance=1_000), folder) as bank:
-        assert len(PROGRAMS) == 2
+        assert len(PROGRAMS) == 3
         assert "{21: 998, 700: 1002}" in await asyncio.to_thread(run_program, PROGRAMS[0], tmp_path)
         assert await asyncio.to_thread(run_program, PROGRAMS[1], tmp_path) == "998\n"
         await pay_while_leader_is_killed(bank)
