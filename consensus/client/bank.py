@@ -137,6 +137,8 @@ class BankClient:
         self.directory = Directory(topology)
         self.incarnation = 0
         """A counter that the bank increases each time it is reset; 0 until a node has sent it."""
+        self.interrupted: BulkResult | None = None
+        """The result so far of the latest :meth:`transfer_many` that was cancelled."""
         self._secret = secret
         self._name = name
         self._raises = raises
@@ -308,7 +310,8 @@ class BankClient:
 
         Args:
             deadline_s: limits the whole call. Without it, the call lasts as long as the bank makes progress.
-            save: awaited with the call's progress before each step and at the end, to store it durably.
+            save: called with the call's progress before each step and at the end, to store it durably. It
+                may be a coroutine function.
             resume: the latest progress of a call with the same transfers, which must have ended. Only what
                 that call did not run is run now, and nothing if the progress has been resumed before, or if
                 the bank was reset or restored since.
@@ -317,6 +320,7 @@ class BankClient:
         Raises:
             ValueError: an argument is malformed; nothing was sent. For one bad value it is a TransferError.
             IncompleteError: a transfer was not run or has no known outcome, and ``raises`` is true.
+            CancelledError: with the result so far as ``error.result``, which is also in :attr:`interrupted`.
         """
         from consensus.client.bulk_call import Call, check_transfers  # loads NumPy
 
