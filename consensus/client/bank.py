@@ -960,6 +960,8 @@ class BankClient:
             self._readiness_changed.set()
             if old_incarnation:  # 0 means that this is the first contact, not a reset
                 self._reset()
+            else:
+                self._bulks.first_incarnation = incarnation
         return True
 
     def _reset(self) -> None:

@@ -253,7 +253,6 @@ async def test_bulks_wait_until_every_node_has_announced_its_level(bank) -> None
     assert await runs_as_bulk(), "the level is in the log"
 
 
-@pytest.mark.xfail(reason="the call learns its incarnation too late")
 @on_virtual_bank(Setup(clusters=2, nodes=1, accounts=20))
 async def test_the_first_call_of_a_client_belongs_to_the_first_bank_that_it_meets(bank):
     async def reset_once_paid():
