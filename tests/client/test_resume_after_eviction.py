@@ -63,6 +63,7 @@ async def world(monkeypatch):
         await world.fakes.stop()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("sessions_before", [0, SESSIONS_MAX], ids=["new bank", "full table"])
 async def test_a_progress_pays_once_at_every_age(world, sessions_before):
     world.open_others(sessions_before)

@@ -26,6 +26,7 @@ async def cancelled_after(delay_s, client, **options):
     return result
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("save", [None, lambda _: asyncio.sleep(0.002), len], ids=["none", "slow", "plain"])
 @on_virtual_bank(Setup(nodes=1, balance=1_000, constants=SMALL_BULKS))
 async def test_a_call_and_its_resume_are_cancelled_at_any_time(bank, save):
