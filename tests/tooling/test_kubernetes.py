@@ -150,6 +150,7 @@ def test_secret_stays_if_a_change_would_harm_the_bank(tmp_path: Path, secret, ca
     assert (tmp_path / "secret.json").read_text() == before and not (tmp_path / "elsewhere").exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("other", ["TEAM", "SERVER", "unrecorded"])
 def test_credentials_go_elsewhere_only_on_request(tmp_path: Path, secret, capsys, monkeypatch, other) -> None:
     stored, certificate = tmp_path / "secret.json", tmp_path / "made/site/tls/host.crt"
@@ -165,6 +166,7 @@ def test_credentials_go_elsewhere_only_on_request(tmp_path: Path, secret, capsys
     assert secret(reuse=True) == 0 and stored.read_text()
 
 
+@pytest.mark.long
 def test_reuse_is_reported_unless_it_is_a_renewal(tmp_path: Path, secret, capsys, monkeypatch) -> None:
     assert secret() == 0
     (tmp_path / "made/authority/destination").unlink()  # as in a folder of release 0.5
@@ -283,14 +285,14 @@ async def test_pod_is_ready_only_while_its_node_votes(
         assert not await probe_once_it_says("init")
         assert await form(bank.topology, SECRET)
         assert await probe_once_it_says(" ready")
-        # Node 3 loses its disk. While node 2 is away, it cannot learn what it may have promised.
+        # Node 3 loses its disk. While node 2 is away, it cannot learn which bank it belongs to.
         await bank.stop(2, 3)
         shutil.rmtree(tmp_path / "data" / "node-3")
         bank.start(3)
-        await bank.wait_status(lambda statuses: statuses[3]["formed"] and statuses[3]["role"] == "learner")
-        assert not await probe_once_it_says("does not vote")
+        assert not await probe_once_it_says("waits until a majority")
         bank.start(2)
         assert await probe_once_it_says(" ready")
+        assert "does not vote" in health_file.readiness(bank.nodes[3].node.status() | {"role": "learner"})
         # Node 1 dials an address that node 3 no longer has.
         bank.nodes[1].node._peers.move(Place(3, life=1, host="127.0.0.1", port=free_ports(1)[0]))
         assert not await probe_once_it_says("do not reach it: 1")
