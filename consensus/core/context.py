@@ -33,9 +33,13 @@ class Context:
         self.election_min_us = int(timings.election_min_ms * 1000)
         self.election_max_us = int(timings.election_max_ms * 1000)
         self.resend_us = int(timings.resend_ms * 1000)
+        self.patience_us = 2 * int(timings.twopc_ms * 1000)
+        """How long a request may wait for convoys. That outlasts one whose participant is down."""
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
+        self.has_convoys = False
+        """Whether every node of the bank can apply a convoy, as of the last request."""
         self.now_us = 0
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
@@ -137,5 +141,6 @@ COUNTERS = (
     "proposals_accepted",
     "locks_acquired",
     "locks_timed_out",
+    "convoys",
 )
 """The counters that a node reports and that an operator can reset. The report also has ``uptime_s``."""

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import msgspec
 
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.messages.bulk import PACKED_LEVEL
 from consensus.protocol.messages.records import Record
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Position, Slot
@@ -63,12 +63,13 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
 class Requests(msgspec.Struct, frozen=True, gc=False):
     """The messages of one network frame from a client. ``connection`` is the id of its connection.
 
-    ``bank_level`` is the feature level that every node of the bank has announced.
+    ``bank_level`` is the feature level that every node of the bank has announced. The default allows no
+    convoys, so that a bank that is stepped by hand, like the sandbox, shows plain two-phase commit.
     """
 
     connection: int
     messages: list[Any]
-    bank_level: int = FEATURE_LEVEL
+    bank_level: int = PACKED_LEVEL
 
 
 class Disconnected(msgspec.Struct, frozen=True, gc=False):

@@ -529,6 +529,7 @@ class CommandHandler:
             "accounts": rows,
             "next": next_after,
             "arriving": arriving,
+            "repeated": [] if cut is None else cut.repeated,
         }
 
     def _accounts(self, args: _AccountsArgs, wire: Wire) -> dict[str, Any]:

@@ -79,6 +79,7 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.Resolve: ABORT._replace(traced="resolve"),
     entries.NewView: EntryWords("NEW-VIEW", "new view", "a new leader's first entry of its own"),
     entries.CrossPrepare: LOCK,
+    entries.Convoy: LOCK,
     entries.PartPrepare: LOCK,
     entries.Decide: DECISION,
     entries.PartDecide: DECISION,

@@ -16,6 +16,7 @@ from consensus.protocol.messages.entries import (
     Audit,
     Batch,
     Condition,
+    Convoy,
     CrossItem,
     CrossPrepare,
     Decide,
@@ -116,7 +117,7 @@ class Bank(ModelState):
         for item in entry.items:
             if item.number in session.verdicts or not session.accepts(item.number):
                 continue
-            if TxId(entry.session, item.number) in self.held:
+            if self.is_held(TxId(entry.session, item.number)):
                 continue
             verdict = self._execute(item, changed_accounts)
             if verdict is not None:
@@ -136,7 +137,7 @@ class Bank(ModelState):
         for i, number in enumerate(numbers):
             payer = payers[i] if i < len(payers) else 0  # 0 means that the payer is unknown
             if (
-                TxId(session_id, number) in self.held
+                self.is_held(TxId(session_id, number))
                 or payer in self.migrating
                 or self._is_owned_elsewhere(payer)
             ):
@@ -228,7 +229,7 @@ class Bank(ModelState):
         tx = TxId(bulk.session, bulk.number)
         if not bulk.senders or bulk.number in session.verdicts or not session.accepts(bulk.number):
             return
-        if tx in self.held or tx in self.unfinished:
+        if self.is_held(tx) or tx in self.unfinished:
             return
         statuses, committed = self._run_bulk(bulk)
         legs = dict.fromkeys(sorted(account for row in committed for account in row[:2]), 0)
@@ -248,7 +249,7 @@ class Bank(ModelState):
         self.held[tx] = Held(
             self.cluster_id, self.slot, _flatten(local_legs), _flatten(legs), homes, statuses, is_packed
         )
-        self.whole.prepared(self.cluster_id, tx, self._prepared_part(local_legs, even_zero=True))
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(_flatten(local_legs), even_zero=True))
 
     def _run_bulk(self, bulk: BulkEntry) -> tuple[bytes, list[tuple[AccountId, AccountId, int]]]:
         """The status of each transfer, and the transfers that commit."""
@@ -283,7 +284,9 @@ class Bank(ModelState):
     # --- across clusters -----------------------------------------------------------------
 
     def _apply_two_phase(self, entry: Entry, changed_accounts: set[AccountId]) -> None:
-        if isinstance(entry, CrossPrepare):
+        if isinstance(entry, Convoy):
+            self._prepare_convoy(entry)
+        elif isinstance(entry, CrossPrepare):
             session = self._touch_session(entry.session)
             if session is not None:
                 session.settle(entry.settled_below)
@@ -314,7 +317,7 @@ class Bank(ModelState):
 
     def _prepare_as_coordinator(self, tx: TxId, session: ModelSession, item: CrossItem) -> None:
         """Prepare a transaction, or abort it if this cluster's legs fail the checks."""
-        if item.number in session.verdicts or tx in self.held or not session.accepts(item.number):
+        if item.number in session.verdicts or self.is_held(tx) or not session.accepts(item.number):
             return
         if tx in self.unfinished:
             return
@@ -342,7 +345,7 @@ class Bank(ModelState):
             self.unfinished.add(tx)
             return
         self.held[tx] = Held(self.cluster_id, self.slot, _flatten(local_legs), item.legs, item.homes)
-        self.whole.prepared(self.cluster_id, tx, self._prepared_part(local_legs))
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(_flatten(local_legs)))
 
     def _prepare_as_participant(self, coordinator: ClusterId, row: PrepareRow) -> None:
         tx = TxId(row.session, row.number)
@@ -364,15 +367,17 @@ class Bank(ModelState):
             return
         if self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
             self.held[tx] = Held(coordinator, row.attempt_slot, tuple(row.legs))
-            self.whole.prepared(self.cluster_id, tx, self._prepared_part(legs))
+            self.whole.prepared(self.cluster_id, tx, self._prepared_part(tuple(row.legs)))
 
-    def _prepared_part(self, legs: dict[AccountId, int], even_zero: bool = False) -> Part:
-        """This cluster's legs, with the version and balance that each account would have after a commit."""
+    def _prepared_part(self, legs: tuple[int, ...], even_zero: bool = False) -> Part:
+        """This cluster's legs, with the version and balance that each would leave after a commit."""
+        versions, balances = dict(self.versions), dict(self.balances)
         states_after_commit: list[int] = []
-        for account, delta in legs.items():
-            version = self.versions[account] + (1 if delta or even_zero else 0)
-            states_after_commit += (version, self.balances[account] + delta)
-        return Part(_flatten(legs), tuple(states_after_commit))
+        for account, delta in _pairs(legs):
+            versions[account] += 1 if delta or even_zero else 0
+            balances[account] += delta
+            states_after_commit += (versions[account], balances[account])
+        return Part(legs, tuple(states_after_commit))
 
     def _decide_as_coordinator(self, row: DecideRow, changed_accounts: set[AccountId]) -> None:
         tx = TxId(row.session, row.number)
@@ -381,6 +386,9 @@ class Bank(ModelState):
             return
         del self.held[tx]
         self.unfinished.add(tx)
+        if tx in self.members:
+            self._decide_convoy(tx, held, row, changed_accounts)
+            return
         legs_by_cluster = {home: _flatten(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
         if row.status == MOVED and not held.statuses:  # the attempt is cancelled without an outcome
             return
@@ -414,7 +422,8 @@ class Bank(ModelState):
     def _commit(
         self, legs: tuple[int, ...], changed_accounts: set[AccountId], even_zero: bool = False
     ) -> None:
-        self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed_accounts, even_zero)
+        for account, delta in _pairs(legs):
+            self._apply_deltas({account: delta}, changed_accounts, even_zero)
         self.total += sum(legs[1::2])
 
     def _decide_as_participant(
@@ -470,6 +479,49 @@ class Bank(ModelState):
             values = remaining_states.get(home)
             ordered_states += (values.pop(0), values.pop(0)) if values else (-1, -1)
         return tuple(ordered_states)
+
+    # --- convoys -------------------------------------------------------------------------
+
+    def _prepare_convoy(self, convoy: Convoy) -> None:
+        """A convoy is prepared only if each member, run after the one before, would be prepared."""
+        for member in convoy.members:
+            if (session := self._touch_session(member.session)) is not None:
+                session.settle(member.settled_below)
+        (item,) = convoy.items
+        members = [TxId(member.session, member.number) for member in convoy.members]
+        balances, debits = dict(self.balances), _pairs(item.legs)[::2]
+        for tx, (payer, delta) in zip(members, debits, strict=True):
+            session = self.sessions.get(tx.session)
+            if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
+                return
+            if self.is_held(tx) or tx in self.unfinished or members.count(tx) > 1:
+                return
+            if payer not in balances or self.busy({payer: delta}) or balances[payer] + delta < 0:
+                return
+            balances[payer] += delta
+        tx, legs = TxId(convoy.session, item.number), sum(debits, ())
+        self.held[tx] = Held(self.cluster_id, self.slot, legs, item.legs, item.homes)
+        self.members[tx] = members
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(legs))
+
+    def _decide_convoy(self, tx: TxId, held: Held, row: DecideRow, changed_accounts: set[AccountId]) -> None:
+        status = row.status
+        members, paid, participant = self.members.pop(tx), _pairs(held.all_legs)[1::2], held.homes[1]
+        legs_by_cluster = {self.cluster_id: held.legs, participant: sum(paid, ())}
+        parts = self.whole.decided(self.cluster_id, tx, held.at, not status, legs_by_cluster)
+        self.convoys += not status
+        for i, (member, (payer, delta)) in enumerate(zip(members, _pairs(held.legs), strict=True)):
+            has_timed_out = status == Status.LOCK_TIMEOUT and _pairs(tuple(row.legs))[2 * i + 1] == (-1, -1)
+            if status and status != Status.PARTICIPANT_UNAVAILABLE and not has_timed_out:
+                continue
+            self.whole.decided(self.cluster_id, member, held.at, not status, legs={})
+            if not status:
+                self._commit((payer, delta), changed_accounts)
+            of_receiver = (-1, -1) if status else _pairs(parts[participant].after)[i]
+            verdict = Verdict(status, self.slot, (self.versions[payer], self.balances[payer], *of_receiver))
+            session = self.sessions.get(member.session)
+            if session is not None and session.in_window(member.number):
+                self._record_outcome(member.session, session, member.number, verdict)
 
 
 def _destinations(bulk: BulkEntry) -> dict[AccountId, ClusterId]:

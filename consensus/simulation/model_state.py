@@ -71,10 +71,13 @@ class Snapshot(NamedTuple):
             for tx, attempt in held.items()
             for account, delta in zip(attempt.legs[::2], attempt.legs[1::2], strict=True)
         ]
+        undo: dict[AccountId, int] = {}
+        for account, _, delta in legs:
+            undo[account] = undo.get(account, 0) + delta
         return cls(
             prepared={tx: (attempt.coordinator, attempt.at, attempt.legs) for tx, attempt in held.items()},
             locks={account: tx for account, tx, _ in legs},
-            undo={account: delta for account, _, delta in legs},
+            undo=undo,
         )
 
 
@@ -156,6 +159,10 @@ class ModelState:
         self.migrating: dict[AccountId, int] = {}
         """Migrating accounts, with the number of their batch."""
         self.held: dict[TxId, Held] = {}
+        self.members: dict[TxId, list[TxId]] = {}
+        """The transfers of each prepared convoy."""
+        self.convoys = 0
+        """How many convoys have committed."""
         self.unfinished: set[TxId] = set()
         """Transactions that this coordinator has decided or cancelled. A Finish entry removes them."""
         self.audit = 0
@@ -172,6 +179,9 @@ class ModelState:
 
     def held_at(self, slot: Slot) -> Snapshot:
         return self._snapshots[bisect_right(self._snapshot_slots, slot) - 1]
+
+    def is_held(self, tx: TxId) -> bool:
+        return tx in self.held or any(tx in members for members in self.members.values())
 
     def owned_at(self, account: AccountId, slot: Slot) -> bool:
         changes = self.ownership_history.get(account, [])

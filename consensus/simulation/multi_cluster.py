@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from consensus.protocol.messages.entries import CONVOY_LEVEL
 from consensus.protocol.topology import Limits, Topology
 from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.schedule import KINDS, Fault, draw
@@ -37,6 +38,8 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
         )
         if seed >= FIRST_BULK_SEED and seed % 8 == 6:
             config = _with_large_moves(config)
+        if seed >= FIRST_BULK_SEED and seed % 10:  # the others are banks whose upgrade is unfinished
+            config = _with_convoys(config)
     else:
         config = draw_config(seed, schedule)
     if seed < FIRST_BULK_SEED or seed % 3 == 1:
@@ -84,6 +87,19 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         habits=client_habits,
         audit_every_us=rng.pick((20_000, 100_000)),
     )
+
+
+def _with_convoys(config: Config) -> Config:
+    """In most such runs, many transfers with enough money meet at a few accounts."""
+    replace, habits = msgspec.structs.replace, config.habits
+    config = replace(config, bank_level=CONVOY_LEVEL)
+    if SeededRandom(config.seed, "hubs").chance(0.3):
+        return config
+    habits = replace(
+        habits, window=12, cross=0.8, odd=min(habits.odd, 0.15), hot_accounts=min(habits.hot_accounts, 10)
+    )
+    topology = replace(config.topology, initial_balance=max(config.topology.initial_balance, 120))
+    return replace(config, habits=habits, topology=topology)
 
 
 def _with_large_moves(config: Config) -> Config:

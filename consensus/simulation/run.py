@@ -357,6 +357,7 @@ def coverage(world: World) -> dict[str, Any]:
         "committed": world.committed,
         "cross": sum(client.cross_cluster_commits for client in world.clients.values()),
         "migrated": world.whole.moved,
+        "convoys": sum(checker.bank.convoys for checker in world.checkers.values()),
         "elections": sum(checker.elections for checker in world.checkers.values()),
         "crashes": world.injector.crashes,
         "faults": dict(sorted(world.injector.done.items())),

@@ -457,7 +457,7 @@ class World:
             return
         if not self._defer_if_paused(node, self._request, argument) and not node.replica.frozen:
             idle_inputs = () if node.replica.leads else self._take_idle_inputs(node)
-            self._add_input(node, Requests(connection, messages), idle_inputs)
+            self._add_input(node, Requests(connection, messages, self.config.bank_level), idle_inputs)
 
     def _send_reply(self, node: SimNode, reply: ReplyTo) -> None:
         client_number = self._client_by_connection.get(reply.connection)

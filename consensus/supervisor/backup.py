@@ -29,7 +29,7 @@ from consensus.core.bank.origin import Ancestor
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import ClusterId, NodeId, TxId
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor import backup_file
 from consensus.supervisor.backup_file import FORMAT, METADATA_FILE, Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
@@ -233,9 +233,10 @@ async def _upload_state(fleet: AdminClient, contents: Contents, own: ClusterId, 
     state = contents.states[own]
     if contents.cut is not None:
         undecided = tuple(
-            str(TxId(prepared.session, prepared.number))
+            str(tx)
             for prepared in state.cross.prepared.values()
             if prepared.coordinator == own
+            for tx in prepared.member_ids or [prepared.tx]
         )
         state.origin = state.origin.restored_from(Ancestor(contents.cut.incarnation, state.slot, undecided))
     stream = OutgoingTransfer(state.capture(everything=True), now_us=0)

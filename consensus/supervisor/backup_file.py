@@ -76,7 +76,7 @@ class Contents(NamedTuple):
         for own, state in self.states.items():
             cut = audit.AccountCut(state)
             rows, _ = cut.rows(after=0, limit=len(state.accounts))
-            accounts += audit.audited_accounts(rows, reports[own], committed)
+            accounts += audit.audited_accounts(rows, reports[own], committed, cut.repeated)
             accounts += audit.accounts_in_flight(cut.arriving, own, reports.values())
         return accounts
 

@@ -132,8 +132,8 @@ FURTHER_CASES = [
         {**REPLAY_OVERRIDES, "replay": {"busiest_payer": "0xab", "busiest_payments": 1_000}},
         [
             (
-                "Account 0xab pays 50 % of the transfers, and single transfers from one account wait for "
-                "each other. With --bulk 1000 they go together."
+                "Account 0xab pays 50 % of the transfers, and pays one other cluster at a time. "
+                "With --bulk 1000 it pays them all at once."
             )
         ],
     ),

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from consensus.core.step_io import Receive
+from consensus.core.step_io import Receive, Requests
 from consensus.protocol.messages.client import Read, ReadItem, ReadReplies
+from consensus.protocol.messages.entries import CONVOY_LEVEL
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
 from tests.simulation.bank import ManualClient
@@ -14,13 +15,17 @@ READER = 9
 
 
 class DistantBank(ManualCluster):
-    def __init__(self, limits=None):
+    def __init__(self, limits=None, level=CONVOY_LEVEL):
+        self.level = level
         super().__init__(topology=topology_of(3, 10, 100, limits, clusters=3))
         self.run(10)
         self.client = ManualClient(self).open(1).open(4).open(7)
         self._links = [(a, b) for a, b in permutations(self.nodes, 2) if (a - 1) // 3 != (b - 1) // 3]
         for link in self._links:
             self.hold(*link)
+
+    def request(self, node, *messages, connection=1):
+        self.step(node, Requests(connection, list(messages), self.level))
 
     def pay(self, sender, receiver, amount=1):
         return self.client.send(3 * ((sender - 1) // 10) + 1, sender, receiver, amount)

@@ -26,5 +26,5 @@ When something is lost::
     Coordinator.adopt          a new leader carries on from the applied state
     Participant.adopt
 
-docs/protocol/two-phase-commit.md states the rules.
+docs/protocol/two-phase-commit.md states the rules. ``patience.py`` matters only beside convoys; read it last.
 """

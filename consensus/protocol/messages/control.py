@@ -20,7 +20,7 @@ IDENTIFIED_VERSION = 3
 The protocol is the same. Releases that cannot check the identity refuse this number instead.
 """
 IDENTITY_LEVEL = 5
-FEATURE_LEVEL = 5
+FEATURE_LEVEL = 6
 """The feature set that this release supports. It matters when the nodes of a bank run different releases.
 
 Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3

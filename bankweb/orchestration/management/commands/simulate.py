@@ -253,6 +253,8 @@ class Command(LightCommand):
             f"committed, {totals['elections']} elections, {totals['crashes']} crashes, {fault_count} faults, "
             f"{document['steps_per_second']} steps/s"
         )
+        if with_convoys := sum(bool(run["coverage"]["convoys"]) for run in document["runs"]):
+            self.stdout.write(f"seeds in which a convoy committed: {with_convoys}")
         speed_by_node_count = document["steps_per_second_by_nodes"]
         if len(speed_by_node_count) > 1:
             speeds = ", ".join(f"{node_count}: {speed}" for node_count, speed in speed_by_node_count.items())

@@ -1,0 +1,112 @@
+"""Forms convoys at the leader: a transfer that is about to be proposed takes along those that wait for it.
+
+Transfers to one account of another cluster would wait there, each holding its payer. So that they meet here
+instead, a transfer also claims its receiver in this leader's lock queues, until it is decided.
+
+docs/protocol/convoys.md has the rules, and ``bank/convoy.py`` applies a convoy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import chain
+from typing import Final, NamedTuple
+
+from consensus.core.bank.convoy import Funds, is_new
+from consensus.core.bank.state import BankState
+from consensus.core.context import Context
+from consensus.core.lock_queues import Age, ItemWait, Waiting
+from consensus.core.proposal_queue import ProposalQueue, convoy_members_max
+from consensus.protocol.messages.entries import Convoy, CrossItem, Member
+from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, TxId
+
+MEMBERS_MIN: Final = 2
+
+
+class _Transfer(NamedTuple):
+    session: SessionId
+    settled_below: int
+    item: CrossItem
+
+
+def is_transfer(item: CrossItem) -> bool:
+    """Whether the first account pays the second, and nothing else. No balance of the receiver can fail it."""
+    return len(item.legs) == 4 and item.legs[1] < 0 and not item.conditions
+
+
+class Convoys:
+    def __init__(self, ctx: Context, queue: ProposalQueue, waiting: Waiting) -> None:
+        self._ctx = ctx
+        self._queue = queue
+        self._waiting = waiting
+        self._members_max = convoy_members_max(ctx.limits)
+        self._formed = 0
+
+    def form(self, state: BankState) -> None:
+        """Call this just before a batch is taken from the queue, so that latecomers can still join."""
+        waiting = self._waiting
+        for row in self._queue.prepares_on(waiting.awaited_accounts):
+            first = _Transfer(*row)
+            if not is_transfer(first.item):
+                continue
+            claim = waiting.claims.get(first.item.legs[2])
+            if claim is not None and claim.tx == (first.session, first.item.number):
+                transfers = self._gather(state, first)
+                if len(transfers) >= MEMBERS_MIN:
+                    waiting.unclaim(first.item.legs[::2], claim.tx)
+                    self._queue.replace_by_convoy(row, self._claim_for(transfers))
+
+    def _gather(self, state: BankState, first: _Transfer) -> list[_Transfer]:
+        """``first``, the transfers that wait for its accounts, those that wait for theirs, and so on."""
+        waiting, funds, accounts = self._waiting, Funds(state), list(first.item.legs[::2])
+        transfers = [first] if _can_pay(state, funds, first) else []
+        held = set(accounts)
+        for waiter in chain.from_iterable(map(waiting.queue_of, accounts)):  # ``accounts`` grows
+            wait, further = waiter.payload, [each for each in waiter.accounts if each not in held]
+            if not isinstance(wait, ItemWait) or wait.cross is None or not waiting.is_next(waiter, further):
+                continue
+            if not is_transfer(wait.cross) or wait.cross.legs[2] not in waiter.accounts:
+                continue
+            transfer = _Transfer(waiter.tx.session, wait.settled_below, wait.cross)
+            fits = 0 < len(transfers) < self._members_max and wait.cross.homes == first.item.homes
+            if fits and _can_pay(state, funds, transfer):
+                waiting.leave(waiter)
+                transfers.append(transfer)
+                accounts += further
+                held.update(further)
+            elif _lacks_funds(funds, wait.cross):  # it will abort without a lock, so it needs no claim
+                waiting.withdraw(waiter)
+                self._queue.add_cross(*transfer, self._ctx.now_us)
+        return transfers
+
+    def _claim_for(self, transfers: list[_Transfer]) -> Convoy:
+        members = tuple(
+            [Member(session, item.number, below, item.age_us) for session, below, item in transfers]
+        )
+        legs = tuple(chain.from_iterable([transfer.item.legs for transfer in transfers]))
+        tx = self._next_id()
+        # Older than each member. If ids broke that tie, two convoys could give way to each other's members
+        # for ever.
+        age = Age(min(member.age_us for member in members) - 1, tx)
+        accounts: Iterable[AccountId] = dict.fromkeys(legs[::2])
+        self._waiting.claim(accounts, age)
+        self._waiting.give_way_to(age, accounts)
+        self._ctx.counters["convoys"] += 1
+        whole = CrossItem(tx.number, age.arrived_us, legs, transfers[0].item.homes * len(members))
+        return Convoy(tx.session, 0, [whole], members)
+
+    def _next_id(self) -> TxId:
+        """The session is random for each process, as a client's is."""
+        self._formed += 1
+        return TxId(self._ctx.first_nonce.to_bytes(10) + CONVOY_SUFFIX, self._formed)
+
+
+def _can_pay(state: BankState, funds: Funds, transfer: _Transfer) -> bool:
+    payer, _, _, amount = transfer.item.legs
+    return is_new(state, transfer.session, transfer.item.number) and funds.spend(payer, amount)
+
+
+def _lacks_funds(funds: Funds, item: CrossItem) -> bool:
+    payer, _, _, amount = item.legs
+    balance = funds.balance(payer)
+    return balance is not None and balance < amount

@@ -1,0 +1,51 @@
+"""Where a convoy is involved, waiters give up later than wait-die and the lock timeout would have them.
+
+An account that both pays and receives a lot is nearly always held by an older transaction of its own cluster.
+Under plain wait-die, every convoy that pays it would abort several times, although hardly any is in a cycle.
+So such a prepare waits *patiently*. In return, a transaction that has to wait at a participant tells its
+coordinator that it is *stuck*, with a TxResolve, and only then do the younger ones there give way to it.
+
+Every transaction in a cycle is stuck, also the oldest. So the one that waits for the oldest gives way.
+That also ends the cycles that wait-die does not see, which lead through a waiter with several accounts.
+"""
+
+from __future__ import annotations
+
+from consensus.core.context import Context
+from consensus.core.lock_queues import ItemWait, Waiter, Waiting
+from consensus.core.twophase.coordinator import Coordinator
+from consensus.core.twophase.participant import Participant
+from consensus.protocol.messages.txn import TxResolve
+from consensus.protocol.types import CONVOY_SUFFIX, TxId
+
+
+class Patience:
+    def __init__(
+        self, ctx: Context, waiting: Waiting, coordinator: Coordinator, participant: Participant
+    ) -> None:
+        self._ctx = ctx
+        self._waiting = waiting
+        self._coordinator = coordinator
+        self._participant = participant
+        self.stuck: set[TxId] = set()
+
+    def may_wait_longer(self, waiter: Waiter) -> bool:
+        """A request that holds nothing outlasts the convoy before it, even one whose participant is down."""
+        if not isinstance(waiter.payload, ItemWait):
+            return False
+        if self._ctx.now_us - waiter.payload.arrived_us >= self._ctx.patience_us:
+            return False
+        holders = self._participant.holder_ages(waiter.accounts)
+        return any(holder.tx.session.endswith(CONVOY_SUFFIX) for holder in holders)
+
+    def on_resolve(self, message: TxResolve) -> None:
+        self.stuck.update([TxId(row.session, row.number) for row in message.rows])
+
+    def break_cycles(self) -> None:
+        """Vote no for each prepare that waits behind an older, stuck transaction of this cluster."""
+        self.stuck = set(filter(self._coordinator.is_open, self.stuck))
+        for waiter in list(self._waiting.holding.values()):
+            holders = self._participant.holder_ages(self._waiting.accounts_before(waiter))
+            if any(holder.tx in self.stuck and holder < waiter.place for holder in holders):
+                self._waiting.withdraw(waiter)
+                self._participant.give_way(waiter.payload)

@@ -1,0 +1,161 @@
+"""Convoys, in banks that are stepped by hand and under planted defects. The model checks every step."""
+
+from __future__ import annotations
+
+import pytest
+
+from consensus.core.step_io import Move
+from consensus.protocol.messages.client import Refusal, ResolveRequest, Status
+from consensus.protocol.messages.entries import CONVOY_LEVEL
+from consensus.protocol.topology import Limits
+from consensus.simulation.run import run_seed
+from tests.mutations import convoys as mutations
+from tests.simulation.bank import SESSION
+from tests.simulation.distant import DistantBank
+from tests.simulation.test_bulks import packed
+
+
+def bank_with(*transfers, **options):
+    bank = DistantBank(**options)
+    for transfer in transfers:
+        bank.pay(*transfer)
+    return bank
+
+
+def statuses(bank):
+    return [bank.client.status_by_number.get(number) for number in bank.client.items]
+
+
+def commits_begun(bank):
+    return sum(bank.replica(node).ctx.counters["twopc_coordinator"] for node in bank.leaders)
+
+
+def test_each_member_has_its_own_versions_balances_and_positions():
+    bank = bank_with((1, 11, 1), (1, 12, 2), (2, 12, 3), (3, 13, 4))
+    bank.hop(2)
+    outcomes = [bank.client.outcome(number) for number in (1, 2, 3, 4)]
+    assert [each.legs for each in outcomes] == [
+        (1, 99, 1, 101),
+        (2, 97, 1, 102),
+        (1, 97, 2, 105),
+        (1, 96, 1, 104),
+    ]
+    assert len({(each.slot, each.index) for each in outcomes}) == len({each.parts for each in outcomes}) == 4
+    assert commits_begun(bank) == 2  # the fourth waited for nobody
+
+
+def test_no_convoy_forms_until_every_node_has_the_level():
+    bank = bank_with((1, 11), (1, 12), level=CONVOY_LEVEL - 1)
+    bank.hop(4)
+    assert (statuses(bank), commits_begun(bank), bank.replica(1).machine.state.level) == ([0, 0], 2, 0)
+
+
+def test_transfers_that_lack_funds_fail_alone_and_do_not_wait_for_each_other():
+    bank = bank_with((1, 11, 60), *[(1, 12, 60)] * 50, (1, 13, 40))
+    bank.hop(2)
+    assert statuses(bank) == [0, *[Status.INSUFFICIENT_FUNDS] * 50, 0]
+    assert len({bank.client.outcome(number).slot for number in range(2, 52)}) == 1
+
+
+def test_members_run_again_if_their_money_is_spent_before_the_convoy_is_applied():
+    bank = bank_with((1, 2, 50), (1, 11, 40), (1, 12, 40))
+    bank.hop(6)
+    assert statuses(bank) == [0, 0, Status.INSUFFICIENT_FUNDS]
+
+
+def test_convoys_fit_small_batches():
+    bank = bank_with(*[(1, 11)] * 90, limits=Limits(batch_bytes=2_048))
+    bank.hop(22)
+    assert statuses(bank) == [0] * 90
+    assert max(map(len, bank.checker.chosen.values())) <= 2_048
+
+
+def test_a_dead_participant_fails_only_its_own_transfers():
+    bank = bank_with((1, 21), (1, 11), (1, 22), (1, 12), (1, 2))
+    for node in (7, 8, 9):
+        bank.crash(node)
+    bank.hop(110)
+    assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, Status.PARTICIPANT_UNAVAILABLE, 0, 0]
+    assert bank.client.outcome(3).legs == (0, 100, -1, -1)
+
+
+def test_a_receiver_that_stays_locked_fails_only_its_own_transfers():
+    bank = bank_with((21, 13))
+    bank.hop()
+    for node in (7, 8, 9):
+        bank.crash(node)
+    for transfer in ((1, 13), (1, 11), (1, 12), (2, 13)):
+        bank.pay(*transfer)
+    bank.hop(80)
+    assert statuses(bank) == [None, Status.LOCK_TIMEOUT, 0, 0, Status.LOCK_TIMEOUT]
+
+
+@pytest.mark.parametrize("cycle", [[(1, 11), (11, 1)], [(1, 11), (11, 21), (21, 1)]], ids=["two", "three"])
+def test_convoys_of_one_age_leave_their_deadlock_without_a_timeout(cycle):
+    bank = bank_with(*cycle * 3)
+    bank.hop(12)
+    assert set(statuses(bank)) == {0}
+
+
+def test_a_convoy_waits_for_an_older_one_that_is_in_no_cycle():
+    bank = bank_with((1, 11), (1, 12))
+    bank.run(1)
+    bank.pay(21, 1), bank.pay(22, 1)
+    bank.hop(3)
+    assert (statuses(bank), commits_begun(bank)) == ([0] * 4, 2)
+
+
+def test_a_new_leader_finishes_a_convoy_and_its_members_run_once():
+    bank = bank_with((1, 11), (1, 12), (1, 13), limits=Limits(checkpoint_slots=1))
+    bank.run(30)
+    for node in (1, 2, 3):
+        bank.crash(node), bank.restart(node)
+    bank.run_until(lambda: len(bank.leaders) == 3)
+    leader = bank.leaders[0]
+    bank.client.resubmit(leader, 1)
+    bank.request(leader, ResolveRequest(SESSION, [2], (1,)))
+    bank.hop(20)
+    assert [(each.numbers, each.reason) for each in bank.refusals(1)] == [([2], Refusal.IN_DOUBT)]
+    assert (statuses(bank), bank.checker.bank.balances[1]) == ([0, 0, 0], 97)
+
+
+def test_the_abort_of_a_prepared_member_is_noticed(monkeypatch):
+    mutations.a_member_can_be_resolved(monkeypatch)
+    with pytest.raises(AssertionError):
+        test_a_new_leader_finishes_a_convoy_and_its_members_run_once()
+
+
+def trade(bank, hops):
+    """Account 1 pays both other clusters, and is paid by them."""
+    for _ in range(hops):
+        for transfer in [(1, 11), (1, 21), (12, 1), (22, 1)] * 2:
+            bank.pay(*transfer)
+        bank.hop()
+
+
+def test_a_local_transfer_a_bulk_and_a_read_wait_for_one_convoy_at_a_hub():
+    bank = DistantBank()
+    trade(bank, 5)
+    local = bank.pay(2, 1)
+    bank.request(1, packed(1_000, senders=(3, 4), receivers=(1, 1)))
+    bank.read(1, 1)
+    trade(bank, 2)
+    assert bank.client.outcome(local).status == 0
+    assert bank.client.outcome(1_000).statuses == bytes(2)
+    assert len(bank.read_results) == 1
+
+
+def test_a_hub_moves_at_the_second_attempt():
+    bank = DistantBank()
+    for part in (0, 1):
+        trade(bank, 3)
+        bank.step(1, Move(b"a plan", part, 2, (1,)))
+    trade(bank, 6)
+    assert 1 in bank.replica(4).machine.state.accounts
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mutation", mutations.FOUND_BY_SEEDS, ids=lambda mutation: mutation.__name__)
+def test_random_runs_detect_mutation(mutation, monkeypatch):
+    mutation(monkeypatch)
+    assert any(run_seed(seed, 4_000, small=False).failure for seed in range(32, 72))
