@@ -15,6 +15,13 @@ INCLUDED = (
     "compatibility/test_surface.py",
     # The simulators
     "simulation/test_seeds.py",
+    # The site over a fake bank
+    "site/test_accounts_api.py",
+    "site/test_gate.py",
+    "site/test_keys_api.py",
+    "site/test_live.py",
+    "site/test_pages.py",
+    "site/test_transactions_api.py",
     # Real processes
     "process/test_audit.py::test_the_total_is_exact_while_a_leader_dies",
     "process/test_kill.py::test_all_nine_at_once",
@@ -29,10 +36,15 @@ INCLUDED = (
     "browser/test_testsets.py::test_one_click_on_the_list",
     "browser/test_transfer.py::test_form_shows",
 )
-"""Tests that run although they have a slow mark."""
+"""Tests that run in any case."""
 
-EXCLUDED = ("site/test_event_loop.py", "trace/test_stage.py")
-"""Tests that do not run although they have none."""
+EXCLUDED = (
+    "course/judge/",
+    "simulation/test_board.py",
+    "site/",
+    "trace/test_stage.py",
+)
+"""Tests that are left out although they have no slow mark, because they are slow in sum."""
 
 
 def is_short(test_id: str, marks: Iterable[str]) -> bool:
