@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any, Final
@@ -25,4 +26,6 @@ def run(*command: str | Path, given: str = "") -> str:
 
 def node(script: str, given: object) -> Any:
     """The JSON that a script of ``node/`` answers to ``given``."""
+    if not shutil.which("node"):
+        raise BuildError("The build needs Node.js 20 or later; see https://nodejs.org")
     return json.loads(run("node", f"playground/node/{script}.mjs", given=json.dumps(given)) or "null")

@@ -10,9 +10,8 @@ from collections.abc import Iterable
 SLOW_MARKS = frozenset({"long", "process", "browser"})
 
 INCLUDED = (
-    # The core, and what earlier releases rely on
+    # The core
     "core/bank/test_stateful.py",
-    "compatibility/test_surface.py",
     # The simulators
     "simulation/test_seeds.py",
     # The site over a fake bank

@@ -26,6 +26,7 @@ from consensus.simulation.sandbox.stories import one_value_stories, stories
 from tests.browser.accessibility import serious_violations
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
 from tests.browser.test_exercise_page import copied_answer, deliver
+from tests.programs import require_nodejs
 from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
 from tests.simulation.test_marking import EXPORTS, NAME, TASK, table_of
@@ -53,6 +54,7 @@ ASK_WORKER_JS = """(requests) => new Promise((resolve, reject) => {
 @pytest.fixture(scope="session")
 def served(tmp_path_factory):
     """The server's folder. The processes of one run share it."""
+    require_nodejs()
     base = tmp_path_factory.getbasetemp()
     folder = (base.parent if "PYTEST_XDIST_WORKER" in os.environ else base) / "playground"
     folder.mkdir(exist_ok=True)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import ast
+import enum
 import importlib
 import inspect
 import os
@@ -59,6 +60,8 @@ def parameter_tokens(obj: Any) -> list[str] | None:
     A token is the parameter's name, with a prefix for its kind (such as ``*`` for keyword-only), and with the
     suffix ``=`` if it has a default.
     """
+    if isinstance(obj, enum.EnumType):  # its signature is Python's, and differs between versions
+        return None
     try:
         parameters = inspect.signature(obj).parameters.values()
     except (TypeError, ValueError):

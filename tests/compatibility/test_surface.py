@@ -15,6 +15,7 @@ from consensus.protocol import topology_file
 from consensus.simulation.sandbox.exercises.files import exercises_in
 from playground.shelf import own_stories
 from tests.compatibility import surface
+from tests.programs import require_nodejs
 
 RELEASED = Path(__file__).with_name("released")
 ROOT = Path(__file__).parents[2]
@@ -94,6 +95,7 @@ def test_topology_keys_of_the_second_release_keep_their_meaning():
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["stories.yaml", "stories.txt"])
 def test_released_story_files_are_still_read(name):
+    require_nodejs()
     (story,) = own_stories(RELEASED / "0.4" / name)
     assert (story["title"], story["bank"], story["card"]) == ("Week three", "1x3", 2)
     assert (list(story["moves"]), story["captions"]) == (["kill 3", "pay 1 1-2 5"], {"1": "n3 is down."})

@@ -11,12 +11,14 @@ from playground.build import build
 from playground.shelf import own_stories
 from playground.tools import BuildError
 from playground.wasm import crc32c as stand_in
+from tests.programs import require_nodejs
 
 STORY = "- {name: mine, title: Mine, about: '', bank: 1x3, moves: [kill 1], card: 2, %s}"
 
 
 @pytest.mark.long
 def test_a_story_in_yaml_and_its_link_are_the_same_story(tmp_path):
+    require_nodejs()
     question = "{ask: 'Who?', choices: [n2, n3], answer: 1, why: ['', 'It is first.']}"
     words = f"captions: {{1: 'Tot & <b>, 50 %'}}, questions: {{1: {question}}}"
     (tmp_path / "mine.yaml").write_text(STORY % words)
@@ -41,9 +43,17 @@ def test_a_story_in_yaml_and_its_link_are_the_same_story(tmp_path):
     ],
 )
 def test_a_bad_file_of_stories_is_refused_with_its_name(tmp_path, name, text, reason):
+    require_nodejs()
     (tmp_path / name).write_text(text)
     with pytest.raises(BuildError, match=f"(?s){name}: .*{reason}"):
         own_stories(tmp_path / name)
+
+
+def test_missing_nodejs_is_not_blamed_on_the_file(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "mine.txt").write_text("#title=A")
+    with pytest.raises(BuildError, match="needs Node"):
+        own_stories(tmp_path / "mine.txt")
 
 
 def test_a_folder_of_other_files_is_not_replaced(tmp_path):
