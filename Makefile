@@ -95,7 +95,8 @@ test-kubernetes: $(DEV) ## The Kubernetes guide on a real cluster in namespaces,
 sim: $(DEV) ## The simulation under 100 seeds, of one cluster and of several
 	@exec $(PY) manage.py simulate --seeds 1..100 $(ARGS)
 
-soak: $(DEV) ## The simulation under 2,000 seeds from a random start, in long runs: ARGS="--seeds 1..5000 --steps 50000"
+soak: $(DEV) ## Fresh seeds: 1,000 of the virtual bank, 2,000 long ones of the simulation. Only the latter: ARGS="--seeds 1..5000 --steps 50000"
+	@$(if $(ARGS),,$(PY) -m tests.virtual --random-seeds 1000)
 	@exec $(PY) manage.py simulate $(or $(ARGS),--random-seeds 2000 --steps 20000)
 
 exhaustive: $(DEV) ## Every interleaving of small worlds on the real replica, millions of states: ARGS="quick"

@@ -70,7 +70,8 @@ class Customers:
         async with self._world.bank.client() as client:
             await client.ready()
             while self._world.is_open:
-                await asyncio.gather(*(self._pay_with_retry(client) for _ in range(self._plan.wave)))
+                count = self._random.choice((3, self._plan.wave, self._plan.wave))
+                await asyncio.gather(*(self._pay_with_retry(client) for _ in range(count)))
                 await asyncio.sleep(self._random.choice((0, 0.02, 0.1)))
 
     async def _pay_with_retry(self, client):

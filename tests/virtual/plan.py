@@ -18,6 +18,8 @@ THRESHOLDS = {
     WIDE_ACCOUNTS: (2, 8),
     "consensus.client.bulk_call:WINDOW": (100, 500),
     "consensus.client.bulk_call:SMALL": (4,),
+    "consensus.client.bulk_call:BULK_MAX": (40, 200),
+    "consensus.client.canaries:RENEW_S": (0.5,),
     "consensus.core.replica.transfer:CHUNK_STREAM_BYTES": (1_000,),
     "consensus.storage.checkpoint:PIECE_ROWS": (50,),
     "consensus.supervisor.consistent_cut:ROWS_PER_REQUEST": (100,),
@@ -32,7 +34,7 @@ class Plan:
     load_s: float
     amount_max: int
     tellers: int
-    """Programs that send single transfers, ``wave`` at a time."""
+    """Programs that send single transfers, up to ``wave`` at a time."""
     wave: int
     teller_pattern: str
     payers: int
@@ -55,7 +57,7 @@ class Plan:
 def draw_plan(seed):
     random = Random(f"plan {seed}")
     pick = random.choice
-    tellers = pick((0, 1, 1, 2, 3))
+    tellers = pick((0, 1, 1, 2, 2, 3))
     payers = pick((0, 0, 1, 2)) if tellers else 2
     is_payroll = payers and random.random() < (0.2 if tellers else 0.6)
     setup = _draw_setup(random, is_payroll)
@@ -67,7 +69,7 @@ def draw_plan(seed):
         load_s=1.5 if faults or not tellers else 0.8,
         amount_max=pick((3, min(AMOUNT_MAX, setup.balance // 2))),
         tellers=tellers,
-        wave=pick((3, 6, 16)),
+        wave=pick((8, 12, 20)),
         teller_pattern=pick(("hub", "hub", "from hub", "to hub", "zipf", "zipf", "few")),
         payers=payers,
         payer_pattern="payroll" if is_payroll else pick(("uniform", "zipf", "hub")),

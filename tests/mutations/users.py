@@ -1,0 +1,27 @@
+"""Mutations that leave the logs valid, and harm only the bank's users. The virtual bank detects them."""
+
+from consensus.client import canaries
+from consensus.core.lock_queues import Waiting
+from consensus.core.migration.source import Source
+from consensus.core.replica.reads import Reads
+from consensus.protocol.messages.client import Open
+
+
+def a_new_head_is_never_woken(patch):
+    """A transaction that enters a lock queue at its head waits, although its account is free."""
+    patch.setattr(Waiting, "_recheck_if_first", lambda *_: None)
+
+
+def a_read_waits_for_every_later_lock(patch):
+    """A read waits for a slot in which its account is free, and a stream of bulks leaves none."""
+    patch.setattr(Reads, "_has_its_decisions", lambda *_: False)
+
+
+def a_move_takes_no_turn(patch):
+    """A batch gets an account only if that happens to be free."""
+    patch.setattr(Source, "_is_in_demand", lambda *_: False)
+
+
+def evicted_bids_are_opened_again(patch):
+    """After an eviction, a progress can be resumed a second time."""
+    patch.setattr(canaries, "open_bids", lambda session, send: send(Open(session)))

@@ -1,0 +1,74 @@
+"""Seeds pass, repeat exactly, and detect each mutation."""
+
+import os
+import subprocess
+import sys
+import traceback
+from pathlib import Path
+
+import pytest
+
+from tests.mutations import users
+from tests.virtual.plan import draw_plan
+from tests.virtual.world import run_seed
+
+SEEDS_MAX = 300
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(1, 6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 16))]
+)
+def test_the_answers_explain_the_bank(seed):
+    assert run_seed(seed).counters["transactions_committed"]
+
+
+def seeds_with(is_wanted):
+    return (seed for seed in range(1, SEEDS_MAX + 1) if is_wanted(draw_plan(seed)))
+
+
+@pytest.mark.long
+def test_a_seed_gives_the_same_history_in_another_process():
+    seed = next(
+        seeds_with(
+            lambda plan: len(plan.faults) > 3 and all((plan.tellers, plan.payers, plan.moves, plan.backups))
+        )
+    )
+    output = subprocess.check_output(
+        [sys.executable, "-m", "tests.virtual", "--seeds", str(seed), "--digests"],
+        cwd=Path(__file__).parents[2],
+        env=os.environ | {"PYTHONHASHSEED": "random"},
+        text=True,
+    )
+    assert f"seed {seed}: {run_seed(seed).digest}" in output
+
+
+# The filters only save time: they skip the seeds that lack the load in question.
+DETECTIONS = {
+    users.a_new_head_is_never_woken: (
+        "standstill:",
+        lambda plan: not (plan.faults or plan.payers or plan.moves),
+    ),
+    users.a_read_waits_for_every_later_lock: ("Error: read", lambda plan: not (plan.faults or plan.tellers)),
+    users.a_move_takes_no_turn: ("batches for one account:", lambda plan: plan.moves and not plan.faults),
+    users.evicted_bids_are_opened_again: ("paid_twice:", lambda plan: plan.evicts and plan.payers),
+}
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("mutation", DETECTIONS)
+def test_seeds_detect_a_mutation(mutation):
+    finding, is_wanted = DETECTIONS[mutation]
+    for seed in seeds_with(is_wanted):
+        try:
+            with pytest.MonkeyPatch.context() as patch:
+                mutation(patch)
+                run_seed(seed)
+        except (AssertionError, ExceptionGroup):
+            report = traceback.format_exc()
+            break
+    else:
+        pytest.fail(f"{SEEDS_MAX} seeds do not detect it")
+    assert finding in report and f"python -m tests.virtual --seeds {seed}" in report
+    run_seed(seed)
+    print(f"seed {seed} detects {mutation.__name__}")
