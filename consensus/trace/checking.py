@@ -15,7 +15,7 @@ from consensus.spreadsheets import START_BYTES, encoding_of, is_archive
 from consensus.text_files import strict_json
 from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError
+from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError, is_newer
 from consensus.trace.recorder import KEYFRAME_EVENTS
 from consensus.trace.schema import Header, mismatch, problems
 from consensus.trace.schema_state import Keyframe
@@ -148,6 +148,8 @@ def _read_header(lines: Iterator[tuple[int, bytes]]) -> dict[str, Any]:
     if first_object is None:
         raise TraceError("the file is empty")
     _, header = first_object
+    if is_newer(header):
+        raise TraceError(f"line 1: v: must be {SCHEMA_VERSION}; a newer release has written this recording")
     if header.get("v") != SCHEMA_VERSION:
         raise TraceError(f"line 1: v: must be {SCHEMA_VERSION}")
     errors = mismatch(header, Header)

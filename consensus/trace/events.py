@@ -384,3 +384,9 @@ def node_names(header: dict[str, Any]) -> dict[int, str]:
     """The node names in a recording of a third-party program; empty for a recording of this bank."""
     clusters = header["topology"]["clusters"]
     return {int(node): name for cluster in clusters for node, name in cluster.get("names", {}).items()}
+
+
+def is_newer(header: dict[str, Any]) -> bool:
+    """Whether a recording with this header has a later schema than this release reads."""
+    version = header.get("v")
+    return type(version) is int and version > SCHEMA_VERSION

@@ -25,7 +25,7 @@ from consensus.trace import blocks
 from consensus.trace import fold as folding
 from consensus.trace.blocks import Block, Line
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import SCHEMA_VERSION, TraceError, TraceEvent
+from consensus.trace.events import SCHEMA_VERSION, TraceError, TraceEvent, is_newer
 from consensus.trace.recorder import KEYFRAME_EVENTS, SEGMENT_SUFFIX
 
 BUFFER_BYTES: Final = blocks.PIECE_BYTES
@@ -53,6 +53,8 @@ class Recording:
         if not self._paths or not self._paths[0].exists():
             raise TraceError(f"{path}: there is no recording")
         header = next(_decoded_lines(self._paths[0]), None)
+        if header is not None and is_newer(header):
+            raise TraceError(f"{path}: a newer release has written this recording")
         if header is None or header.get("v") != SCHEMA_VERSION or "topology" not in header:
             raise TraceError(f"{path}: does not start with a header of schema {SCHEMA_VERSION}")
         self.header = header

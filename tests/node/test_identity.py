@@ -17,6 +17,8 @@ from tests.node.cluster import SECRET, Bank, topology
 from tests.node.test_runtime import transfer, wait_for_balances
 from tests.waiting import until
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 async def other(tmp_path):

@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import random
-import subprocess
-import sys
 from array import array
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 
 from consensus.client import BankClient, BulkResult, Level, SyncBankClient
-from consensus.protocol.topology import Node
 from consensus.protocol.types import AMOUNT_MAX
 from consensus.supervisor.launcher import LocalBank
 from tests.process.conftest import NewBank
 from tests.process.load import SETTLE_S, check_replicas_agree, leader_of
+from tests.process.releases import node_command, unpack_release
 from tests.process.served import ROOT
 from tests.process.small_bank import small_topology
 from tests.process.test_migration import move_accounts
@@ -185,21 +182,9 @@ async def test_callers_that_share_turns_outlive_a_killed_cluster(new_bank, accou
 async def test_an_older_bank_is_upgraded_under_load_and_then_takes_packed_bulks(
     tmp_path: Path, commit: str, has_bulks: bool
 ) -> None:
-    released = tmp_path / "released"
-    released.mkdir()
-    archive = subprocess.run(
-        ["git", "archive", commit, "consensus"], cwd=ROOT, capture_output=True, check=False
-    )
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks the commit {commit}")
-    subprocess.run(["tar", "x"], cwd=released, input=archive.stdout, check=True)
+    released = unpack_release(commit, tmp_path)
     upgraded: set[int] = set()
-
-    def command(node: Node, config: Path, data: Path, bootstrap: bool) -> list[str]:
-        python = ["env", "-C", ROOT if node.id in upgraded else released, "PYTHONPATH=.", sys.executable]
-        arguments: list[Any] = ["-m", "consensus.node", "--node", node.id, "--config", config, "--data", data]
-        return [*map(str, python + arguments), *["--bootstrap"] * bootstrap]
-
+    command = node_command(lambda node: ROOT if node in upgraded else released)
     async with (
         LocalBank(small_topology(2, 3, 60, 1_000), tmp_path / "bank", command=command) as bank,
         BankClient(bank.topology, bank.secret) as client,

@@ -117,7 +117,7 @@ async def test_invalid_upload_is_refused_with_line_and_field(site: Site, live_id
     lines = TRACE.splitlines()
     error_by_body = {
         b"": "the file is empty",
-        b'{"v":2}': "line 1: v: must be 1",
+        b'{"v":2}': "line 1: v: must be 1; a newer release has written this recording",
         lines[0] + b"\n{": "line 2: not JSON",
         lines[0] + b'\n{"k":"node.up","q":1,"ts":1}': "line 2: n: missing in node.up",
         lines[0] + b"\n" + lines[1] + b"\n" + lines[1]: "line 3: q: must be an integer above 1",

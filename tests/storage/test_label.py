@@ -6,6 +6,8 @@ from contextlib import closing
 import pytest
 from msgspec.structs import replace
 
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.replay.name_book import NameBook
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.topology import Limits, Node, Timings
@@ -100,3 +102,9 @@ def test_old_releases_stay_barred_after_a_reset_and_a_restart(tmp_path):
         folder.files.close(opened.journal.current.fd)
         assert (opened.journal_folder / label.BAR).is_dir()
     assert (start(tmp_path).journal_folder / label.BAR).is_dir()
+
+
+def test_replayed_names_of_a_later_format_are_called_newer(tmp_path):
+    (tmp_path / "names.json").write_text('{"format": 2}')
+    with pytest.raises(LoadError, match="newer release"):
+        NameBook(tmp_path)

@@ -23,6 +23,10 @@ FILE_NAME: Final = "names.json"
 STATUS_TIMEOUT_S: Final = 5.0
 
 
+class _Head(msgspec.Struct):
+    format: int
+
+
 class _Stored(msgspec.Struct):
     format: Literal[1]
     incarnation: int
@@ -42,7 +46,7 @@ class NameBook:
     """The names of the bank in ``folder``, which is in ``incarnation``. Without a folder, nothing is stored.
 
     Raises:
-        LoadError: the file is damaged.
+        LoadError: the file is damaged, or of a newer release.
     """
 
     def __init__(self, folder: Path | None = None, incarnation: int = 0) -> None:
@@ -51,7 +55,10 @@ class NameBook:
         self.accounts: dict[str, AccountId] = {}
         if self._path is not None and self._path.exists():
             try:
-                stored = msgspec.json.decode(self._path.read_bytes(), type=_Stored)
+                data = self._path.read_bytes()
+                if msgspec.json.decode(data, type=_Head).format > 1:
+                    raise LoadError(f"{self._path} was written by a newer release; use that release")
+                stored = msgspec.json.decode(data, type=_Stored)
             except msgspec.DecodeError as error:
                 raise LoadError(
                     f"{self._path} cannot be read ({error}); delete it to forget the names"

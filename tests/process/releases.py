@@ -1,0 +1,33 @@
+"""Runs nodes of earlier releases, from the repository's history."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.process.served import ROOT
+
+COMMITS = {"0.1": "18038bd", "0.2": "826920b7", "0.3": "8198d5c4", "0.4": "66c66e5a", "0.5": "49d8b9f9"}
+
+
+def unpack_release(commit, parent):
+    folder = parent / commit
+    folder.mkdir()
+    archive = subprocess.run(
+        ["git", "archive", commit, "consensus"], cwd=ROOT, capture_output=True, check=False
+    )
+    if archive.returncode:
+        pytest.skip(f"this checkout lacks the commit {commit}")
+    subprocess.run(["tar", "x"], cwd=folder, input=archive.stdout, check=True)
+    return folder
+
+
+def node_command(checkout_of):
+    """A ``command`` for ``LocalBank``, which starts each node from the folder ``checkout_of(node_id)``."""
+
+    def command(node, config, data, bootstrap):
+        python = ["env", "-C", checkout_of(node.id), "PYTHONPATH=.", sys.executable]
+        arguments = ["-m", "consensus.node", "--node", node.id, "--config", config, "--data", data]
+        return [*map(str, python + arguments), *["--bootstrap"] * bootstrap]
+
+    return command
