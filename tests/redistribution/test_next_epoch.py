@@ -57,6 +57,22 @@ def test_traffic_among_strangers_is_predicted_as_such():
     assert plan.prediction.paid_after is None and not len(plan.moved)
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_traffic_without_structure_moves_nothing(seed):
+    rng = np.random.default_rng(seed)
+    past = [sample([rng.choice(521, 2, replace=False) for _ in range(1_000)]) for _ in range(2)]
+    plan = plan_epoch(past, scattered(), Options(3))
+    assert not len(plan.moved) and (plan.owners == scattered()).all()
+    assert plan.prediction.cross_shard_pct == plan.prediction.unmoved_pct
+
+
+def test_a_gain_in_load_alone_is_worth_moves():
+    couples = sample(np.arange(3_000) % 60)
+    plan = plan_epoch([couples], np.zeros(VERTICES, np.int32), Options(3))
+    assert couples.cross_shard_pct(plan.owners) == 0
+    assert couples.figures(plan.owners, 3)["load_imbalance_pct"] < 25
+
+
 def test_one_epoch_after_a_complete_drift_the_old_traffic_is_forgotten():
     old, (new, following) = epochs_of(3), epochs_of(2, seed=1)
     owners = plan_epoch(old, scattered(), Options(3)).owners

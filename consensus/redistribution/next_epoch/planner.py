@@ -2,6 +2,7 @@
 
 The prediction comes from a *trial*: a rougher plan without the newest transactions, judged on those.
 Unlike a random part of the traffic, they hold the accounts that nobody has seen yet, and any drift.
+If the trial gains nothing, in either the share across or the load, nothing moves.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ OVERLOAD_PRICE: Final = 0.75
 """The cost of an access beyond a block's limit, in crossing transactions. Below 1, hubs keep partners."""
 DRIFT_POINTS: Final = 10.0
 """If the newest epoch alone plans this much better for the held-out traffic, the older ones are forgotten."""
+STANDARD_ERRORS_MIN: Final = 2.0
+"""A smaller gain of a trial counts as chance. Without structure, every second trial gains a little."""
 SLICES: Final = 4
 MARGIN_POINTS: Final = 2.0
 
@@ -120,7 +123,8 @@ def plan_epoch(
         afresh = _Trial.of(epochs, owners, options, lambda past, present: place(past[-1:], present))
         if 100 * (trial.crosses.mean() - afresh.crosses.mean()) > DRIFT_POINTS:
             trial, epochs = afresh, epochs[-1:]
-    target = placement(epochs, owners, options, epochs[-1].count, locked)
+    has_gain = trial.lowers_share() or trial.evens_load(options.load_slack)
+    target = placement(epochs, owners, options, epochs[-1].count, locked) if has_gain else owners
     moved = np.flatnonzero(target != owners)
     moved = moved[np.argsort(-epochs[-1].uses()[moved], kind="stable")]
     return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses))
@@ -208,12 +212,17 @@ def _within_budget(problem: Problem, current: Ints, part: Ints, max_moves: int) 
 
 
 class _Trial(NamedTuple):
-    """For each held-out transaction, whether it crosses after the trial's moves, and without them."""
+    """For each held-out transaction, whether it crosses after the trial's moves, and without them.
+
+    The loads are the held-out accesses to each block. ``shifted`` of those go to another block than before.
+    """
 
     crosses: np.ndarray
     crosses_unmoved: np.ndarray
     has_unseen: np.ndarray
-    load_imbalance_pct: float
+    load: Ints
+    load_unmoved: Ints
+    shifted: int
 
     @classmethod
     def of(cls, epochs: Sequence[Sample], owners: Ids, options: Options, place: Place) -> _Trial:
@@ -226,16 +235,35 @@ class _Trial(NamedTuple):
             target = np.where(is_seen, target, UNPLACED).astype(np.int32)
             load = np.bincount(target[past[-1].accounts], minlength=options.k)
             target, _ = open_newcomers(held_out, target, load.tolist())
-        load = np.bincount(target[held_out.accounts], minlength=options.k)
         has_unseen = held_out.crosses(is_seen) | ~is_seen[held_out.accounts[held_out.start[:-1]]]
-        imbalance_pct = 100 * (load.max() / load.mean() - 1) if load.any() else 0.0
-        return cls(held_out.crosses(target), held_out.crosses(owners), has_unseen, float(imbalance_pct))
+        blocks, blocks_unmoved = target[held_out.accounts], owners[held_out.accounts]
+        return cls(
+            held_out.crosses(target),
+            held_out.crosses(owners),
+            has_unseen,
+            np.bincount(blocks, minlength=options.k),
+            np.bincount(blocks_unmoved, minlength=options.k),
+            int(np.count_nonzero(blocks != blocks_unmoved)),
+        )
+
+    def lowers_share(self) -> bool:
+        """A sign test: useless moves would make as many transactions cross as they save."""
+        saved = int(self.crosses_unmoved.sum()) - int(self.crosses.sum())
+        changed = np.count_nonzero(self.crosses != self.crosses_unmoved)
+        return saved > STANDARD_ERRORS_MIN * math.sqrt(changed)
+
+    def evens_load(self, slack: float) -> bool:
+        """The same test for an overloaded block, which 2 in k of the shifted accesses enter or leave."""
+        is_overloaded = self.load_unmoved.max() > (1 + slack) * self.load_unmoved.mean()
+        relief = self.load_unmoved.max() - self.load.max()
+        chance = math.sqrt(2 * self.shifted / len(self.load))
+        return bool(is_overloaded and relief > STANDARD_ERRORS_MIN * chance)
 
     def prediction(self, moves: int, price: float, misses: Sequence[float]) -> Prediction:
         count = len(self.crosses)
         if not count:
             return Prediction(0.0, 0.0, 100.0, 0.0, 0.0, 0.0, 0, None)
-        crosses = self.crosses if moves else self.crosses_unmoved
+        crosses, load = (self.crosses, self.load) if moves else (self.crosses_unmoved, self.load_unmoved)
         share, unmoved = 100 * float(crosses.mean()), 100 * float(self.crosses_unmoved.mean())
         points = margin(crosses, misses)
         return Prediction(
@@ -244,7 +272,7 @@ class _Trial(NamedTuple):
             round(min(share + points, 100.0), 2),
             round(unmoved, 2),
             round(100 * float(self.has_unseen.mean()), 2),
-            round(self.load_imbalance_pct, 2),
+            round(100 * float(load.max() / load.mean() - 1), 2),
             count,
             math.ceil(100 * moves * price / (unmoved - share)) if unmoved > share else None,
         )
