@@ -54,7 +54,8 @@ class Redistributions(BankView):
         `wait_s` seconds for more. Thin or changing traffic is planned by periods. A hundred
         transactions or fewer are refused, unless they are two for each account in them.
 
-        With `{"dry_run": false, "traffic": "auto", "background": true}` this is the button *Redistribute*.
+        With `{"dry_run": false, "traffic": "auto", "background": true}` this is the button *Redistribute*,
+        except that the button asks before it applies a plan that would slow the bank.
         """
         body = read_body(request, schemas.PlanOptions)
         options = {name: value for name, value in members(body).items() if value is not None}

@@ -33,6 +33,11 @@ def expected_tps(now_tps: float, before_pct: float, after_pct: float) -> float:
     return round(now_tps * _mean_cost(before_pct) / _mean_cost(after_pct), 1)
 
 
+def would_slow(before: dict[str, Any], predicted: dict[str, Any]) -> bool:
+    """Whether :func:`expected_tps` would fall. This is also known while no load runs."""
+    return _mean_cost(predicted["cross_shard_pct"]) > _mean_cost(before["cross_shard_pct"])
+
+
 def _mean_cost(cross_cluster_pct: float) -> float:
     """The mean cost of a transaction, where a transaction within a cluster costs 1."""
     return 1 + (CROSS_CLUSTER_COST - 1) * cross_cluster_pct / 100

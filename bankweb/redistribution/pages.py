@@ -184,7 +184,7 @@ async def _act(request: HttpRequest, action: str, forms: dict[str, Any]) -> Redi
         options = forms["plan_form"].options() | ({"traffic": action} if action in ("few", "own") else {})
         if options.get("traffic", "recorded") == "recorded":
             options["wait_s"] = OBSERVE_S
-        return await service().begin(options, actor, apply=action != "plan")
+        return await service().begin(options, actor, apply=action != "plan", unless_slower=True)
     if action == "upload":
         file = forms["upload_form"].cleaned_data["file"]
         return await service().upload(file.read(), file.name, actor)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from bankweb.orchestration.bank import topology
+from bankweb.redistribution.conditions import would_slow
 from bankweb.redistribution.models import Redistribution
 
 UNEVEN_POINTS: Final = 10.0
 """An uploaded partition is no fair rival if it is so much less even than ours."""
+SLOWER: Final = "More transfers will cross clusters than before, which is expected to slow the bank."
 
 
 def remarks(row: Redistribution) -> list[str]:
@@ -17,7 +19,8 @@ def remarks(row: Redistribution) -> list[str]:
         return _unevenness(predicted, row.ours)
     if "low_pct" not in predicted or row.undoes:
         return []
-    return [_certainty(predicted), *_newcomers(predicted), _payback(predicted, row.total)]
+    effect = SLOWER if row.before and would_slow(row.before, predicted) else _payback(predicted, row.total)
+    return [_certainty(predicted), *_newcomers(predicted), effect]
 
 
 def _certainty(predicted: dict[str, Any]) -> str:

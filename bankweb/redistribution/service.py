@@ -22,6 +22,7 @@ from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.hosts import topology_conflict
 from bankweb.orchestration.node_connections import run_at_first_connection
 from bankweb.redistribution import exchange, records
+from bankweb.redistribution.conditions import would_slow
 from bankweb.redistribution.execution import OUTLIVED, Execution, experiment, is_outlived
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
@@ -88,10 +89,15 @@ class Redistributions:
         await asyncio.shield(await self._begin_plan(planning, rest_s=0.0 if apply else None))
         return planning.row
 
-    async def begin(self, options: dict[str, Any], actor: str, *, apply: bool = False) -> Redistribution:
-        """Like :meth:`plan`, but it returns at once."""
+    async def begin(
+        self, options: dict[str, Any], actor: str, *, apply: bool = False, unless_slower: bool = False
+    ) -> Redistribution:
+        """Like :meth:`plan`, but it returns at once.
+
+        With ``unless_slower``, a plan that is expected to slow the bank waits for :meth:`apply`.
+        """
         planning = Planning(_new_row(options, actor))
-        await self._begin_plan(planning, rest_s=REST_S if apply else None)
+        await self._begin_plan(planning, rest_s=REST_S if apply else None, unless_slower=unless_slower)
         return planning.row
 
     async def upload(self, data: bytes, name: str, actor: str) -> Redistribution:
@@ -105,7 +111,9 @@ class Redistributions:
         await asyncio.shield(await self._begin_plan(planning, rest_s=None))
         return planning.row
 
-    async def _begin_plan(self, planning: Planning, rest_s: float | None) -> asyncio.Task[None]:
+    async def _begin_plan(
+        self, planning: Planning, rest_s: float | None, *, unless_slower: bool = False
+    ) -> asyncio.Task[None]:
         """Store the row and start to plan. After ``rest_s`` the plan is applied; with None it is not."""
         self._require_idle()
         row = planning.row
@@ -125,11 +133,11 @@ class Redistributions:
             except BaseException:
                 await self._let_go(planning)
                 raise
-            return self.jobs.start(self._plan_and_apply(planning, rest_s), key=row.key)
+            return self.jobs.start(self._plan_and_apply(planning, rest_s, unless_slower), key=row.key)
 
         return await carry_out_decision(store_and_start(), row.key)
 
-    async def _plan_and_apply(self, planning: Planning, rest_s: float | None) -> None:
+    async def _plan_and_apply(self, planning: Planning, rest_s: float | None, unless_slower: bool) -> None:
         row = planning.row
         try:
             try:
@@ -139,7 +147,8 @@ class Redistributions:
                 await self._let_go(planning)
                 await _store_plan(row, {"status": FAILED, "reason": reason, "ended": records.now()})
                 raise
-            if values["status"] == PLANNED and rest_s is not None:
+            may_apply = values["status"] == PLANNED and rest_s is not None
+            if may_apply and not (unless_slower and would_slow(values["before"], values["predicted"])):
                 self.planning, self.resting = None, planning
             else:
                 await self._let_go(planning)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -144,6 +145,26 @@ async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
         nodes.record([[1, 2], [2, 3], [3, 1]] * 50)
     ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
     assert (ended["cause"], ended["own_traffic"]) == (("together", False) if is_load else (None, True))
+
+
+@pytest.mark.parametrize(("is_slower", "status"), [(True, "planned"), (False, "done")])
+async def test_the_button_asks_before_a_plan_that_would_slow_the_bank(site, nodes, is_slower, status):
+    from bankweb.redistribution.remarks import SLOWER
+
+    if is_slower:  # all load is in one cluster, where everybody pays everybody
+        rng = random.Random(1)
+        nodes.record([rng.sample(range(1, 31), 2) for _ in range(2_000)])
+    else:
+        nodes.record_groups()
+    await site.get("/?token=the-token", token=None)
+    await site.form("/redistributions/", do="redistribute", traffic="auto")
+    row = await settled(site, (await site.get(URL)).json["results"][0]["id"])
+    assert (row["status"], SLOWER in row["remarks"]) == (status, is_slower)
+    assert not experiments().holders
+    if is_slower:
+        assert not nodes.requests and not row["continues"]
+        await site.form(f"/redistributions/{row['id']}/apply/")
+        assert (await settled(site, row["id"]))["status"] == "done"
 
 
 async def test_load_runs_only_while_it_is_needed(site: Site, nodes: Nodes) -> None:

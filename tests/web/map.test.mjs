@@ -112,6 +112,14 @@ test("a plan that only evens out the load says so, and shows the load", () => {
   assert.deepEqual(valuesOf(run, "result").slice(3), ["+14 %", "+4 %"]);
 });
 
+test("a waiting plan that would slow the bank asks", () => {
+  const asks = (across, continues) => {
+    const run = { ...RUN, status: "planned", continues, predicted: { cross_shard_pct: across } };
+    return beatsOf({ ...TALE, run }).find(({ kind }) => kind === "plan").caption.endsWith("?");
+  };
+  assert.deepEqual([asks(80, false), asks(80, true), asks(9, false)], [true, false, false]);
+});
+
 test("the ties of a result cross exactly where the measured transfers did, also without dots of their own", () => {
   const picture = { ...PICTURE, dots: PICTURE.dots.map((account) => 2 * account), ties_after: [[3, 5, 1, 2], [7, 151, 3, 3]] };
   assert.deepEqual(tiesAfter(picture, BATCHES).map((ends) => ends.map((dot) => PICTURE.targets[dot])), [[1, 2], [3, 3]]);

@@ -48,6 +48,8 @@ function isForBalance({ before, predicted, method }) {
   return before.cross_shard_pct - predicted.cross_shard_pct < SAVED_MIN && before.load_imbalance_pct - predicted.load_imbalance_pct >= SAVED_MIN;
 }
 
+const wouldSlow = ({ before, predicted }) => predicted?.cross_shard_pct > before?.cross_shard_pct;
+
 /** The first of `words` if the groups are whole, the second if they nearly are, or else the third. */
 function byWholeness({ groups }, owners, words) {
   const tallies = new Map();
@@ -101,6 +103,9 @@ function planCaption({ picture, run }) {
   const waiting = `${accounts(total)} will move, from the outer rings along the arrows.`;
   const yours = run.remarks?.length ? "Your partition is not balanced, so it is no win." : "Under your partition,";
   if (run.method === "uploaded") return `${yours} ${waiting}`;
+  if (run.status === "planned" && !run.continues && wouldSlow(run)) {
+    return `This plan ${isForBalance(run) ? "evens out the load, but " : ""}is expected to slow the bank. Move ${accounts(total)} anyway?`;
+  }
   if (isForBalance(run)) return `This plan only evens out the load. ${waiting}`;
   return `The plan ${byWholeness(picture, picture.targets, ["gives each group one home", "brings the groups together", "is made"])}. ${waiting}`;
 }
