@@ -81,6 +81,8 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
 def _check_engine(parameters: dict[str, Any]) -> None:
     if parameters.get("engine", PAXOS) == PAXOS:
         return
+    if parameters.get("cluster_delay"):
+        raise invalid("cluster_delay", f"goes with engine {PAXOS} only")
     if parameters.get("generators", 1) > 1:
         raise invalid("generators", f"more than one goes with engine {PAXOS} only")
 
@@ -176,6 +178,8 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     bank = body.get("bank") or PRIVATE
     if bank == SHOWN:
+        if parameters.get("cluster_delay"):
+            raise invalid("cluster_delay", "goes with a private bank only; the live one has link faults")
         if parameters.get("dry_run"):
             raise invalid("dry_run", "needs no bank; leave out the live one")
         if parameters.get("engine", PAXOS) != PAXOS:

@@ -10,10 +10,12 @@ from typing import Any
 
 from django import forms
 
+from bankweb.benchmarks.epochs import EPOCHS as COMPARED_EPOCHS
 from bankweb.benchmarks.plan import NO_PRESET, Plan
 from bankweb.rest.file_input import LimitedFileInput
 from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, ENGINES, PAXOS, TITLES
 from consensus.benchmark.engines.missing import missing_engines
+from consensus.benchmark.epochs.options import FIXED
 from consensus.benchmark.parameters import (
     BANK,
     BY_NAME,
@@ -28,6 +30,8 @@ from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, as_text
 
 TEXT_CHARS_MAX = 64 << 20
+RIVALS = (("hash", "anywhere"), ("hash", "beside"))
+"""What the chosen placement is compared with. Each is a placement, and where newcomers open."""
 
 
 class EngineField(forms.ChoiceField):
@@ -70,6 +74,8 @@ class BenchmarkForm(forms.Form):
     )
 
     dry_run = forms.BooleanField(required=False, label="Only count, without a bank")
+    singles = forms.BooleanField(required=False, label="Send single transfers")
+    compare = forms.BooleanField(required=False, label="Compare with hashing")
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -131,7 +137,22 @@ class BenchmarkForm(forms.Form):
     def filled_in_values(self) -> dict[str, Any]:
         # Drop empty fields and unticked boxes, so that the preset applies to them. Keep 0, which is a value.
         filled_values = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
+        filled_values.pop("compare", None)
+        if filled_values.pop("singles", False):
+            filled_values["bulk"] = 0
         return {name: value for name, value in filled_values.items() if value is not False}
+
+    def clean(self) -> None:
+        values = self.cleaned_data
+        if values["singles"] and values.get("bulk"):
+            self.add_error("bulk", "does not go with single transfers")
+        if not values["compare"] or "forget" in self.data:
+            return
+        values["epochs"] = values.get("epochs") or COMPARED_EPOCHS
+        if values["dry_run"] or values.get("bank") != "private":
+            self.add_error("compare", "needs a private bank for each placement")
+        elif values.get("placement") in FIXED:
+            self.add_error("compare", "needs a placement that moves accounts")
 
     def clean_replay(self) -> str | None:
         upload = self.cleaned_data["replay"]
@@ -161,11 +182,13 @@ class BenchmarkForm(forms.Form):
         self.data["preset"] = ""
 
     def bodies(self, given: dict[str, Any] | None = None) -> list[dict[str, Any]]:
-        """The REST request bodies for this form: one for Paxos Bank, and a second if an engine is chosen.
+        """The REST request bodies for this form: one for each engine or placement that it compares.
 
         If an uploaded file has changed the form's values, pass the changed values as ``given``.
         """
         body = self.filled_in_values if given is None else given
+        if self.cleaned_data["compare"]:
+            return [*(body | {"placement": name, "newcomers": newcomers} for name, newcomers in RIVALS), body]
         if "engine" not in body:
             return [body]
         paxos_bank_body = {name: value for name, value in body.items() if name != "engine"}
@@ -176,7 +199,8 @@ class BenchmarkForm(forms.Form):
 
     @property
     def load(self) -> list[Any]:
-        return self.group(site_parameter_names(LOAD))
+        """The delay between clusters stands among the fields of a file instead."""
+        return [self[name] for name in site_parameter_names(LOAD) if name != "cluster_delay"]
 
     @property
     def drawn(self) -> list[Any]:

@@ -14,7 +14,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from bankweb.benchmarks import api
 from bankweb.benchmarks.forms import BenchmarkForm
-from bankweb.benchmarks.models import records
+from bankweb.benchmarks.models import Benchmark, records
 from bankweb.benchmarks.plan import preview_run
 from bankweb.benchmarks.progress import describe_progress, fraction_completed
 from bankweb.benchmarks.service import SHOWN, shell_command
@@ -25,7 +25,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import post_snippets
 from bankweb.runs.records import FINAL_STATUSES
 from consensus.benchmark.engines import PAXOS, TITLES
-from consensus.benchmark.epochs import report
+from consensus.benchmark.epochs import payoff, report
 from consensus.benchmark.explain import (
     Figures,
     explain_result,
@@ -145,7 +145,9 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     compared_rates = [row["throughput_tps"] for row in compared]
     reach = SCALE_FACTOR_MAX * max(compared_rates or rates.values(), default=0)
     highest_rate = max((rate for rate in (*rates.values(), *compared_rates) if rate <= reach), default=0) or 1
+    awaited = [row["id"] for row in map(api.summary, found) if row["status"] not in FINAL_STATUSES]
     return {
+        **({} if awaited else _payoff_context(compared, tints)),
         "rows": [
             {
                 **row,
@@ -162,7 +164,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
             | {name: row["result"].get(name) or [] for name in ("distribution", "sweep")}
             for row in compared
         ],
-        "awaited": [row["id"] for row in map(api.summary, found) if row["status"] not in FINAL_STATUSES],
+        "awaited": awaited,
         "left_out": max(0, len(ids) - COMPARED_MAX),
         "differing": [
             (words, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
@@ -172,6 +174,20 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         "finding": comparison_sentence(compared).rsplit(":", 1)[0],
         "paced": " ".join(filter(None, map(pace_sentence, compared))),
     }
+
+
+def _payoff_context(compared: Sequence[dict[str, Any]], tints: dict[int, int]) -> dict[str, Any]:
+    """The newest comparison of placements among these runs. On the live bank, runs affect each other."""
+    found = payoff.comparisons(
+        row["result"] | {"tint": tints[row["id"]]} for row in compared if row["bank"] != SHOWN
+    )
+    if not found:
+        return {}
+    curves = [
+        {"name": curve.name, "tint": curve.runs[0]["tint"], "x": curve.transfers, "y": curve.seconds}
+        for curve in found[0].curves
+    ]
+    return {"payoff": found[0], "payoff_curves": curves}
 
 
 async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | None:
@@ -204,16 +220,20 @@ async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | No
     for body in bodies:
         await asyncio.to_thread(api.validate_request, body)  # validate all before queuing any
     rows = [await api.queue_benchmark(body, actor_of(request)) for body in bodies]
-    return redirect("benchmark", rows[-1].pk)
+    return _show_compared(rows) if form.cleaned_data["compare"] else redirect("benchmark", rows[-1].pk)
 
 
 async def _start_pair(request: HttpRequest) -> HttpResponse:
     try:
-        first, second = [await api.queue_benchmark(dict(body), actor_of(request)) for body in FIRST_PAIR]
+        rows = [await api.queue_benchmark(dict(body), actor_of(request)) for body in FIRST_PAIR]
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("benchmarks")
-    return redirect(f"{reverse('benchmarks')}?run={first.pk}&run={second.pk}")
+    return _show_compared(rows)
+
+
+def _show_compared(rows: Sequence[Benchmark]) -> HttpResponse:
+    return redirect(f"{reverse('benchmarks')}?{'&'.join(f'run={row.pk}' for row in rows)}")
 
 
 async def _counterpart_id(row: dict[str, Any]) -> int | None:
@@ -406,6 +426,8 @@ def _load_of(result: dict[str, Any]) -> str:
     """What most decides a run's rate: its clients, and the share of its transfers that crossed clusters."""
     clients, share = Figures(result).clients, result.get("cross_shard_pct")
     parts = [f"{clients:,} client{'s' * (clients != 1)}"] if clients else []
+    if "epochs" in result:
+        parts.insert(0, payoff.name_of(result["parameters"]["placement"], result["parameters"]["newcomers"]))
     return ", ".join(parts if share is None else [*parts, f"{share:.0f} % of transfers cross"])
 
 

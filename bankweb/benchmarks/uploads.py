@@ -18,7 +18,7 @@ from bankweb.benchmarks.plan import Plan, preview_run
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.options import BULK_CLIENTS, EPOCH_BULK
+from consensus.benchmark.options import build_options
 from consensus.benchmark.parameters import FILE
 from consensus.benchmark.parameters import site_parameter_names as parameter_names
 from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
@@ -154,14 +154,16 @@ class TransferFile:
         if self.trace is None:
             return Plan("The file cannot be replayed yet.", values)
         if epochs := given.get("epochs"):
+            load = build_options(given)
             return Plan(
                 f"The {self.trace.transfers:,} transfers of {self.name} at full speed, in {epochs:,} epochs "
                 "with a redistribution between them.",
                 values
                 | {
                     "speed": "full",
-                    "bulk": f"{EPOCH_BULK}",
-                    "clients": f"{BULK_CLIENTS}",
+                    "epochs": f"{epochs}",
+                    "bulk": f"{load.bulk}",
+                    "clients": f"{load.clients}",
                     "accounts": "enough",
                 },
             )

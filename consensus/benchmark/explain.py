@@ -275,10 +275,8 @@ FURTHER_SENTENCES: Final = (
 def explain_result(result: Mapping[str, Any]) -> list[str]:
     figures = Figures(result)
     if "epochs" in result:
-        problems = (OPENING_SENTENCES[0], FURTHER_SENTENCES[0])  # a failed check, and aborts
-        texts = [
-            each.text.format_map(figures.placeholder_values()) for each in problems if each.applies(figures)
-        ]
+        problems = ((OPENING_SENTENCES[0], not figures.audit_passed), (FURTHER_SENTENCES[0], figures.aborted))
+        texts = [each.text.format_map(figures.placeholder_values()) for each, applies in problems if applies]
         return [*texts, *report.sentences(result), *result["notes"]]
     first_sentence = next(sentence for sentence in OPENING_SENTENCES if sentence.applies(figures))
     further_sentences = [sentence for sentence in FURTHER_SENTENCES if sentence.applies(figures)]

@@ -249,7 +249,6 @@ PARAMETERS: Final = (
         "milliseconds added to each message from one cluster to another",
         most=DELAY_MS_MAX,
         field="cluster_delay_ms",
-        at_site=False,
     ),
     _drawn_parameter(
         "mix", str, TRANSFERS, "Operations are", "kinds of operation, and the share of each", choices=MIXES

@@ -8,6 +8,7 @@ from html import escape
 from statistics import median
 from typing import Any, Final
 
+from consensus.benchmark.epochs.payoff import Comparison
 from consensus.benchmark.parameters import BY_NAME, PARAMETERS
 
 FIGURES: Final = {"throughput_tps": "operations per second", "p50_ms": "p50, ms", "p99_ms": "p99, ms"}
@@ -20,6 +21,8 @@ EPOCH_FIGURES: Final = {
 }
 """Of replays in epochs. All are from the second epoch on."""
 HUES: Final = ("#0072b2", "#d55e00", "#009e73", "#b8578f", "#56b4e9", "#b87d00")
+DASHES: Final = ("solid", "dash", "dashdot", "dot", "longdash")
+_PLOTLY: Final = {"displaylogo": False, "showSendToCloud": False}
 _NAMES: Final = {parameter.field: parameter.name for parameter in PARAMETERS if parameter.field}
 Row = dict[str, Any]
 
@@ -69,8 +72,11 @@ def points(rows: Sequence[Row], varied: Sequence[str]) -> dict[tuple[Any, ...], 
     return found
 
 
-def chart(rows: Sequence[Row], varied: Sequence[str]) -> str:
-    """An HTML file. The first varied parameter is the x axis, and the others make the lines."""
+def chart(rows: Sequence[Row], varied: Sequence[str], comparisons: Sequence[Comparison] = ()) -> str:
+    """An HTML file. The first varied parameter is the x axis, and the others make the lines.
+
+    It ends with a further chart for each of the ``comparisons``.
+    """
     from plotly.subplots import make_subplots
 
     by_line: dict[str, dict[Any, dict[str, list[float]]]] = {}
@@ -113,7 +119,38 @@ def chart(rows: Sequence[Row], varied: Sequence[str]) -> str:
         title=f"Paxos Bank by {' and '.join(varied)}: median and range of {rounds} round{'s' * (rounds > 1)}",
         template="plotly_white", font_size=15, margin_b=90 + 18 * len(conditions),
     )  # fmt: skip
-    return str(figure.to_html(config={"displaylogo": False, "showSendToCloud": False}, default_height="96vh"))
+    page = figure.to_html(config=_PLOTLY, default_height="560px" if comparisons else "96vh")
+    body, closing, rest = page.rpartition("</body>")
+    return "".join((body, *map(_payoff_section, comparisons), closing, rest))
+
+
+def _payoff_section(comparison: Comparison) -> str:
+    from plotly.graph_objects import Figure
+
+    figure = Figure()
+    for index, curve in enumerate(comparison.curves):
+        planning = "" if curve.is_fixed else f", and {curve.plan_s:,.2f} s of planning"
+        figure.add_scatter(
+            x=curve.transfers,
+            y=curve.seconds,
+            name=f"{escape(curve.name)}: {curve.total_s:,.2f} s{planning}",
+            mode="lines",
+            line={"color": HUES[index % len(HUES)], "dash": DASHES[index % len(DASHES)], "width": 3},
+        )
+    figure.update_layout(
+        title=escape(comparison.conditions),
+        xaxis_title="transfers done",
+        yaxis_title="seconds so far, moves included",
+        legend={"x": 0.01, "y": 1},
+        template="plotly_white",
+        font_size=15,
+        margin_t=50,
+    )
+    plot = figure.to_html(config=_PLOTLY, full_html=False, include_plotlyjs=False, default_height="480px")
+    return (
+        '<section style="max-width: 60rem; margin: 2rem auto; font-family: sans-serif">'
+        f"<h2>{escape(comparison.verdict)}</h2><p>{escape(' '.join(comparison.notes))}</p>{plot}</section>"
+    )
 
 
 def _conditions(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:

@@ -42,19 +42,31 @@ async def measure(
         "accounts": accounts,
         "balance": min(max(options["balance"], trace.balance), BALANCE_MAX // max(accounts, 1)),
     }
+    with_baselines = options.get("with_baselines", True)
     if options["dry_run"]:
-        result = await run.dry_run(trace_rows, terms, clusters, accounts, on_epoch)
+        result = await run.dry_run(
+            trace_rows, terms, clusters, accounts, on_epoch, with_baselines=with_baselines
+        )
     elif existing_bank:
         topology, secret = existing_bank
         bench_replay.warn_of_balances(trace, topology)
         sizes = bench_replay.sizes_of(topology)
         result = await run.run_on_bank(
-            trace_rows, terms, topology, secret, Path(options["bank"]), bench, on_epoch
+            trace_rows,
+            terms,
+            topology,
+            secret,
+            Path(options["bank"]),
+            bench,
+            on_epoch,
+            with_baselines=with_baselines,
         )
     else:
         topology = topology_of(**sizes)
         async with private_bank(topology) as bank:
-            result = await run.run_on_bank(trace_rows, terms, topology, bank.secret, None, bench, on_epoch)
+            result = await run.run_on_bank(
+                trace_rows, terms, topology, bank.secret, None, bench, on_epoch, with_baselines=with_baselines
+            )
     if unused := [name for name in UNUSED if options[name] is not None]:
         result["notes"].append(
             f"Epochs run at full speed from one process. Without effect: {', '.join(unused)}."

@@ -11,6 +11,7 @@ from typing import Any, Final
 from rich.table import Table
 
 from consensus.benchmark import csvfile, series
+from consensus.benchmark.epochs import payoff
 from consensus.benchmark.epochs.options import USERS
 from consensus.benchmark.parameters import BANK, BY_NAME
 from consensus.cli.bench_output import has_passed_checks
@@ -70,21 +71,27 @@ async def run_series(
         check(options | combination)
     first_seed = BY_NAME["seed"].default if options["seed"] is None else options["seed"]
     rows: list[series.Row] = []
+    replays: list[payoff.Result] = []
     has_passed = True
     for round_number, combination in product(range(1, rounds + 1), combinations):
         named = ", ".join(f"{name} {value}" for name, value in combination.items())
         to_stderr(f"round {round_number} of {rounds}: {named}")
-        result = await measure(options | {"seed": first_seed + round_number - 1} | combination)
+        seed = first_seed + round_number - 1
+        result = await measure(options | {"seed": seed, "with_baselines": False} | combination)
+        if "epochs" in result and not options["bank"]:  # there, a run inherits the placement of the last
+            replays.append(result)
         has_passed &= has_passed_checks(result)
         rows += series.rows_of(result, round_number, combination)
         if options["csv"]:
             csvfile.write_table(options["csv"], rows)
+    comparisons = payoff.comparisons(replays)
     if options["json"]:
         print_json({"varied": list(varied), "runs": rows})
     else:
         _show(rows, list(varied), has_passed)
+        show_comparisons(comparisons)
     if options["html"]:
-        Path(options["html"]).write_text(series.chart(rows, list(varied)), encoding="utf-8")
+        Path(options["html"]).write_text(series.chart(rows, list(varied), comparisons), encoding="utf-8")
     return 0 if has_passed else EXIT_FAILED
 
 
@@ -102,6 +109,12 @@ def _show(rows: list[series.Row], varied: list[str], has_passed: bool) -> None:
     if not rows[0].get("dry_run"):
         holds = all_hold(has_passed, *(row[name] for row in rows for name in ("conserved", "replicas_agree")))
         console.print(f"money conserved and replicas agree in every run: {format_check_result(holds)}")
+
+
+def show_comparisons(comparisons: list[payoff.Comparison]) -> None:
+    for comparison in comparisons:
+        lines = (f"\nDoes it pay? ({comparison.conditions})", comparison.verdict, *comparison.notes)
+        table_console().print("\n".join(lines), markup=False, soft_wrap=True)
 
 
 def format_spread(values: list[float]) -> str:

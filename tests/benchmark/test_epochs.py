@@ -5,11 +5,13 @@ import csv
 import json
 import shlex
 import sys
+from itertools import product
 
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
-from consensus.benchmark.epochs import generated, report
+from consensus.benchmark.epochs import generated, payoff, report
 from consensus.benchmark.epochs.options import missing_partitioner
 from consensus.benchmark.epochs.record import Record
 from consensus.cli import bench_command, traces_bench
@@ -51,7 +53,7 @@ def placements(result):
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
-@pytest.mark.parametrize("sending", [(), ("--bulk", 0, "--transactions", 600)], ids=["bulks", "singles"])
+@pytest.mark.parametrize("sending", [(), ("--bulk", 0, "--transactions", 2_400)], ids=["bulks", "singles"])
 def test_a_bank_measures_what_a_dry_run_counts(bench, tmp_path, sending):
     real = bench("--nodes", 1, "--names", tmp_path / "real.csv", *sending)
     dry = bench("--dry-run", "--names", tmp_path / "dry.csv", *sending)
@@ -62,6 +64,46 @@ def test_a_bank_measures_what_a_dry_run_counts(bench, tmp_path, sending):
     assert all(epoch["throughput_tps"] > 0 and epoch["p99_ms"] > 0 for epoch in real["epochs"])
     assert real["summary"]["throughput_with_moves_tps"] < real["summary"]["throughput_tps"]
     assert {epoch["throughput_tps"] for epoch in dry["epochs"]} == {None}
+
+
+@pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
+def test_a_retry_keeps_its_age_and_a_single_failure_is_reported(bench, monkeypatch):
+    submit, ages = BankClient.submit, []
+
+    async def fail_the_first_thrice(self, legs, *, age_us):
+        ages.append(age_us)
+        result = await submit(self, legs, age_us=age_us)
+        return replace(result, outcome="aborted", reason="lock_timeout") if len(ages) <= 3 else result
+
+    monkeypatch.setattr(BankClient, "submit", fail_the_first_thrice)
+    load = ("--bulk", 0, "--clients", 1, "--retries", 2, "--transactions", 150)
+    result = bench("--clusters", 1, "--nodes", 1, *load)
+    assert 0 < ages[0] == ages[1] == ages[2] < ages[3]
+    assert (result["aborted"], result["retried"]) == ({"lock_timeout": 1}, {"lock_timeout": 2})
+    assert "moved no money" in result["explanation"][0]
+
+
+@pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
+def test_a_series_of_placements_ends_with_its_verdict(trace, tmp_path, capsys):
+    load = ("--replay", trace, "--epochs", 2, "--clusters", 2, "--nodes", 1, "--rounds", 1)
+    assert (
+        bench_command.main(options_of(*load, "--vary", "placement=hash,ours", "--html", tmp_path / "r")) == 0
+    )
+    for text in (capsys.readouterr().out, (tmp_path / "r").read_text()):
+        assert "6,000 transfers took" in text and payoff.IN_BULKS in text
+
+
+def test_the_table_of_a_folder_takes_chosen_placements_and_loads_in_turn(trace, tmp_path, capsys):
+    options = f"--dry-run --epochs 2 --rounds 2 --vary cluster-delay=0,10 --csv {tmp_path}/runs.csv"
+    assert traces_bench.main([str(trace.parent), *options.split(), "--compare", "hash", "hash,beside"]) == 0
+    rows = csv.DictReader((tmp_path / "runs.csv").open())
+    assert [(row["seed"], row["cluster_delay"], row["newcomers"]) for row in rows] == list(
+        product("12", ("0.0", "10.0"), ("anywhere", "beside"))
+    )
+    assert capsys.readouterr().out.count(trace.name) == 4
+    assert traces_bench.main([str(trace.parent), "--vary", "placement=ours,hash"]) == 2
 
 
 def test_the_rule_for_newcomers_and_the_moves_each_have_their_gain(bench):

@@ -302,6 +302,22 @@ def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
     expect(page).to_have_url(re.compile(r"/shards/epochs/\d+/"))
 
 
+def test_a_comparison_of_placements_says_whether_it_pays(visit: Visit) -> None:
+    page = visit().open_live_page()
+    fill_benchmark_form(page, **{"Clusters": 2, "Nodes in each": 1})
+    rows = "".join(f"a{payer},a{payee}\n" for payer, payee in generate(300, 100).tolist())
+    choose_replay_file(page, "mine.csv", f"payer,payee\n{rows}")
+    page.get_by_label("Delay between clusters").fill("2")
+    page.get_by_label("Send single transfers").check()
+    page.get_by_label("Compare with hashing").check()
+    expect(page.locator("#plan")).to_contain_text("in 10 epochs")
+    page.get_by_role("button", name="Run", exact=True).click()
+    expect(page.locator(".finding")).to_contain_text("300 transfers took", timeout=RUN_TIMEOUT_MS)
+    answer = page.get_by_role("region", name="Does it pay?")
+    expect(answer).to_contain_text("single transfers, 50 clients, 2 ms")
+    expect(answer.locator(".legendtext")).to_have_text(["ours", "hash, beside", "hash"])
+
+
 @pytest.mark.alone
 def test_one_click_on_the_empty_list_ends_in_a_comparison(browser, tmp_path) -> None:
     with running_bank(tmp_path / "bank", "--clusters", "1", "--nodes", "1") as url:

@@ -56,11 +56,32 @@ async def test_a_short_file_as_it_comes_gets_fewer_epochs(site):
         ({"replay": TRACE, "epochs": 3, "placement": "python:mine.py:place"}, "placement"),
         ({"replay": TRACE, "epochs": 3, "rate": 10}, "rate"),
         ({"replay": TRACE, "epochs": 3, "dry_run": True, "bank": "live"}, "dry_run"),
+        ({"replay": TRACE, "epochs": 3, "cluster_delay": 5, "bank": "live"}, "cluster_delay"),
+        ({"engine": "etcd", "cluster_delay": 5}, "cluster_delay"),
     ],
 )
 async def test_a_bad_request_names_its_field(site, body, field):
     answer = await site.post("/api/benchmarks/", body)
     assert (answer.status, answer.json["detail"].partition(":")[0]) == (400, field)
+
+
+@pytest.mark.parametrize(
+    ("fields", "errors"),
+    [
+        ({}, []),
+        ({"bank": "shown"}, ["compare"]),
+        ({"dry_run": "on"}, ["compare"]),
+        ({"placement": "hash"}, ["compare"]),
+        ({"bulk": "100"}, ["bulk"]),
+    ],
+)
+def test_the_form_compares_placements_only_where_it_can(fields, errors):
+    from bankweb.benchmarks.forms import BenchmarkForm
+
+    form = BenchmarkForm({"bank": "private", "compare": "on", "singles": "on", **fields})
+    assert list(form.errors) == errors
+    if not errors:
+        assert [(body["epochs"], body["bulk"]) for body in form.bodies()] == [(10, 0)] * 3
 
 
 async def test_the_live_bank_has_only_the_names_of_its_incarnation(site, settings, workers):

@@ -83,10 +83,16 @@ class _NoBank:
 
 
 async def dry_run(
-    rows: Rows, options: EpochOptions, clusters: int, accounts: int, on_epoch: OnEpoch
+    rows: Rows,
+    options: EpochOptions,
+    clusters: int,
+    accounts: int,
+    on_epoch: OnEpoch,
+    *,
+    with_baselines: bool = True,
 ) -> dict[str, Any]:
     """The result of a run on a new bank of this size, without what only a bank can measure."""
-    result = await _run(rows, options, _NoBank(rows, clusters, accounts), on_epoch)
+    result = await _run(rows, options, _NoBank(rows, clusters, accounts), on_epoch, with_baselines)
     return {**result, "throughput_tps": None, "conserved": None, "replicas_agree": None}
 
 
@@ -98,6 +104,8 @@ async def run_on_bank(
     folder: Path | None,
     load: BenchOptions,
     on_epoch: OnEpoch,
+    *,
+    with_baselines: bool = True,
 ) -> dict[str, Any]:
     """``folder`` is the data folder of a bank that keeps its names; None for a private bank."""
     async with AdminClient(topology, secret) as admin, BankClient(topology, secret, name="epochs") as client:
@@ -105,18 +113,20 @@ async def run_on_bank(
             raise OperatorError("not every cluster has a leader")
         bank = OnBank(admin, client, NameBook(folder, await incarnation_of(admin)), rows, load)
         async with delayed_links(topology, secret, load):
-            result = await _run(rows, options, bank, on_epoch)
+            result = await _run(rows, options, bank, on_epoch, with_baselines)
         checks = await final_checks(admin)
     return {**result, **checks, "notes": [*result["notes"], *checks.get("notes", ())]}
 
 
 async def _run(
-    rows: Rows, options: EpochOptions, bank: OnBank | _NoBank, on_epoch: OnEpoch
+    rows: Rows, options: EpochOptions, bank: OnBank | _NoBank, on_epoch: OnEpoch, with_baselines: bool
 ) -> dict[str, Any]:
     owners = await bank.owners()
     sorting = Sorting(rows, options, [len(accounts) for accounts in bank.spare()], owners)
     epochs: list[dict[str, Any]] = []
-    baselines, notes = await asyncio.to_thread(_baselines, rows, options, len(bank.clusters))
+    baselines, notes = (
+        await asyncio.to_thread(_baselines, rows, options, len(bank.clusters)) if with_baselines else ([], [])
+    )
     figures = {"epochs": epochs, "baselines": baselines}
     cluster_ids = np.array([*bank.clusters, 0], dtype=np.int16)  # the last is for UNPLACED
     history = np.zeros((options.epochs, len(rows.names)), dtype=np.int16)

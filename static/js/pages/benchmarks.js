@@ -1,4 +1,4 @@
-/** The list of benchmarks. It draws the latency curves of the ticked runs with Plotly, which is loaded only then. */
+/** The list of benchmarks. It draws the curves of the ticked runs with Plotly, which is loaded only then. */
 
 import { colour, find, loadScript, show } from "../base/dom.js";
 
@@ -38,12 +38,28 @@ function needsLogScale(runs) {
   return Math.max(...medians) > 10 * Math.min(...medians);
 }
 
+const tintColour = (tint) => colour("--tx", find(`.compared [data-tint="${tint}"]`));
+
+function drawPayoff(plotly) {
+  const root = find("[data-plot=payoff]");
+  if (!root) return;
+  const curves = JSON.parse(find("#payoff-curves").textContent).map(({ tint, ...curve }) => ({
+    ...curve,
+    mode: "lines",
+    line: { color: tintColour(tint), width: 3, dash: DASHES[tint - 1] },
+    hovertemplate: "%{x:,} transfers: %{y:.2f} s",
+  }));
+  const transfers = { title: { text: "transfers done" }, tickformat: "," };
+  plotly.react(root, curves, layout("Seconds so far, moves included", transfers, {}), SETTINGS);
+}
+
 async function draw() {
   const address = find("[data-plotly]")?.dataset.plotly;
   const plotly = address && (await loadPlotly(address));
   if (!plotly || !find("#curves")) return;
+  drawPayoff(plotly);
   const runs = JSON.parse(find("#curves").textContent).map((run, index) => {
-    const color = colour("--tx", find(`.compared [data-tint="${run.tint}"]`));
+    const color = tintColour(run.tint);
     // A run keeps its dashes as it keeps its tint. Repeated tints differ.
     const dash = DASHES[(run.tint - 1 + Math.floor(index / DASHES.length)) % DASHES.length];
     // The slowest operation, p100, has no place on that axis.
