@@ -232,8 +232,8 @@ FURTHER_SENTENCES: Final = (
     ),
     Sentence(
         lambda run: run.has_hub,
-        "Account {hub} pays {hub_share} of the transfers, and single transfers from one account wait for "
-        "each other. With --bulk 1000 they go together.",
+        "Account {hub} pays {hub_share} of the transfers, and pays one other cluster at a time. "
+        "With --bulk 1000 it pays them all at once.",
     ),
     Sentence(lambda run: run.refused > 0, "{refused} were refused: {refusal_reasons}."),
     Sentence(
