@@ -95,6 +95,7 @@ def test_a_series_of_placements_ends_with_its_verdict(trace, tmp_path, capsys):
         assert "6,000 transfers took" in text and payoff.IN_BULKS in text
 
 
+@pytest.mark.long
 def test_the_table_of_a_folder_takes_chosen_placements_and_loads_in_turn(trace, tmp_path, capsys):
     options = f"--dry-run --epochs 2 --rounds 2 --vary cluster-delay=0,10 --csv {tmp_path}/runs.csv"
     assert traces_bench.main([str(trace.parent), *options.split(), "--compare", "hash", "hash,beside"]) == 0

@@ -49,7 +49,7 @@ def expect_work(page: Page, frames: list[dict]) -> None:
 
 def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tmp_path: Path) -> None:
     trace = tmp_path / "trade.csv"
-    generated.write(trace, generated.generate(3_000, regulars=250))
+    generated.write(trace, generated.generate(9_000, regulars=250))
     visitor = visit()
     page = visitor.open_live_page("/shards/")
     expect(page.locator("#stage[data-resting]")).to_be_visible()

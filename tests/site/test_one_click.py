@@ -147,6 +147,7 @@ async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
     assert (ended["cause"], ended["own_traffic"]) == (("together", False) if is_load else (None, True))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("is_slower", "status"), [(True, "planned"), (False, "done")])
 async def test_the_button_asks_before_a_plan_that_would_slow_the_bank(site, nodes, is_slower, status):
     from bankweb.redistribution.remarks import SLOWER
