@@ -127,6 +127,8 @@ class Move(msgspec.Struct, frozen=True, gc=False):
     part: int
     destination: ClusterId
     accounts: tuple[AccountId, ...]
+    may_wait: bool = True
+    """Whether the batch may take a turn at an account that is in demand. In the sandbox it starts at once."""
 
 
 class InputGroup(msgspec.Struct, frozen=True, gc=False):

@@ -12,6 +12,7 @@ from msgspec import Struct
 from consensus.core.bank.accounts import Account
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
+from consensus.core.lock_queues import Turn
 from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
@@ -224,6 +225,7 @@ def locks(replica: Replica) -> dict[str, Any]:
     waiting_txs = [
         {"tx": str(waiter.tx), "accounts": list(waiter.accounts)}
         for waiter in replica.waiting.waiters.values()
+        if not isinstance(waiter.payload, Turn)
     ]
     return {"locks": held_locks, "waiting": waiting_txs}
 

@@ -322,7 +322,9 @@ def _move(bank: Bank, names: str | int, destination: int) -> list[Fact]:
     if leader is None or not leader.established:
         raise RefusedError(f"Cluster {owners[0]} has no leader that could start a move.")
     bank.batches += 1
-    bank.step(leader.ctx.me, Move(_PLAN, bank.batches, destination, tuple(sorted(set(accounts)))))
+    bank.step(
+        leader.ctx.me, Move(_PLAN, bank.batches, destination, tuple(sorted(set(accounts))), may_wait=False)
+    )
     bank.settle(leader.ctx.me)
     return [fact("shall_move", accounts=tuple(dict.fromkeys(_split(names))), clusters=(destination,))]
 
