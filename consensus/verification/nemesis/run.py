@@ -63,6 +63,10 @@ __all__ = [
 
 READ_SHARE: Final = 0.3
 """Share of the load's operations that are reads."""
+HUB_SHARE: Final = 0.4
+"""Share of the load's operations that touch the hub, so that convoys form."""
+HUB_INTERVAL_S: Final = 3.0
+"""After this time, another account becomes the hub."""
 AUDIT_INTERVAL_S: Final = 5.0
 """Interval between audits, which sum all balances."""
 BACKUP_INTERVAL_S: Final = 1.0
@@ -243,11 +247,16 @@ class _Run:
         raise TimeoutError(f"account {account} cannot be read")
 
     async def _send_load(self, recorder: Recorder, accounts: list[AccountId], random: Random) -> None:
+        hubs = Random(f"{self._seed}/hubs").sample(accounts, len(accounts))  # the same for every client
         while not self._stop.is_set():
+            pair = random.sample(accounts, 2)
+            hub = hubs[int((time.monotonic() - self._started_s) / HUB_INTERVAL_S) % len(hubs)]
+            if hub not in pair and random.random() < HUB_SHARE:
+                pair[0] = hub
             if random.random() < READ_SHARE:
-                await recorder.read([random.choice(accounts)])
+                await recorder.read(pair[:1])
             else:
-                sender, receiver = random.sample(accounts, 2)
+                sender, receiver = random.sample(pair, 2)
                 await recorder.transfer(sender, receiver, random.randint(1, AMOUNT_MAX))
 
     async def _send_bulks(self, recorder: Recorder, accounts: list[AccountId], random: Random) -> None:
