@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import tracemalloc
 import zipfile
 from datetime import date, datetime, time
 
@@ -153,3 +154,21 @@ def test_refusals(replay, monkeypatch, data, facts):
         parse(data)
     with pytest.raises(LoadError, match=facts):
         replay(data)
+
+
+def test_merged_empty_columns_take_no_memory():
+    merged = b'</sheetData><mergeCells><mergeCell ref="F1:H100000"/></mergeCells>'
+    file = io.BytesIO(edited(workbook([HEADER]), b"</sheetData>", merged))
+    tracemalloc.start()
+    try:
+        assert workbooks.as_csv_with_links(file) == "date,payer,payee,amount\n"
+        assert tracemalloc.get_traced_memory()[1] < 10 << 20
+    finally:
+        tracemalloc.stop()
+
+
+def test_an_endless_row_is_refused_before_it_is_parsed():
+    with pytest.raises(FaultError, match="500,000 XML elements"):
+        parse(edited(workbook([HEADER]), b"</row>", b"<c/>" * 600_000 + b"</row>"))
+    with pytest.raises(FaultError, match="16,384 cells"):
+        parse(b"1," * 20_000)

@@ -41,6 +41,7 @@ class View:
 
     def __init__(self, sheet: Any = None) -> None:
         self.covered: list[Area] = []
+        self._hyperlinks: list[Any] = []
         self._columns: list[tuple[range, bool]] = []
         self._are_other_columns_hidden = False
         self._sheet = sheet
@@ -55,6 +56,21 @@ class View:
             self._styles[style_id] = _style(self._sheet, style_id)
         code, is_invisible = self._styles[style_id]
         return Look(code if code == GENERAL else section_for(code, value), is_invisible)
+
+    def links(self) -> dict[tuple[int, int], str]:
+        """The target of each link, by the row and the place of its first cell."""
+        from openpyxl.packaging.relationship import get_dependents, get_rels_path
+        from openpyxl.worksheet.cell_range import CellRange
+
+        archive = self._sheet.parent._archive
+        path = get_rels_path(self._sheet._worksheet_path)  # type: ignore[no-untyped-call]
+        relations = get_dependents(archive, path) if path in archive.namelist() else ()
+        addresses = {each.Id: each.Target for each in relations}
+        links = {}
+        for link in self._hyperlinks:
+            rows, places = _area(CellRange(link.ref))
+            links[rows.start, places.start] = "#".join(filter(None, (addresses.get(link.id), link.location)))
+        return links
 
     def finish(self, parser: Any) -> None:
         """Take the areas from openpyxl's parser of the sheet."""
@@ -71,6 +87,7 @@ class View:
             rows, places = _area(merged)
             self.covered += [Area(rows, places[1:]), Area(rows[1:], places[:1])]
         self.covered += self._disguised_areas(parser)
+        self._hyperlinks = parser.hyperlinks.hyperlink
 
     def _disguised_areas(self, parser: Any) -> Iterator[Area]:
         styles = self._sheet.parent._differential_styles.styles

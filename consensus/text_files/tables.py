@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import csv
+import io
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from consensus.spreadsheets import SEPARATORS, separator_of
+from consensus.spreadsheets import SEPARATORS, NoTextError, separator_of
 
 BAR: Final = "|"
 """Separates the cells of Markdown tables."""
@@ -15,6 +16,10 @@ SAMPLE_CHARACTERS: Final = 20_000
 """How many leading characters of a file are searched for its separator."""
 CELL_CHARS_MAX: Final = 16 << 20
 """Ethereum dumps put a transaction's whole input in one cell."""
+COLUMNS_MAX: Final = 16_384
+"""As many as a sheet has."""
+ROW_SEPARATORS_MAX: Final = 1_000_000
+"""They are counted before a row is split, so those inside quotes count too."""
 
 _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 
@@ -53,10 +58,27 @@ def dialect_of(text: str) -> tuple[str, int]:
 
 
 def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str], int]]:
-    """The cells of each row, and the line on which it ends. For samples: a quote need not be closed."""
+    """The cells of each row, and the line on which it ends. For samples: a quote need not be closed.
+
+    Raises:
+        NoTextError: a row has more than ``ROW_SEPARATORS_MAX`` separators.
+    """
+    separators = 0
+
+    def counted() -> Iterator[str]:
+        nonlocal separators
+        for line in lines:
+            separators += line.count(separator)
+            if separators > ROW_SEPARATORS_MAX:
+                raise NoTextError(
+                    f"has a row of more than {ROW_SEPARATORS_MAX:,} cells, or a quote that is never closed"
+                )
+            yield line
+
     csv.field_size_limit(CELL_CHARS_MAX)
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
+    reader = csv.reader(counted(), delimiter=separator, skipinitialspace=True)
     for row in reader:
+        separators = 0
         yield row, reader.line_num
 
 
@@ -65,20 +87,19 @@ def numbered_rows(text: str, separator: str, lines_before: int = 0) -> Iterator[
 
     Raises:
         QuoteError: see there.
+        NoTextError: see :func:`read_rows`.
         csv.Error: a cell has more than ``CELL_CHARS_MAX`` characters.
     """
     # The empty line at the end becomes part of a cell whose quote is still open.
-    lines = [f"{line}\n" for line in (*text.removesuffix("\n").split("\n"), "")]
-    first = 1
+    text = text.removesuffix("\n") + "\n\n"
+    lines = io.StringIO(text)
+    first, start = 1, 0
     for row, last in read_rows(lines, separator):
+        end = lines.tell()
         if last > first:
             try:
-                next(
-                    csv.reader(
-                        lines[first - 1 : last], delimiter=separator, skipinitialspace=True, strict=True
-                    )
-                )
+                next(csv.reader([text[start:end]], delimiter=separator, skipinitialspace=True, strict=True))
             except csv.Error:
-                raise QuoteError(lines_before + first, is_open=last == len(lines)) from None
+                raise QuoteError(lines_before + first, is_open=end == len(text)) from None
         yield row, lines_before + first
-        first = last + 1
+        first, start = last + 1, end

@@ -22,6 +22,11 @@ UNPACKED_BYTES_MAX: Final = 64 << 20
 """The limit for the XML inside a workbook, and for the text of its cells."""
 CELLS_MAX: Final = 5_000_000
 """The limit for rows times columns, and for the stored cells and rows, even if they are empty."""
+TAGS_MAX: Final = 500_000
+"""The limit for the XML that openpyxl holds at once: one row, one string, or all that is in neither."""
+_PARSED_PART: Final = re.compile(r"worksheets/|sharedStrings|styles|workbook|Content_Types")
+_ROW_OR_STRING: Final = re.compile(rb"<(?:\w{1,20}:)?(?:row|si)[ >/]")
+_BLOCK_BYTES: Final = 1 << 16
 _TITLE_ROWS_MAX: Final = 100
 _TABLE_COLUMNS_MIN: Final = 3
 _DIGITS: Final = 15
@@ -83,7 +88,10 @@ def as_csv(file: IO[bytes]) -> str:
     Raises:
         NoTextError: see there.
     """
-    rows = list(open_table(file).rows)
+    return _csv_of(list(open_table(file).rows))
+
+
+def _csv_of(rows: list[Row]) -> str:
     width = max((len(row.cells) for row in rows), default=1)
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
@@ -101,37 +109,24 @@ def as_csv_with_links(file: IO[bytes]) -> str:
     A cell that shows other words for a link gets the link's target added. A formula without a value stays
     text, because some programs export an answer that begins with ``=`` as one.
     """
-    import openpyxl
-
-    name = open_table(file).name
+    sheet = open_table(file, keeps_formulas=True)
+    rows = list(sheet.rows)
     with _explaining_errors():
-        with zipfile.ZipFile(file) as archive:
-            if any(namespace in archive.read(_WORKBOOK) for namespace in _STRICT_NAMESPACES):
-                file = _with_usual_namespaces(archive)
-        shown, typed = (openpyxl.load_workbook(file, data_only=each)[name] for each in (True, False))
-        if shown.max_row * shown.max_column > CELLS_MAX:
-            raise _too_large(f"{CELLS_MAX:,} cells")
-        text = io.StringIO()
-        for values, cells in zip(shown.values, typed.rows, strict=True):
-            csv.writer(text, lineterminator="\n").writerow(map(_text_with_link, values, cells))
-            if text.tell() > UNPACKED_BYTES_MAX:
-                raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
-    return text.getvalue()
+        links = sheet.view.links()
+    if sum(map(len, links.values())) > UNPACKED_BYTES_MAX:
+        raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
+    for number, cells, *_ in rows:
+        for place, text in enumerate(cells):
+            # Excel stores a link's fragment apart, and cuts a long one, so a link in the text comes first.
+            if "#" in (target := links.get((number, place), "")) and not re.search(r"#\w+=", text):
+                cells[place] += f" {target}"
+    return _csv_of(rows)
 
 
-def _text_with_link(value: Any, cell: Any) -> str:
-    if cell.data_type == "f" and (not value or "#" in str(cell.value)):  # as in HYPERLINK("…#…", "mine")
-        value = cell.value
-    text = _ESCAPED_SPACE.sub(lambda match: chr(int(match[1], 16)), "" if value is None else str(value))
-    # Excel stores a link's fragment apart, and cuts a long one, so a link in the text comes first.
-    if (link := cell.hyperlink) and not re.search(r"#\w+=", text):
-        target = "#".join(filter(None, (link.target, link.location)))
-        text += f" {target}" if "#" in target else ""
-    return text.replace("\r\n", "\n").replace("\r", "\n")
-
-
-def open_table(file: IO[bytes]) -> Sheet:
+def open_table(file: IO[bytes], *, keeps_formulas: bool = False) -> Sheet:
     """The one visible sheet that holds a table. Sheets of notes, with one or two columns, are passed over.
+
+    With ``keeps_formulas``, a formula that has no value, or that holds a link, is read as it was typed.
 
     Raises:
         NoTextError: the workbook is damaged or too large, has several tables, or lacks a formula's value.
@@ -142,8 +137,7 @@ def open_table(file: IO[bytes]) -> Sheet:
     warnings.filterwarnings("ignore", module="openpyxl")  # about styles and extensions that it leaves out
     with _explaining_errors():
         with zipfile.ZipFile(file) as archive:
-            if sum(member.file_size for member in archive.infolist()) > UNPACKED_BYTES_MAX:
-                raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB when unpacked")
+            _check_size(archive)
             settings = archive.read(_WORKBOOK)
             if any(namespace in settings for namespace in _STRICT_NAMESPACES):
                 file = _with_usual_namespaces(archive)
@@ -159,8 +153,25 @@ def open_table(file: IO[bytes]) -> Sheet:
         raise NoTextError(f"has tables in {len(titles)} sheets ({names}); hide or delete all but one")
     title = max(visible, key=widths.__getitem__)
     view = View(book[title])
-    rows = _rows(book[title], view, is_uncomputed=_UNCOMPUTED.search(settings) is not None)
+    rows = _rows(
+        book[title],
+        view,
+        is_uncomputed=_UNCOMPUTED.search(settings) is not None,
+        keeps_formulas=keeps_formulas,
+    )
     return Sheet(title, rows, [other for other, width in widths.items() if width and other != title], view)
+
+
+def _check_size(archive: zipfile.ZipFile) -> None:
+    if sum(member.file_size for member in archive.infolist()) > UNPACKED_BYTES_MAX:
+        raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB when unpacked")
+    for name in filter(_PARSED_PART.search, set(archive.namelist())):
+        tags = 0
+        with archive.open(name) as part:
+            while block := part.read(_BLOCK_BYTES):
+                tags = 0 if _ROW_OR_STRING.search(block) else tags + block.count(b"<") - block.count(b"</")
+                if tags > TAGS_MAX:
+                    raise _too_large(f"{TAGS_MAX:,} XML elements in one row, or outside its rows")
 
 
 @contextmanager
@@ -207,7 +218,7 @@ def _stored_rows(
     class Parser(WorkSheetParser):
         def parse_cell(self, element: Any) -> dict[str, Any]:
             count_one()
-            return {**super().parse_cell(element), "is_formula": element.find(FORMULA_TAG) is not None}
+            return {**super().parse_cell(element), "formula": element.findtext(FORMULA_TAG)}
 
     book = sheet.parent
     with sheet._get_source() as source:
@@ -216,7 +227,9 @@ def _stored_rows(
         for number, cells in parser.parse():
             count_one()
             is_hidden = is_row_hidden(parser.row_dimensions.pop(str(number), {}), parser)
-            if filled := [cell for cell in cells if cell["is_formula"] or cell["value"] not in (None, "")]:
+            if filled := [
+                cell for cell in cells if cell["formula"] is not None or cell["value"] not in (None, "")
+            ]:
                 yield number, filled, is_hidden
         view.finish(parser)
 
@@ -226,13 +239,17 @@ def _width(sheet: Any, counter: Iterator[int]) -> int:
     return max((len(cells) for _, cells, _ in rows), default=0)
 
 
-def _rows(sheet: Any, view: View, *, is_uncomputed: bool) -> Iterator[Row]:
+def _rows(sheet: Any, view: View, *, is_uncomputed: bool, keeps_formulas: bool) -> Iterator[Row]:
     height = width = chars = 0
     with _explaining_errors():
         for number, cells, is_hidden in _stored_rows(sheet, view, count(1)):
             for cell in cells:
-                if cell["is_formula"]:
+                if (formula := cell["formula"]) is None:
+                    continue
+                if not keeps_formulas:
                     _check_formula(cell, is_uncomputed=is_uncomputed)
+                elif not cell["value"] or "#" in formula:  # as in HYPERLINK("…#…", "mine")
+                    cell["value"] = f"={formula}"
             texts = {cell["column"]: text for cell in cells if (text := _cell_text(sheet, cell))}
             if not texts:
                 continue

@@ -15,7 +15,7 @@ from typing import Final
 from consensus.course.testset.errors import Cell, FaultError, Row, slice_cell
 from consensus.spreadsheets import NoTextError, check_text, encoding_of
 from consensus.text_files import workbooks
-from consensus.text_files.tables import dialect_of
+from consensus.text_files.tables import COLUMNS_MAX, dialect_of
 
 BYTES_MAX: Final = 16 << 20
 
@@ -134,6 +134,8 @@ class Table:
             if terminator != self.separator:
                 self.offset, self.line = match.end(), line + 1
                 break
+            if len(row) == COLUMNS_MAX:
+                raise FaultError(line, row[-1].column, f"the row has more than {COLUMNS_MAX:,} cells")
         return row
 
 
