@@ -1,10 +1,11 @@
-"""``manage.py mark``: marks the links that students have handed in for an exercise."""
+"""``manage.py mark``: marks the links that students have handed in for exercises."""
 
 from __future__ import annotations
 
 import argparse
-import io
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,12 +15,14 @@ from rich.progress import Progress
 
 from consensus.cli import command
 from consensus.cli.command import UsageError
-from consensus.simulation.sandbox.exercises import files, marking
+from consensus.simulation.sandbox.exercises import files, gradebook, marking
 from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
-from consensus.simulation.sandbox.exercises.export import BYTES_MAX
+from consensus.simulation.sandbox.exercises.export import Choices, read_export
+from consensus.simulation.sandbox.exercises.results import Marks
+from consensus.simulation.sandbox.exercises.table import BYTES_MAX
 from consensus.simulation.sandbox.shape import RefusedError
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files import read_start, workbooks
+from consensus.spreadsheets import NoTextError
+from consensus.text_files import read_start
 
 NAME: Final = "mark"
 
@@ -29,13 +32,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "answers",
         type=Path,
         nargs="?",
-        help="a course system's export, as CSV or .xlsx; without it, the exercise is only checked",
+        help="a course system's export, as CSV, .xlsx or ZIP; without it, the exercises are only checked",
     )
     parser.add_argument(
         "--exercise",
         required=True,
         metavar="NAME-OR-FILE",
-        help="the name of an exercise of Learn, or your YAML file; FILE:NAME if that has several",
+        help="your YAML file; FILE:NAME,NAME for some of its exercises; NAME,NAME for those of Learn",
     )
     parser.add_argument(
         "--name-column",
@@ -47,7 +50,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--link-column",
         default="",
         metavar="HEADING",
-        help="its heading or number (the column with the links)",
+        help="its heading or number (all columns with answers)",
+    )
+    parser.add_argument(
+        "--id-column",
+        default="",
+        metavar="HEADING",
+        help="rows that agree in it are one student's (those that agree in the name and all identifiers)",
     )
     parser.add_argument(
         "--playground",
@@ -56,6 +65,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="the playground or site in which the links are to open (the one that most answers name)",
     )
     parser.add_argument("--output", type=Path, metavar="FILE", help="write the CSV table to this file")
+    parser.add_argument(
+        "--gradebook", type=Path, metavar="FILE", help="your course system's gradebook, as CSV"
+    )
+    parser.add_argument(
+        "--gradebook-output", type=Path, metavar="FILE", help="write its copy with the points to this file"
+    )
+    parser.add_argument(
+        "--points-column", default="", metavar="HEADING", help='of the gradebook ("Grade" or "Points")'
+    )
     parser.add_argument("--json", action="store_true", help="one JSON document on standard output")
 
 
@@ -64,16 +82,11 @@ def main(options: dict[str, Any]) -> int:
     try:
         sandbox = _sandbox_of(options["playground"])
         exercises, file = _exercises(options["exercise"])
-        command.require_writable("--output", options["output"], options["answers"], file)
-        if options["output"] and options["output"].suffix.lower() in (".xlsx", ".xls", ".ods"):
-            raise UsageError("--output: the table is CSV, so let its name end in .csv")
+        _check_outputs(options, file)
         if options["answers"] is None:
             _print_links(exercises, sandbox or marking.LOCAL_SANDBOX, options)
-        elif len(exercises) > 1:
-            choices = ", ".join(f"{file}:{each.name}" for each in exercises)
-            raise UsageError(f"--exercise: the file has several exercises. Choose one of {choices}")
         else:
-            _write(_marks(exercises[0], sandbox, options), options)
+            _mark(exercises, sandbox, options)
     except (UsageError, OSError) as error:
         command.print_error(NAME, error)
         return command.EXIT_USAGE if isinstance(error, UsageError) else command.EXIT_FAILED
@@ -81,6 +94,18 @@ def main(options: dict[str, Any]) -> int:
         command.print_error(NAME, "interrupted")
         return command.EXIT_INTERRUPTED
     return 0
+
+
+def _check_outputs(options: dict[str, Any], exercises_file: str) -> None:
+    table, book, filled = options["output"], options.get("gradebook"), options.get("gradebook_output")
+    if (book or filled or options.get("points_column")) and not (book and filled and options["answers"]):
+        raise UsageError("filling in a gradebook needs the answers, --gradebook and --gradebook-output")
+    for flag, path in (("--output", table), ("--gradebook-output", filled)):
+        command.require_writable(flag, path, options["answers"], exercises_file, book)
+    if table and table.suffix.lower() in (".xlsx", ".xls", ".ods"):
+        raise UsageError("--output: the table is CSV, so let its name end in .csv")
+    if table and filled and table.resolve() == filled.resolve():
+        raise UsageError("--output and --gradebook-output name the same file")
 
 
 def _sandbox_of(playground: str) -> str:
@@ -93,8 +118,8 @@ def _sandbox_of(playground: str) -> str:
 def _exercises(wanted: str) -> tuple[list[Exercise], str]:
     """Also returns the file, if they come from one."""
     built_in = files.built_in()
-    if wanted in built_in:
-        return [built_in[wanted]], ""
+    if (names := set(wanted.split(","))) <= built_in.keys():
+        return [each for each in built_in.values() if each.name in names], ""
     file, name = wanted, ""
     try:
         if ":" in wanted and not Path(wanted).exists():
@@ -106,9 +131,11 @@ def _exercises(wanted: str) -> tuple[list[Exercise], str]:
         raise _refusal(file, error) from None
     if not found:
         raise UsageError(f"{file}: has no exercise, which is an entry with a task, a goal and a solution")
-    if not (chosen := [each for each in found if name in ("", each.name)]):
-        raise UsageError(f"{file}: has no exercise {name}, but {', '.join(each.name for each in found)}")
-    return chosen, file
+    known = [each.name for each in found]
+    names = set(name.split(",") if name else known)
+    if unknown := names.difference(known):
+        raise UsageError(f"{file}: has no exercise {min(unknown)}, but {', '.join(known)}")
+    return [each for each in found if each.name in names], file
 
 
 def _refusal(file: object, error: Exception) -> UsageError:
@@ -128,28 +155,34 @@ def _print_links(exercises: list[Exercise], sandbox: str, options: dict[str, Any
         )
 
 
-def _marks(exercise: Exercise, sandbox: str, options: dict[str, Any]) -> marking.Marks:
+@contextmanager
+def _reading(file: Path) -> Iterator[bytes]:
     try:
-        data = read_start(options["answers"], BYTES_MAX)
-        if len(data) > BYTES_MAX:
-            raise RefusedError(f"is larger than {BYTES_MAX >> 20} MiB")
-        file = io.BytesIO(data)
-        table = workbooks.as_csv_with_links(file) if workbooks.is_workbook(file) else decode_file(data)
-        with Progress(console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
-            task = bar.add_task("Marking", total=None)
-            return marking.mark(
-                exercise,
-                table,
-                name_columns=options["name_column"] or (),
-                link_column=options["link_column"],
-                sandbox=sandbox,
-                on_progress=lambda done, total: bar.update(task, completed=done, total=total),
-            )
+        yield read_start(file, BYTES_MAX)
     except (RefusedError, NoTextError, OSError) as error:
-        raise _refusal(options["answers"], error) from None
+        raise _refusal(file, error) from None
 
 
-def _write(marks: marking.Marks, options: dict[str, Any]) -> None:
+def _mark(sheet: list[Exercise], sandbox: str, options: dict[str, Any]) -> None:
+    choices = Choices(
+        tuple(options["name_column"] or ()), options.get("id_column", ""), options["link_column"]
+    )
+    with _reading(options["answers"]) as data:
+        export, book = read_export(data, choices), None
+    if options.get("gradebook"):
+        with _reading(options["gradebook"]) as data:
+            book = gradebook.read(data, options["points_column"])
+    with Progress(console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
+        task = bar.add_task("Marking", total=len(export.submissions))
+        marks = marking.mark(
+            sheet, export, sandbox=sandbox, on_progress=lambda done, _: bar.update(task, completed=done)
+        )
+    if book:
+        options["gradebook_output"].write_bytes(gradebook.fill(book, export, marks))
+    _write(marks, options)
+
+
+def _write(marks: Marks, options: dict[str, Any]) -> None:
     if options["output"]:
         # Without the byte-order mark, Excel garbles names that are not ASCII.
         options["output"].write_text(marks.as_csv(), encoding="utf-8-sig")
@@ -157,4 +190,4 @@ def _write(marks: marking.Marks, options: dict[str, Any]) -> None:
         command.print_json(msgspec.to_builtins(marks))
     elif not options["output"]:
         sys.stdout.write(marks.as_csv())
-    sys.stderr.write(f"{marks.summary()}\n")
+    sys.stderr.writelines(f"{line}\n" for line in (marks.summary(), *marks.notices))

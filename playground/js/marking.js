@@ -5,9 +5,8 @@ import { download } from "bank/stage/save.js";
 import { PythonWorker } from "./engine.js";
 
 const form = find("[data-marking]");
-const [summary, progress, saving, marks] = ["summary", "marked", "download", "marks"].map((name) =>
-  find(`[data-${name}]`),
-);
+const PARTS = ["summary", "marked", "download", "filled", "doubts", "marks"];
+const [summary, progress, saving, savingGradebook, doubts, marks] = PARTS.map((name) => find(`[data-${name}]`));
 const exercises = JSON.parse(find("#exercises").textContent);
 const { root, worker, bytes } = JSON.parse(find("#engine").textContent);
 const python = new PythonWorker(root + worker, bytes);
@@ -20,32 +19,61 @@ const base64Of = (file) =>
     reader.readAsDataURL(file);
   });
 
-/** A link opens in this playground, whatever address the students have used. */
-function rowOf({ row, name, solved, reached, of, moves, reason, link }) {
-  const href = form.dataset.address + link.slice(link.indexOf("#"));
-  const cells = [
-    String(row),
-    name,
-    make("span", { class: `tag ${solved ? "tag-good" : "tag-bad"}` }, solved ? "yes" : "no"),
-    `${reached} of ${of}`,
-    String(moves),
-    reason,
-    link && make("a", { href, target: "_blank", "aria-label": `Open the answer in row ${row}` }, "Open"),
-  ];
-  return make("tr", {}, ...cells.map((cell) => make("td", {}, cell)));
-}
-
-async function marksOf(file, exercise) {
-  const { names, links } = form.elements;
+async function uploadOf({ files: [file] }) {
+  if (!file) return null;
   if (file.size > form.dataset.bytesMax)
     throw new Error(`${file.name} is larger than ${form.dataset.bytesMax / 2 ** 20} MiB.`);
-  if (/\.(xlsx?|ods|numbers)$/i.test(file.name)) throw new Error(`${file.name} is a workbook. Save it as CSV.`);
-  const columns = { name_columns: [names.value.trim()].filter(Boolean), link_column: links.value.trim() };
-  const answer = await python.mark({ exercise, file: await base64Of(file), ...columns }, (share) => {
-    progress.value = share;
-  });
-  if (answer.refused) throw new Error(`${file.name}: ${answer.refused}`);
-  return answer;
+  return { name: file.name, data: await base64Of(file) };
+}
+
+const counted = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
+
+/** A link opens in this playground, whatever address the students have used. */
+function cellOf({ row, solved, reached, of, moves, reason, link, points }, { title }) {
+  const href = form.dataset.address + link.slice(link.indexOf("#"));
+  return make(
+    "td",
+    {},
+    make("span", { class: `tag ${solved ? "tag-good" : "tag-bad"}` }, solved ? "yes" : "no"),
+    ` ${counted(points, "point")} · ${reached} of ${counted(of, "condition")} · ${counted(moves, "move")} `,
+    link && make("a", { href, target: "_blank", "aria-label": `Open the answer to ${title} in row ${row}` }, "Open"),
+    make("small", {}, reason),
+  );
+}
+
+function showMarks({ students, id_columns: idColumns, notices }, sheet) {
+  const headings = ["Row", "Name", ...sheet.map(({ title }) => `Solved: ${title}`), "Points", ...idColumns];
+  const plain = (cell) => make("td", {}, String(cell));
+  const rowOf = ({ rows, name, answers, points, ids }) => {
+    const cells = sheet.map((exercise) => cellOf(answers[exercise.name], exercise));
+    return make("tr", {}, plain(rows.join(", ")), plain(name), ...cells, plain(points), ...ids.map(plain));
+  };
+  find("thead", marks).replaceChildren(make("tr", {}, ...headings.map((each) => make("th", { scope: "col" }, each))));
+  find("tbody", marks).replaceChildren(...students.map(rowOf));
+  doubts.replaceChildren(...notices.map((notice) => make("li", {}, notice)));
+  show(doubts, notices.length > 0);
+}
+
+function offerDownloads({ csv, gradebook }, request) {
+  // Without the byte-order mark, Excel garbles names that are not ASCII.
+  const table = new Blob(["\ufeff", csv], { type: "text/csv" });
+  saving.onclick = () => download(table, request.sheet.length > 1 ? "marks.csv" : `marks-${request.sheet[0].name}.csv`);
+  show(savingGradebook, Boolean(gradebook));
+  savingGradebook.onclick = () => {
+    const content = Uint8Array.from(atob(gradebook), (character) => character.charCodeAt(0));
+    download(new Blob([content]), `filled-${request.gradebook.name}`);
+  };
+}
+
+async function requestOf({ exercise, answers, gradebook, names, identifier, links, points }) {
+  const typed = (input) => input.value.trim();
+  return {
+    sheet: [...exercise.selectedOptions].map(({ index }) => exercises[index]),
+    choices: { names: [typed(names)].filter(Boolean), identifier: typed(identifier), links: typed(links) },
+    points_column: typed(points),
+    answers: await uploadOf(answers),
+    gradebook: await uploadOf(gradebook),
+  };
 }
 
 function showState(state, words) {
@@ -54,22 +82,23 @@ function showState(state, words) {
   progress.removeAttribute("value");
   show(progress, state === "marking");
   for (const element of [marks, saving]) show(element, state === "done");
+  for (const element of [doubts, savingGradebook]) show(element, false);
   form.elements.mark.ariaDisabled = state === "marking";
 }
 
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
   if (!progress.hidden) return;
-  const [file] = form.elements.answers.files;
-  const exercise = exercises[form.elements.exercise.selectedIndex];
-  showState("marking", `Marking ${file.name}…`);
+  showState("marking", `Marking ${form.elements.answers.files[0].name}…`);
   try {
-    const answer = await marksOf(file, exercise);
-    find("tbody", marks).replaceChildren(...answer.answers.map(rowOf));
-    // Without the byte-order mark, Excel garbles names that are not ASCII.
-    const table = new Blob(["\ufeff", answer.csv], { type: "text/csv" });
-    saving.onclick = () => download(table, `marks-${exercise.name}.csv`);
-    showState("done", `${exercise.title}: ${answer.summary}`);
+    const request = await requestOf(form.elements);
+    const answer = await python.mark(request, (share) => {
+      progress.value = share;
+    });
+    if (answer.refused) throw new Error(answer.refused);
+    showState("done", answer.summary);
+    showMarks(answer.marks, request.sheet);
+    offerDownloads(answer, request);
   } catch (error) {
     showState("failed", error.message);
   }

@@ -26,8 +26,9 @@ def compiled(source: bytes, name: str) -> bytes:
 
 def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
-    import_module("consensus.simulation.sandbox.exercises.marking")
-    for encoding in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252"):  # of an export
+    import_module("consensus.simulation.sandbox.exercises.page")
+    wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("", "-le", "-be")]
+    for encoding in ("utf-8-sig", *wide, "cp1252", "cp437"):  # of an export, and of the names in an archive
         codecs.lookup(encoding)
     loaded = {getattr(module, "__file__", None) or "" for module in sys.modules.values()} - {__file__}
     library = next(path for path in sys.path if path.endswith(".zip"))

@@ -29,7 +29,8 @@ from tests.browser.test_exercise_page import copied_answer, deliver
 from tests.programs import require_nodejs
 from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
-from tests.simulation.test_marking import EXPORTS, NAME, TASK, table_of
+from tests.simulation.test_exports import OTHER, zip_of
+from tests.simulation.test_marking import EXPORTS, NAME, RIGHT, TASK, WRONG, table_of
 
 ROOT = Path(__file__).parents[2]
 PATH = "course/week-3/"
@@ -243,6 +244,32 @@ def test_the_page_and_the_command_give_the_same_table_and_nothing_is_sent(page, 
     subprocess.run([sys.executable, *command], cwd=ROOT, check=True)
     assert download.value.path().read_bytes() == (tmp_path / "marks.csv").read_bytes()
     assert [url for url in requested if not url.endswith(".woff2")] == []
+
+
+@pytest.mark.controls
+@pytest.mark.timeout(300)
+def test_the_page_and_the_command_fill_in_the_same_gradebook_for_a_sheet(page, tmp_path, axe):
+    file, book = tmp_path / "a.zip", tmp_path / "book.xls"
+    answers = {"one_71_link.html": RIGHT, "one_71_text.html": OTHER, "two_72_link.html": WRONG}
+    file.write_bytes(zip_of(answers))
+    book.write_text("ID\tWeek 3\n71\t\n73\t\n", encoding="utf-16")
+    page.goto("mark/")
+    page.get_by_label("Gradebook").set_input_files(book)
+    mark_on_the_page(page, [NAME, "old-balance"], file)
+    expect(page.locator("[data-summary]")).to_contain_text("book.xls")
+    page.get_by_label("column of points").fill("Week 3")
+    page.get_by_label("Column of identifiers").fill("id")
+    mark_on_the_page(page, [NAME, "old-balance"], file)
+    expect(page.locator("tbody .tag")).to_have_text(["yes", "yes", "no", "no"])
+    expect(page.get_by_role("list", name="To check")).to_contain_text("two (72)")
+    assert serious_violations(page, axe) == []
+    command = ["manage.py", "mark", "--exercise", f"old-balance,{NAME}", file, "--output", tmp_path / "table"]
+    command += ["--gradebook", book, "--points-column", "2", "--gradebook-output", tmp_path / "gradebook"]
+    subprocess.run([sys.executable, *command], cwd=ROOT, check=True)
+    for name in ("table", "gradebook"):
+        with page.expect_download() as download:
+            page.get_by_role("button", name=f"Download the {name}").click()
+        assert download.value.path().read_bytes() == (tmp_path / name).read_bytes()
 
 
 def kill(page, node):

@@ -177,6 +177,7 @@ def test_a_move_that_is_not_allowed_is_refused(name, move):
         ({"hint": "Look."}, "no key `hint`"),
         ({"hints": [{"Look": "there"}]}, "hints: .*quotes"),
         ({"homework": "ja"}, "homework: "),
+        ({"points": -1}, "points: "),
         ({"task": None}, "`task` is missing"),
         ({"name": "Week 3"}, "name: "),
         ({"name": "first"}, "name: Another"),

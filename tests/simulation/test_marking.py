@@ -14,6 +14,7 @@ import openpyxl
 import pytest
 
 from consensus.cli import mark_command
+from consensus.simulation.sandbox.exercises.export import Choices, read_export
 from consensus.simulation.sandbox.exercises.files import built_in
 from consensus.simulation.sandbox.exercises.marking import mark
 from consensus.simulation.sandbox.one_value.world import World
@@ -36,7 +37,9 @@ def table_of(*rows, separator=","):
 
 
 def marks_of(*cells, exercise=EXERCISE):
-    return mark(exercise, table_of(("name", "link"), *enumerate(cells))).answers
+    return mark(
+        [exercise], read_export(table_of(("name", "link"), *enumerate(cells)).encode(), Choices())
+    ).answers
 
 
 @pytest.fixture
@@ -83,6 +86,8 @@ def test_no_right_answer_is_ever_told_that_it_cannot_succeed():
         f"{SANDBOX}#{quote(RIGHT.partition('#')[2], safe='')}",
         RIGHT.replace("+", "%2B").replace(",", "%2C"),
         RIGHT.replace("+", " "),
+        RIGHT.replace(",", "\\,") + ",the next blank",
+        f"{RIGHT},{WRONG}",
         f"{RIGHT}?utm_source=course",
         f"First {WRONG} but then {RIGHT} for {TASK}",
         f"{SANDBOX}#one=5&moves={MOVES}",
@@ -106,6 +111,7 @@ def test_a_right_answer_is_found_however_it_is_wrapped(cell):
         (f"{WRONG}&goal=X+is+accepted+by+3+nodes", "Y is chosen"),
         (f"{WRONG}&tried={MOVES}", "Y is chosen"),
         (f"{RIGHT}&rule=promise", "promise"),
+        (f"{RIGHT}&variant=ask-peers", "variant"),
         (f"{RIGHT}&one=4", "one=4"),
         (f"{SANDBOX}#moves={MOVES}", "bank=2x3"),
         (f"{SANDBOX}#story=agreeing", "story"),
@@ -200,10 +206,10 @@ def test_a_workbooks_links_are_read_and_its_formulas_stay_text(run, tmp_path):
 
 def test_options_name_the_columns_that_cannot_be_told(run, tmp_path):
     file = tmp_path / "a.csv"
-    file.write_text(table_of(("ID", "Draft", "Final"), ("007", WRONG, RIGHT)))
+    file.write_text(table_of(("Who", "Draft", "Final"), ("007", WRONG, RIGHT)))
     assert "column of names" in run(file)[2]
-    assert "column of links" in run(file, "--name-column", "id")[2]
-    _, out, _ = run(file, "--name-column", "id", "--link-column", 3, "--playground", "https://example.com/p")
+    assert "column of links" in run(file, "--name-column", "who")[2]
+    _, out, _ = run(file, "--name-column", "who", "--link-column", 3, "--playground", "https://example.com/p")
     assert out.splitlines()[1].startswith("2,007,yes,2,2,6,") and "https://example.com/p/lab/step/#" in out
 
 
@@ -225,6 +231,21 @@ def test_a_teachers_file_is_checked_and_its_link_can_be_answered(run, tmp_path):
     link = run("--exercise", file)[1].splitlines()[-1]
     assert "Psst" not in link and "kill" not in link
     answers.write_text(table_of(("name", "link"), ("S1", f"{link}&moves=kill+2")))
-    assert "mine.yaml:second" in run("--exercise", file, answers)[2]
+    assert run("--exercise", file, answers)[1].splitlines()[1].startswith("2,S1,1,0,1,")
+    assert "no exercise third" in run("--exercise", f"{file}:first,third", answers)[2]
     assert "1 of 1" in run("--exercise", f"{file}:second", answers)[2]
     assert run("--exercise", f"{file}:second", answers, "--output", answers)[0] == 2
+
+
+def test_the_command_fills_in_a_copy_of_the_gradebook(run, tmp_path):
+    answers, book, filled = (tmp_path / name for name in ("a.csv", "book.csv", "filled.csv"))
+    answers.write_text(table_of(("name", "id", "link"), ("S1", "007", RIGHT), ("S2", "008", WRONG)))
+    book.write_text("ID number,Grade\n007,\n")
+    for wrong in ([], ["--gradebook-output", book], ["--gradebook-output", filled, "--output", filled]):
+        assert run(answers, "--gradebook", book, *wrong)[0] == 2
+    status, out, error = run(answers, "--gradebook", book, "--gradebook-output", filled, "--json")
+    assert (status, filled.read_text()) == (0, "ID number,Grade\n007,1\n")
+    result = json.loads(out)
+    assert (result["exercise"], result["name_columns"], result["link_column"]) == (NAME, ["name"], "link")
+    assert [each["name"] for each in result["gradebook"]["unmatched"]] == ["S2"] and "S2 (008)" in error
+    assert run(answers)[1].splitlines()[1].endswith(",1,007")

@@ -37,6 +37,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     solution: tuple[str, ...]
     must_pass: tuple[tuple[str, ...], ...] = ()
     must_fail: tuple[tuple[str, ...], ...] = ()
+    points: float = 1
     homework: bool = False
 
     def request(self, moves: tuple[str, ...]) -> Request:

@@ -1,149 +1,184 @@
-"""Finds the students' names and their links in the table that a course system has exported."""
+"""Finds the students, and all the links that each has handed in, in a course system's export."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
-from itertools import islice
+from collections import defaultdict
 from typing import Final, NamedTuple
 
+import msgspec
+
+from consensus.simulation.sandbox.exercises import headings as meaning
 from consensus.simulation.sandbox.exercises.links import Link, links_in
-from consensus.simulation.sandbox.shape import RefusedError
-from consensus.spreadsheets import SEPARATORS, separator_of
-from consensus.text_files.tables import BAR, QuoteError, numbered_rows, read_rows
+from consensus.simulation.sandbox.exercises.people import Person, doubts_about, person_columns, students_in
+from consensus.simulation.sandbox.exercises.table import Row, Table
+from consensus.simulation.sandbox.exercises.unpacking import table_in
 
-BYTES_MAX: Final = 16 << 20
-ROWS_MAX: Final = 20_000
-_TITLE_ROWS_MAX: Final = 50
-_WHOLE_NAME: Final = re.compile(r"(full|student|display|your|vollständiger)?[ _-]?name\W*")
-_PART_OF_NAME: Final = re.compile(r"(first|given|middle|last|family|sur|fore|vor|nach)[ _-]?name")
-_OTHER_NAME: Final = re.compile("user|login|file|course|assignment|quiz|exercise|group|section|anmelde")
+LINKS_MAX: Final = 50
+"""Of one cell, only the last so many are played."""
+_CANVAS_QUESTION: Final = re.compile(r"\d+: ")
+"""The heading is the question, so the column holds the answers."""
+_Links = dict[int, dict[int, list[Link]]]
+"""By column, and then by the number of the row. Only cells that have a link are in it."""
 
 
-class Submission(NamedTuple):
-    """``row`` counts as a spreadsheet does."""
+class Choices(msgspec.Struct, frozen=True):
+    """The columns that the teacher has named, by heading or by number. The others are looked for."""
+
+    names: tuple[str, ...] = ()
+    identifier: str = ""
+    links: str = ""
+
+
+class Answer(NamedTuple):
+    """One cell."""
 
     row: int
-    name: str
-    link: Link | None
+    heading: str
+    links: list[Link]
     is_empty: bool
 
 
+class Submission(NamedTuple):
+    person: Person
+    rows: list[int]
+    answers: list[Answer]
+
+
 class Export(NamedTuple):
+    """The columns are given by their headings. The ``notices`` say what the teacher should look at."""
+
     name_columns: list[str]
-    link_column: str
+    id_columns: list[str]
+    link_columns: list[str]
     submissions: list[Submission]
+    notices: list[str]
 
 
-class _Header(NamedTuple):
-    separator: str
-    row: int
-    headings: list[str]
+def read_export(data: bytes, choices: Choices) -> Export:
+    """Raises ``RefusedError`` or ``NoTextError``."""
+    table, notices = table_in(data)
+    links: _Links = defaultdict(dict)
+    for row in table.rows:
+        for column, cell in enumerate(row.cells):
+            if found := links_in(cell):
+                links[column][row.number] = found[-LINKS_MAX:]
+    people = person_columns(table, choices.names, choices.identifier, links)
+    if not people.names and not people.ids:
+        raise table.refusal("has no names, identifiers or mail addresses. Choose the column of names")
+    columns = [table.column(choices.links)] if choices.links else _answer_columns(table, links, notices)
+
+    def answers_in(rows: list[Row]) -> list[Answer]:
+        return [
+            Answer(
+                row.number,
+                table.headings[column],
+                links[column].get(row.number, []),
+                _is_empty(row.cells[column]),
+            )
+            for row in rows
+            for column in columns
+        ]
+
+    students = students_in(table.rows, people, trusts_ids=bool(choices.identifier))
+    return Export(
+        [table.headings[column] for column in people.names or people.ids[:1]],
+        [table.headings[column] for column in people.ids],
+        [table.headings[column] for column in columns],
+        [Submission(person, [row.number for row in rows], answers_in(rows)) for person, rows in students],
+        notices + doubts_about(students),
+    )
 
 
-def read_export(
-    text: str, fits: Callable[[Link], bool], name_columns: Sequence[str] = (), link_column: str = ""
-) -> Export:
-    """A column is given by its heading or its number. ``fits`` says whether a link is for this exercise.
+def _is_empty(cell: str) -> bool:
+    return cell.strip("- \n") in ("", "<Unanswered>")
 
-    Raises:
-        RefusedError: it is no such table.
+
+def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int]:
+    """Those with links, but not the question's or the model answer's. Adds its doubts to the ``notices``.
+
+    Shuffled questions move between "Answer 1" and "Answer 2", so columns with one stem are judged together.
     """
-    first_line, _, rest = text.partition("\n")
-    stated, is_stated = separator_of(first_line)
-    text = rest if is_stated else text
-    separator, header_row, headings = _header_of(text, [stated] if is_stated else [*SEPARATORS, BAR])
-    try:
-        numbered = islice(enumerate(numbered_rows(text, separator), 1), header_row, None)
-        rows = {number: cells for number, (cells, _) in numbered if any(map(str.strip, cells))}
-    except QuoteError as error:
-        raise RefusedError(f"{error}, so the rows below it cannot be told apart") from None
-    if not 0 < len(rows) <= ROWS_MAX:
-        raise RefusedError(f"must have 1 to {ROWS_MAX:,} rows below its headings, and has {len(rows):,}")
-    names = [_column(headings, each) for each in name_columns] or _name_columns(headings)
-    if not names:
-        raise RefusedError(f"has no heading with “name”. Choose the column of names: {_listed(headings)}")
-    links = _column(headings, link_column) if link_column else _link_column(headings, [*rows.values()], fits)
-    submissions = []
-    for number, cells in rows.items():
-        # In a file that was written by hand, the commas of a link may lack their quotes.
-        end = links + 1 + max(0, len(cells) - len(headings))
-        cells += [""] * (len(headings) - len(cells))
-        cells[links:end] = [separator.join(cells[links:end])]
-        name = one_line(" ".join(cells[column] for column in names))
-        submissions.append(
-            Submission(number, name, _answer_in(cells[links], fits), not cells[links].strip("- \n"))
-        )
-    return Export([headings[column] for column in names], headings[links], submissions)
+    groups = _by_stem(table.headings, sorted(links))
+    titles = {stem: f"“{table.headings[columns[0]][:40]}”" for stem, columns in groups.items()}
+    exercises = _moves_by_exercise(groups, links)
+    given = _given_by_the_teacher(exercises)
+    doubts = [
+        f"{titles[stem]} has the same link for everybody, so it is not marked." for stem in sorted(given)
+    ]
+    for moves in exercises:
+        doubts += _doubts(table, {stem: rows for stem, rows in moves.items() if stem not in given}, titles)
+    notices += dict.fromkeys(doubts)
+    if not (kept := sorted(column for stem in groups.keys() - given for column in groups[stem])):
+        raise table.refusal("has no link of a sandbox in any column of answers")
+    return kept
 
 
-def one_line(text: str) -> str:
-    """Without the characters that steer a terminal or turn the direction of writing."""
-    return " ".join(re.sub("[\0-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]", " ", text).split())
+def _by_stem(headings: list[str], columns: list[int]) -> dict[str, list[int]]:
+    """Without the columns whose heading says that they are the teacher's."""
+    stems = ["answer" if _CANVAS_QUESTION.match(each) else meaning.stem(each) for each in headings]
+    numbers = [re.sub(r"\D", "", each) for each in headings]
+    answered = {number for stem, number in zip(stems, numbers, strict=True) if meaning.ANSWER.fullmatch(stem)}
+    groups: dict[str, list[int]] = {}
+    for column in columns:
+        # Without an "Answer 1" beside it, "Question 1" is a form's heading for the answers.
+        is_question = meaning.QUESTION.fullmatch(stems[column]) and numbers[column] in answered
+        if not is_question and not meaning.FROM_THE_TEACHER.fullmatch(stems[column]):
+            groups.setdefault(stems[column], []).append(column)
+    return groups
 
 
-def _header_of(text: str, separators: list[str]) -> _Header:
-    """The headings decide the separator, since links are full of commas. Titles may stand above them."""
-    candidates = []
-    lines = [f"{line}\n" for line in text.split("\n")]
-    for separator in separators:
-        for number, (cells, _) in enumerate(islice(read_rows(lines, separator), _TITLE_ROWS_MAX), 1):
-            has_answer = any("moves" in link.fields for cell in cells for link in links_in(cell))
-            # A heading may be the text of a question, with a link in it.
-            if has_answer and (number > 1 or not _name_columns(cells)):
-                break
-            candidates.append(_Header(separator, number, [one_line(cell) for cell in cells]))
-
-    def rank(header: _Header) -> tuple[bool, bool, int, int]:
-        names = [header.headings[column].lower() for column in _name_columns(header.headings)]
-        filled = sum(map(bool, header.headings))
-        return filled > 1, any(not _OTHER_NAME.search(name) for name in names), filled, -header.row
-
-    if not candidates or not rank(best := max(candidates, key=rank))[0]:
-        raise RefusedError("needs a row of headings above the answers, such as “name,link”")
-    return best
+_Moves = dict[str, dict[int, set[str]]]
+"""The moves of the links to one exercise, by the stem of the heading and the number of the row."""
 
 
-def _name_columns(headings: list[str]) -> list[int]:
-    named = {column: each.lower() for column, each in enumerate(headings) if "name" in each.lower()}
-    whole = [column for column, heading in named.items() if _WHOLE_NAME.fullmatch(heading)]
-    parts = [column for column, heading in named.items() if _PART_OF_NAME.search(heading)]
-    personal = [column for column, heading in named.items() if not _OTHER_NAME.search(heading)]
-    if len(parts) == 1:  # as in "Name" beside "First name"
-        return sorted(whole[:1] + parts)
-    return whole[:1] or parts or personal[:1] or list(named)[:1]
+def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Moves]:
+    exercises: dict[str, _Moves] = defaultdict(dict)
+    for stem, columns in groups.items():
+        for row, found in (cell for column in columns for cell in links[column].items()):
+            for fields in (link.fields for link in found):
+                name = next((fields[key] for key in ("exercise", "rule", "one", "bank") if key in fields), "")
+                exercises[name].setdefault(stem, {}).setdefault(row, set()).add(fields.get("moves", ""))
+    return list(exercises.values())
 
 
-def _link_column(headings: list[str], rows: list[list[str]], fits: Callable[[Link], bool]) -> int:
-    """A quiz's export may also have the question's link in every row, and the answers to other exercises."""
-
-    def rank(column: int) -> tuple[int, int, int]:
-        links = [link for row in rows if column < len(row) and (link := _answer_in(row[column], fits))]
-        answers = [link.fields["moves"] for link in links if fits(link) and "moves" in link.fields]
-        return len(set(answers)), len(answers), len(links)
-
-    ranks = [rank(column) for column in range(len(headings))]
-    best = max(ranks)
-    if not any(best):
-        raise RefusedError(f"has no link of a sandbox in any column: {_listed(headings)}")
-    if ranks.count(best) > 1:
-        raise RefusedError(f"has answers in several columns. Choose the column of links: {_listed(headings)}")
-    return ranks.index(best)
+def _alike_in_every_row(moves: _Moves) -> set[str]:
+    """That is how a question or a model answer looks, under a heading in any language."""
+    everybody = {row for rows in moves.values() for row in rows}
+    return {
+        stem
+        for stem, rows in moves.items()
+        if rows.keys() == everybody and len(set(map(frozenset, rows.values()))) == 1
+        if not meaning.ANSWER.fullmatch(stem)
+    }
 
 
-def _answer_in(cell: str, fits: Callable[[Link], bool]) -> Link | None:
-    """Of several answers to the exercise, the last one counts."""
-    return max(reversed(links_in(cell)), key=lambda link: ("moves" in link.fields, fits(link)), default=None)
+def _given_by_the_teacher(exercises: list[_Moves]) -> set[str]:
+    """The stems whose links never differ between students, and that stand beside other answers."""
+    varying = {stem for moves in exercises for stem in moves.keys() - _alike_in_every_row(moves)}
+    with_moves = {stem for moves in exercises for stem, rows in moves.items() if any(map(any, rows.values()))}
+    beside_answers = {stem for moves in exercises if moves.keys() & varying for stem in moves}
+    questions = {stem for moves in exercises for stem in moves if with_moves and stem not in with_moves}
+    return (beside_answers | questions) - varying
 
 
-def _column(headings: list[str], wanted: str) -> int:
-    wanted = one_line(wanted)
-    numbers = [str(number) for number in range(1, len(headings) + 1)]
-    for names in ([heading.lower() for heading in headings], numbers):
-        if names.count(wanted.lower()) == 1:
-            return names.index(wanted.lower())
-    raise RefusedError(f"has no single column “{wanted}”. Give a heading or a number: {_listed(headings)}")
+def _may_hold_a_model(stem: str, moves: _Moves) -> bool:
+    """Whether one link recurs wherever this stem has any, also in rows that have another answer."""
+    rows = moves[stem]
+    recurring = set.intersection(*rows.values()) - {""}
+    if meaning.ANSWER.fullmatch(stem) or len(rows) < 2 or not recurring:
+        return False
+    return any(other.get(row, set()) - recurring - {""} for other in moves.values() for row in rows)
 
 
-def _listed(headings: list[str]) -> str:
-    return ", ".join(f"{number} “{heading[:40]}”" for number, heading in enumerate(headings[:40], 1))
+def _doubts(table: Table, moves: _Moves, titles: dict[str, str]) -> list[str]:
+    alike, rows = _alike_in_every_row(moves), [row for each in moves.values() for row in each]
+    where = " and ".join(titles[stem] for stem in moves)
+    is_tie = len(alike) > 1 and 2 * len(set(rows)) > len(table.rows)
+    if is_tie or any(_may_hold_a_model(stem, moves) for stem in moves):
+        raise table.refusal(f"may have the model answer among {where}. Choose the column of links")
+    if alike and len(set(rows)) > 1:
+        return [f"All links to an exercise in {where} are equal. Check that they are not the model answer."]
+    if len(set(rows)) < len(rows):
+        return [f"Some rows answer one exercise in {where}. The best counts, unless you choose a column."]
+    return []

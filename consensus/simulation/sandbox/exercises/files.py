@@ -17,6 +17,7 @@ from consensus.spreadsheets import NoTextError, decode_file
 from consensus.text_files import read_start, strict_yaml
 
 FILE_BYTES_MAX: Final = 1 << 20
+POINTS_MAX: Final = 1_000
 _LISTS: Final = ("start", "allowed", "goal", "hints", "solution")
 
 
@@ -102,6 +103,10 @@ def _value_of(key: str, value: object) -> Any:
     if key == "homework":
         if not isinstance(value, bool):
             raise RefusedError("homework: It must be true or false.")
+        return value
+    if key == "points":
+        if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= POINTS_MAX:
+            raise RefusedError(f"points: It must be a number from 0 to {POINTS_MAX:,}.")
         return value
     if key in ("must_pass", "must_fail"):
         if not isinstance(value, list):

@@ -49,6 +49,11 @@ class Link(NamedTuple):
 def links_in(cell: str) -> list[Link]:
     """Those of the text, and then the targets of anchors, since an anchor's text may be shortened."""
     text = cell[:CELL_CHARS_MAX].strip()
+    if not re.search("[=%&]", text):
+        return []
+    if "\\," in text:  # Canvas puts commas between the blanks of a question, and escapes the others
+        text = ",".join(part.replace(",", " <> ") for part in text.split("\\,"))
+    text = re.sub("[,;](?=https?://)", lambda found: f"{found[0]} ", text)
     for _ in range(_ESCAPES_MAX):
         text = re.sub(r"&#?\w{1,8};", lambda entity: html.unescape(entity[0]), text)
     targets = [(double or single).replace(" ", "+") for double, single in _HREF.findall(text)]

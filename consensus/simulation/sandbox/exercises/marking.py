@@ -5,102 +5,103 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Final
 
 import msgspec
 
 from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
-from consensus.simulation.sandbox.exercises.export import Submission, one_line, read_export
+from consensus.simulation.sandbox.exercises.export import Export, Submission
 from consensus.simulation.sandbox.exercises.links import Link
-from consensus.simulation.sandbox.play import MOVES_MAX, Request, attempt
-from consensus.simulation.sandbox.shape import RefusedError
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files.downloads import csv_text
+from consensus.simulation.sandbox.exercises.results import Mark, Marks, Student, rounded
+from consensus.simulation.sandbox.exercises.table import one_line
+from consensus.simulation.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attempt
 
 LOCAL_SANDBOX: Final = "http://127.0.0.1:8000/lab/step/"
 _LINK_CHARS_MAX: Final = 60 * MOVES_MAX
+_BY_HAND: Final = "so mark them by hand."
 _attempt = lru_cache(maxsize=1_024)(attempt)
 """In a large class, many students find the same moves."""
 Progress = Callable[[int, int], object]
-"""Gets how many answers are marked, and how many there are."""
-
-
-class Mark(msgspec.Struct):
-    """An answer has ``reached`` so many ``of`` the conditions, with so many ``moves`` by hand."""
-
-    row: int
-    name: str
-    solved: bool
-    reached: int
-    of: int
-    moves: int
-    reason: str
-    link: str
-
-
-class Marks(msgspec.Struct):
-    exercise: str
-    name_columns: list[str]
-    link_column: str
-    answers: list[Mark]
-
-    def as_csv(self) -> str:
-        rows = [
-            msgspec.structs.asdict(each) | {"solved": "yes" if each.solved else "no"} for each in self.answers
-        ]
-        return csv_text([Mark.__struct_fields__, *(row.values() for row in rows)])
-
-    def summary(self) -> str:
-        names = " and ".join(f"“{heading[:40]}”" for heading in self.name_columns)
-        return (
-            f"{sum(each.solved for each in self.answers):,} of {len(self.answers):,} solved. "
-            f"The names are from {names}, and the links from “{self.link_column[:40]}”."
-        )
+"""Gets how many students are marked, and how many there are."""
 
 
 def mark(
-    exercise: Exercise,
-    table: str,
-    *,
-    name_columns: Sequence[str] = (),
-    link_column: str = "",
-    sandbox: str = "",
-    on_progress: Progress = lambda *_: None,
+    sheet: Sequence[Exercise], export: Export, *, sandbox: str = "", on_progress: Progress = lambda *_: None
 ) -> Marks:
-    """The table's links lead to ``sandbox``, or else to the one that most students have used.
-
-    Raises:
-        RefusedError: the text is no table of answers.
-    """
-    export = read_export(table, partial(_fits, exercise), name_columns, link_column)
-    addresses = Counter(each.link.address for each in export.submissions if each.link and each.link.address)
+    """The table's links lead to ``sandbox``, or else to the one that most students have used."""
+    answers = [answer for each in export.submissions for answer in each.answers]
+    addresses = Counter(link.address for answer in answers for link in answer.links[-1:] if link.address)
     sandbox = sandbox or max(addresses, key=addresses.__getitem__, default=LOCAL_SANDBOX)
-    answers = []
+    full = {exercise.name: rounded(exercise.points) for exercise in sheet}
+    marks = Marks(full, export.name_columns, export.id_columns, export.link_columns, [], [*export.notices])
     for submission in export.submissions:
-        answers.append(_mark(exercise, submission, sandbox))
-        on_progress(len(answers), len(export.submissions))
-    return Marks(exercise.name, export.name_columns, export.link_column, answers)
-
-
-def _mark(exercise: Exercise, submission: Submission, sandbox: str) -> Mark:
-    def row(
-        reason: str, shown: dict[str, str], solved: bool = False, reached: int = 0, moves: int = 0
-    ) -> Mark:
-        fragment = fragment_of(shown)
-        link = sandbox + fragment if shown and len(fragment) <= _LINK_CHARS_MAX else ""
-        of = len(exercise.goal)
-        return Mark(submission.row, submission.name, solved, reached, of, moves, one_line(reason), link)
-
-    link = submission.link
-    if link is None:
-        return row(
-            "Nothing was handed in." if submission.is_empty else "The answer has no link of a sandbox.", {}
+        person, best = submission.person, {}
+        for exercise in sheet:
+            tried = _attempts(exercise, submission, sheet, sandbox)
+            best[exercise.name] = max(reversed(tried), key=_merit)
+            marks.notices += [f"Row {each.row}: {each.reason}" for each in tried if _BY_HAND in each.reason]
+        total = rounded(sum(each.points for each in best.values()))
+        marks.students.append(Student(person.label, person.ids, submission.rows, total, best))
+        on_progress(len(marks.students), len(export.submissions))
+    if len(sheet) == 1:
+        (exercise,) = sheet
+        used = Counter(
+            each.heading for each in answers if any(_is_for(exercise, link) for link in each.links)
         )
+        marks.exercise, marks.link_column = exercise.name, max(export.link_columns, key=used.__getitem__)
+        marks.answers = [student.answers[exercise.name] for student in marks.students]
+    return marks
+
+
+def _merit(mark: Mark) -> tuple[bool, float, int, bool]:
+    return mark.solved, mark.points, mark.reached, mark.moves > 0
+
+
+def _attempts(
+    exercise: Exercise, submission: Submission, sheet: Sequence[Exercise], sandbox: str
+) -> list[Mark]:
+    """Without a link to the exercise, there is one mark, which says what was handed in instead."""
+
+    def blank(row: int, reason: str = "") -> Mark:
+        return Mark(row, submission.person.label, False, 0, len(exercise.goal), 0, reason, "", 0)
+
+    def answers_another_question(link: Link) -> bool:
+        has_others = len(submission.answers) > 1 and {"exercise", "moves"} <= link.fields.keys()
+        return has_others or any(_is_for(other, link) for other in sheet)
+
+    links = [(answer.row, link) for answer in submission.answers for link in answer.links]
+    own = [(row, link) for row, link in links if _is_for(exercise, link)]
+    own = [(row, link) for row, link in own if "moves" in link.fields] or own
+    if own := own or [(row, link) for row, link in links if not answers_another_question(link)][-1:]:
+        return [_mark(exercise, link, blank(row), sandbox) for row, link in own]
+    if words := [answer for answer in submission.answers if not answer.links and not answer.is_empty]:
+        return [blank(words[-1].row, "The answer has no link of a sandbox.")]
+    return [blank(submission.rows[0], f"Nothing was handed in{' for this exercise' if links else ''}.")]
+
+
+def _points(exercise: Exercise, played: Attempt) -> float:
+    """The conditions share the points, apart from those that come true without any move."""
+    if played.is_solved:
+        return rounded(exercise.points)
+    free = _attempt(msgspec.structs.replace(exercise.request(exercise.start), ahead=BEATS_MAX)).reached
+    if played.is_disqualified or played.reached <= free:
+        return 0
+    return rounded(exercise.points * (played.reached - free) / (len(exercise.goal) - free))
+
+
+def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
+    def row(reason: str, shown: dict[str, str]) -> Mark:
+        fragment = fragment_of(shown)
+        address = sandbox + fragment if shown and len(fragment) <= _LINK_CHARS_MAX else ""
+        return msgspec.structs.replace(blank, reason=one_line(reason), link=address)
+
     if link.is_cut:
         return row("The link is damaged: a part of its moves was cut off.", {})
     theirs: dict[str, str] = {
-        name: link.fields[name] for name in ("story", "one", "bank", "rule", "moves") if name in link.fields
+        name: link.fields[name]
+        for name in ("story", "one", "bank", "rule", "variant", "moves")
+        if name in link.fields
     }
     name = link.fields.get("exercise", exercise.name)
     if not link.fields or (not theirs and name != exercise.name and exercise.name.startswith(name)):
@@ -116,15 +117,21 @@ def _mark(exercise: Exercise, submission: Submission, sandbox: str) -> Mark:
     try:
         played = _attempt(exercise.request(moves), int(at) if re.fullmatch("[0-9]{1,3}", at) else 0)
     except Exception as error:  # with a rule off, replicas can reach states for which they were not written
-        return row(f"The sandbox has failed on these moves ({error!r:.80}), so mark them by hand.", theirs)
+        return row(f"The sandbox has failed on these moves ({error!r:.80}), {_BY_HAND}", theirs)
     shown = exercise.link_fields() | {"moves": ",".join(moves), "at": str(played.beat)}
-    return row(
-        played.reason, shown if played.has_begun else theirs, played.is_solved, played.reached, played.moves
+    return msgspec.structs.replace(
+        row(played.reason, shown if played.has_begun else theirs),
+        solved=played.is_solved,
+        reached=played.reached,
+        moves=played.moves,
+        points=_points(exercise, played),
     )
 
 
-def _fits(exercise: Exercise, link: Link) -> bool:
-    return link.fields.get("exercise", exercise.name) == exercise.name and not _difference(exercise, link)
+def _is_for(exercise: Exercise, link: Link) -> bool:
+    """A link that names no exercise is for each that has its nodes and rules."""
+    name = link.fields.get("exercise")
+    return not _difference(exercise, link) if name is None else name == exercise.name
 
 
 def _difference(exercise: Exercise, link: Link) -> str:
@@ -134,30 +141,9 @@ def _difference(exercise: Exercise, link: Link) -> str:
         return "The link is that of a story."
     if others := sorted(set(link.listed("rule")) - set(exercise.rule.split(","))):
         return f"The link switches off the rule “{others[0][:40]}”."
+    if variant := fields.get("variant"):
+        return f"The link switches on the variant “{variant[:40]}”."
     wanted = f"one={exercise.one}" if exercise.one else f"bank={exercise.bank}"
     implied = wanted if fields.keys() & {"exercise", "rule"} else f"bank={Request().bank}"
     given = next((f"{name}={fields[name]}" for name in ("one", "bank") if name in fields), implied)
     return "" if given == wanted else f"The link changes the start: it has {given[:40]} instead of {wanted}."
-
-
-class _PageRequest(msgspec.Struct):
-    exercise: Exercise
-    file: bytes
-    name_columns: list[str] = []
-    link_column: str = ""
-
-
-def mark_json(request: str, on_progress: Progress) -> bytes:
-    """For the playground's page, which sends the file in base64."""
-    asked = msgspec.json.decode(request, type=_PageRequest)
-    try:
-        marks = mark(
-            asked.exercise,
-            decode_file(asked.file),
-            name_columns=asked.name_columns,
-            link_column=asked.link_column,
-            on_progress=on_progress,
-        )
-    except (RefusedError, NoTextError) as error:
-        return msgspec.json.encode({"refused": str(error)})
-    return msgspec.json.encode({"answers": marks.answers, "summary": marks.summary(), "csv": marks.as_csv()})

@@ -1,0 +1,191 @@
+"""Fills the points into a gradebook that the teacher has downloaded. Every other byte of it stays."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections import Counter, defaultdict
+from typing import Final, NamedTuple
+
+from consensus.simulation.sandbox.exercises import headings as meaning
+from consensus.simulation.sandbox.exercises.export import Export
+from consensus.simulation.sandbox.exercises.people import Person, person_columns
+from consensus.simulation.sandbox.exercises.results import Entered, Marks, Unmatched
+from consensus.simulation.sandbox.exercises.table import Row, Table, check_size, one_line, read_table
+from consensus.spreadsheets import decode_file, encoding_of
+
+_NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")
+"""Moodle writes "Participant 7" in a worksheet, and 7 in an archive. Spreadsheets drop leading zeros."""
+_DECIMAL: Final = re.compile(r"\d+([.,])\d{1,2}")
+
+
+class Gradebook(NamedTuple):
+    """``listed`` has a person for each row of the table. The points go into ``column``."""
+
+    data: bytes
+    table: Table
+    listed: list[Person]
+    column: int
+
+
+def read(data: bytes, points_column: str = "") -> Gradebook:
+    """Raises ``RefusedError`` or ``NoTextError``."""
+    check_size(len(data))
+    table = read_table(decode_file(data))
+    columns = person_columns(table)
+    if not columns.names and not columns.ids:
+        raise table.refusal("has no column of names, identifiers or mail addresses")
+    column = table.column(points_column) if points_column else _points_column(table)
+    if column in columns.names + columns.ids:
+        raise table.refusal("tells the students apart by that column. Choose another for the points")
+    return Gradebook(data, table, [columns.person_in(row) for row in table.rows], column)
+
+
+def fill(book: Gradebook, export: Export, marks: Marks) -> bytes:
+    """Returns the new file, and notes in ``marks`` who is not in it."""
+    data, table, listed, column = book
+    people = [each.person for each in export.submissions]
+    register = _Register(listed, people)
+    matches = [register.find(person) for person in people]
+    claims, decimal_mark = Counter(matches), _decimal_mark(table)
+    changes, unmatched, notices = {}, [], marks.notices
+    for person, student, match in zip(people, marks.students, matches, strict=True):
+        if isinstance(match, str) or claims[match] > 1:
+            reason = match if isinstance(match, str) else "another student of the export fits the same row"
+            unmatched.append(Unmatched(student.name, student.ids, reason))
+            notices.append(f"{str(person) or f'Row {student.rows[0]}'} is not filled in: {reason}.")
+            continue
+        changes[match] = str(student.points).replace(".", decimal_mark)
+        if _is_another_grade(old := one_line(table.rows[match].cells[column]), student.points):
+            notices.append(f"{person} had “{old[:20]}” in the gradebook, and now has {student.points}.")
+    if by_name := [str(listed[index]) for index in changes if index in register.found_by_name]:
+        notices.append(f"Matched by name alone: {'; '.join(by_name)}.")
+    others = [each for index, each in enumerate(listed) if index not in changes]
+    # Canvas has rows such as "Points Possible", which lack an identifier.
+    if left := [str(each) for each in others if any(each.ids or [each.name])]:
+        notices.append(f"Left as they were in the gradebook: {'; '.join(left)}.")
+    marks.gradebook = Entered(table.headings[column], len(changes), unmatched)
+    cells = [(table.rows[index], text) for index, text in sorted(changes.items())]
+    return _with_cells(data, table.separator, column, cells)
+
+
+def _points_column(table: Table) -> int:
+    found = [column for column, each in enumerate(table.headings) if meaning.POINTS.fullmatch(each.lower())]
+    if len(found) != 1:
+        raise table.refusal("has no single column “Grade” or “Points”. Choose the column of points")
+    return found[0]
+
+
+def _is_another_grade(old: str, earned: float) -> bool:
+    try:
+        return float(old.replace(",", ".")) != earned
+    except ValueError:
+        return old.lower() not in ("", "-", "needs grading")
+
+
+def _decimal_mark(table: Table) -> str:
+    marks = Counter(
+        found[1] for row in table.rows for cell in row.cells if (found := _DECIMAL.fullmatch(cell))
+    )
+    return max(marks, key=marks.__getitem__, default="," if table.separator == ";" else ".")
+
+
+# --- who is who ------------------------------------------------------------------------------
+
+_Index = dict[str, set[int]]
+"""The gradebook's rows, by their value in one column of identifiers."""
+
+
+class _Register:
+    """Finds the export's students among those who are ``listed`` in the gradebook."""
+
+    def __init__(self, listed: list[Person], students: list[Person]) -> None:
+        self._listed = listed
+        self.found_by_name: set[int] = set()
+        self._by_name: dict[tuple[str, ...], set[int]] = defaultdict(set)
+        indexes: list[_Index] = [{} for _ in listed[0].ids]
+        for row, person in enumerate(listed):
+            self._by_name[person.words].add(row)
+            for index, value in zip(indexes, person.ids, strict=True):
+                if value:
+                    index.setdefault(_plain(value), set()).add(row)
+        columns = zip(*(person.ids for person in students), strict=True)
+        self._counterparts = [_counterparts(set(map(_plain, values)), indexes) for values in columns]
+
+    def find(self, person: Person) -> int | str:
+        """The index of the student's row, or else why there is none."""
+        rows_by_id = [
+            (key, {row for index in indexes for row in index.get(key, ())})
+            for key, indexes in zip(map(_plain, person.ids), self._counterparts, strict=True)
+            if key and indexes
+        ]
+        if not rows_by_id:
+            return self._find_by_name(person)
+        found = [(key, rows) for key, rows in rows_by_id if rows]
+        if not found:
+            return "no row has that identifier"
+        rows = set.intersection(*(rows for _, rows in found))
+        if len(rows) != 1:
+            return "the identifiers fit several rows"
+        (row,) = rows
+        # Two systems may number their students differently, and a number may be mistyped.
+        if all(key.isdecimal() for key, _ in found) and not _may_be_one(person, self._listed[row]):
+            return f"the row with that number is that of {self._listed[row].name}"
+        return row
+
+    def _find_by_name(self, person: Person) -> int | str:
+        rows = self._by_name[person.words] if person.name else set()
+        if len(rows) != 1:
+            return "several rows have that name" if rows else "no row has that name or identifier"
+        self.found_by_name |= rows
+        return min(rows)
+
+
+def _plain(identifier: str) -> str:
+    numbered = _NUMBERED.fullmatch(identifier.casefold())
+    return numbered[1] if numbered else identifier.casefold()
+
+
+def _counterparts(values: set[str], indexes: list[_Index]) -> list[_Index]:
+    """The columns that have the most of these values. The two files rarely use the same headings."""
+    most = max((len(values & index.keys()) for index in indexes), default=0)
+    if not most:  # Other numbers may be of another kind, but another address is another person's.
+        return [
+            index for index in indexes if all(any("@" in key for key in keys) for keys in (values, index))
+        ]
+    return [index for index in indexes if len(values & index.keys()) == most]
+
+
+def _may_be_one(*people: Person) -> bool:
+    """One name may lack a middle name or accents, or be run together, as in the name of a file."""
+    if any(person.name in person.ids for person in people):
+        return True  # the teacher has chosen the numbers as names
+    plain = [unicodedata.normalize("NFKD", " ".join(person.words)) for person in people]
+    short, long = sorted((re.sub(r"[^\w ]", "", name).split() for name in plain), key=len)
+    return set(short) <= set(long) or sorted("".join(short)) == sorted("".join(long))
+
+
+# --- writing ---------------------------------------------------------------------------------
+
+
+def _with_cells(data: bytes, separator: str, column: int, cells: list[tuple[Row, str]]) -> bytes:
+    """Course systems are strict about their own files, so encoding, quotes and line ends are all kept."""
+    encoding = encoding_of(data).removesuffix("-sig")
+    if encoding in ("utf-16", "utf-32"):
+        encoding += "-le" if data.startswith(b"\xff") else "-be"
+    text = data.decode(encoding, "surrogateescape")
+    line_starts = [0, *(end.end() for end in re.finditer("\r\n?|\n", text))]
+    cell = re.compile(rf'(?: *"(?:[^"]++|"")*+")?[^{re.escape(separator)}\r\n]*')
+    pieces, done = [], 0
+    for row, new in cells:
+        start = end = line_starts[row.line - 1]
+        missing = ""
+        for place in range(column + 1):
+            if place and not text.startswith(separator, end):  # the row ends early
+                start, missing = end, missing + separator
+                continue
+            start, end = next(cell.finditer(text, end + bool(place))).span()
+        is_quoted = text.startswith('"', start) or separator in new
+        pieces += [text[done:start], missing, f'"{new}"' if is_quoted else new]
+        done = end
+    return "".join([*pieces, text[done:]]).encode(encoding, "surrogateescape")

@@ -1,0 +1,42 @@
+"""Marks for the playground's page, which sends and receives files in base64."""
+
+from __future__ import annotations
+
+import msgspec
+
+from consensus.simulation.sandbox.exercises import gradebook
+from consensus.simulation.sandbox.exercises.exercise import Exercise
+from consensus.simulation.sandbox.exercises.export import Choices, read_export
+from consensus.simulation.sandbox.exercises.marking import Progress, mark
+from consensus.simulation.sandbox.shape import RefusedError
+from consensus.spreadsheets import NoTextError
+
+
+class _File(msgspec.Struct):
+    name: str
+    data: bytes
+
+
+class _Request(msgspec.Struct):
+    sheet: list[Exercise]
+    answers: _File
+    choices: Choices
+    gradebook: _File | None = None
+    points_column: str = ""
+
+
+def mark_json(request: str, on_progress: Progress) -> bytes:
+    asked = msgspec.json.decode(request, type=_Request)
+    file, book = asked.answers, None
+    try:
+        export = read_export(file.data, asked.choices)
+        if asked.gradebook:
+            file = asked.gradebook
+            book = gradebook.read(file.data, asked.points_column)
+    except (RefusedError, NoTextError) as error:
+        return msgspec.json.encode({"refused": f"{file.name}: {error}"})
+    marks = mark(asked.sheet, export, on_progress=on_progress)
+    filled = gradebook.fill(book, export, marks) if book else None
+    return msgspec.json.encode(
+        {"marks": marks, "summary": marks.summary(), "csv": marks.as_csv(), "gradebook": filled}
+    )

@@ -1,0 +1,131 @@
+"""Whose each row of a table is. Only an identifier shows that two rows are one student's."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple
+
+from consensus.simulation.sandbox.exercises import headings as meaning
+from consensus.simulation.sandbox.exercises.table import MAIL, Row, Table, one_line
+
+_NOBODY: Final = ("", "-", "n/a", "anonymous")
+_TIME: Final = re.compile(r"\d:\d\d")
+
+
+class Person(NamedTuple):
+    """``ids`` has a text for each column of identifiers. Any of them may be empty, and so may the name."""
+
+    name: str
+    ids: tuple[str, ...]
+
+    @property
+    def label(self) -> str:
+        return self.name or next(filter(None, self.ids), "")
+
+    @property
+    def words(self) -> tuple[str, ...]:
+        """The name's, so that it is the same with the family name first or last."""
+        return tuple(sorted(unicodedata.normalize("NFKC", self.name).casefold().replace(",", " ").split()))
+
+    def __str__(self) -> str:
+        return (
+            f"{self.name} ({', '.join(filter(None, self.ids))})"
+            if self.name and any(self.ids)
+            else self.label
+        )
+
+
+class PersonColumns(NamedTuple):
+    """``names`` are joined. Where they are empty, one of the ``spare_names`` stands in."""
+
+    names: list[int]
+    spare_names: list[int]
+    ids: list[int]
+
+    def person_in(self, row: Row) -> Person:
+        joined = " ".join(_value(row, column) for column in self.names).strip()
+        name = joined or next(filter(None, (_value(row, column) for column in self.spare_names)), "")
+        return Person(one_line(name), tuple(_value(row, column) for column in self.ids))
+
+
+def person_columns(
+    table: Table, names: Sequence[str] = (), identifier: str = "", with_links: Collection[int] = ()
+) -> PersonColumns:
+    """The teacher may have chosen the columns of the ``names`` and of the ``identifier``."""
+    stems = {
+        column: stem
+        for column, stem in enumerate(map(meaning.stem, table.headings))
+        if not meaning.SOMEBODY_ELSE.fullmatch(stem) and any(_value(row, column) for row in table.rows)
+    }
+
+    def titled(pattern: re.Pattern[str]) -> list[int]:
+        return [column for column, stem in stems.items() if pattern.fullmatch(stem)]
+
+    mails = [column for column in stems if _has_mail(table, column)]
+    ids = sorted({*mails, *titled(meaning.IDENTIFIER)})
+    if stems.get(0) == "id" and _numbers_the_responses(table, mails):
+        ids.remove(0)
+    whole, parts = titled(meaning.WHOLE_NAME), titled(meaning.PART_OF_NAME)
+    others = [column for column in titled(meaning.OTHER_NAME) if column not in (*with_links, *ids)]
+    # One part alone is as in "Name" beside "First name".
+    found = sorted(whole[:1] + parts) if len(parts) == 1 else whole[:1] or parts or others[:1]
+    ids = [table.column(identifier)] if identifier else ids
+    if not found and not ids:  # as in "Group name"
+        found = [column for column, stem in stems.items() if "name" in stem and column not in with_links][:1]
+    return PersonColumns([table.column(each) for each in names] or found, [] if names else whole, ids)
+
+
+def _has_mail(table: Table, column: int) -> bool:
+    values = [value for row in table.rows if (value := row.cells[column].strip()).lower() not in _NOBODY]
+    return 2 * sum(MAIL.fullmatch(value) is not None for value in values) > len(values)
+
+
+def _value(row: Row, column: int) -> str:
+    value = one_line(row.cells[column])
+    return "" if value.lower() in _NOBODY else value
+
+
+def _numbers_the_responses(table: Table, mails: list[int]) -> bool:
+    """Microsoft Forms begins with such a column "ID", and then has two times and the mail address."""
+    rows = table.rows
+    if len({row.cells[0] for row in rows}) < len(rows):
+        return False
+    addresses = [value for column in mails[:1] for row in rows if (value := _value(row, column))]
+    has_two_times = all(sum(bool(_TIME.search(cell)) for cell in row.cells[1:3]) == 2 for row in rows)
+    return has_two_times or (
+        len(set(addresses)) < len(addresses) and all(row.cells[0].isdecimal() for row in rows)
+    )
+
+
+def students_in(rows: list[Row], columns: PersonColumns, trusts_ids: bool) -> list[tuple[Person, list[Row]]]:
+    """An identifier may be mistyped, so the names must agree too, unless the teacher ``trusts_ids``."""
+    students: dict[object, tuple[Person, list[Row]]] = {}
+    for row in rows:
+        person = columns.person_in(row)
+        key = (tuple(map(str.casefold, person.ids)), () if trusts_ids else person.words)
+        students.setdefault(key if any(person.ids) else row.number, (person, []))[1].append(row)
+    return list(students.values())
+
+
+def doubts_about(students: list[tuple[Person, list[Row]]]) -> list[str]:
+    """A sentence for each answer whose owner is unclear."""
+    unidentified = {person.words for person, _ in students if person.name and not any(person.ids)}
+    sharing: dict[object, tuple[str, list[int]]] = {}
+    for person, rows in students:
+        for place, value in enumerate(person.ids):
+            if value:
+                what = f"have “{value}”, but differ in a name or another identifier"
+                sharing.setdefault((place, value.casefold()), (what, []))[1].append(rows[0].number)
+        if person.words in unidentified:
+            what = f"have the name “{person.name}”, and no identifier says whether that is one student"
+            sharing.setdefault(person.words, (what, []))[1].append(rows[0].number)
+    shared = {tuple(numbers): what for what, numbers in sharing.values() if len(numbers) > 1}
+    return [
+        *(f"Row {rows[0].number} does not say whose it is." for person, rows in students if not person.label),
+        *(
+            f"Rows {', '.join(map(str, rows))} {what}. They are marked apart."
+            for rows, what in shared.items()
+        ),
+    ]

@@ -1,0 +1,95 @@
+"""Makes a table of what a course system has saved: text, a workbook, or a ZIP archive of submissions."""
+
+from __future__ import annotations
+
+import io
+import re
+import zipfile
+from importlib.util import find_spec
+from typing import Final
+
+from consensus.simulation.sandbox.exercises.table import (
+    ROWS_MAX,
+    Row,
+    Table,
+    check_size,
+    one_line,
+    read_table,
+)
+from consensus.simulation.sandbox.shape import RefusedError
+from consensus.spreadsheets import ZIP, NoTextError, decode_file
+from consensus.text_files import DECOMPRESSION_ERRORS, workbooks
+
+_TABLES: Final = (".csv", ".tsv", ".xls", ".xlsx")
+_TEXTS: Final = (".html", ".htm", ".txt", ".md", ".url")
+_HIDDEN: Final = re.compile(r"(^|/)(__MACOSX/|\.[^./])")
+_OWNERS: Final = (
+    re.compile(r"(?:Participant|(?P<name>.+))_(?P<id>\d+)_assignsubmission_.*"),  # Moodle
+    re.compile(r".+_(?P<name>)(?P<id>[^_]+)_attempt_\d{4}-.*"),  # Blackboard
+    re.compile(r"(?P<name>[^_\d]+)_(?:LATE_|late_)?(?P<id>\d+)_(?:(?:link|text)\.html|\d{5,}_.+)"),  # Canvas
+)
+"""For the name of a file, or of one of its folders."""
+_NAME_CHARS_MAX: Final = 255
+
+
+def table_in(data: bytes) -> tuple[Table, list[str]]:
+    """Also returns a sentence for each file that is unclear. Raises ``RefusedError`` or ``NoTextError``."""
+    check_size(len(data))
+    if not data.startswith(ZIP) or workbooks.is_workbook(io.BytesIO(data)):
+        return _table_of(data), []
+    try:
+        with zipfile.ZipFile(io.BytesIO(data)) as archive:
+            files = [
+                each for each in archive.infolist() if not (each.is_dir() or _HIDDEN.search(each.filename))
+            ]
+            if len(files) == 1 and files[0].filename.lower().endswith(_TABLES):
+                return _table_of(_unpacked(archive, files[0])), []
+            return _submissions(archive, files)
+    except (*DECOMPRESSION_ERRORS, UnicodeError, RuntimeError) as error:  # the last is for a password
+        raise RefusedError(f"is an archive that cannot be unpacked ({error})") from error
+
+
+def _table_of(data: bytes) -> Table:
+    file = io.BytesIO(data)
+    if not workbooks.is_workbook(file):
+        return read_table(decode_file(data))
+    if not find_spec("openpyxl"):  # in the browser
+        raise RefusedError("is a workbook. Save it as CSV, or mark it with the command")
+    return read_table(workbooks.as_csv_with_links(file))
+
+
+def _unpacked(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bytes:
+    check_size(file.file_size)
+    # Python unpacks the other methods without a limit.
+    if file.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        raise RefusedError("is packed with an unusual method. Pack it again as a plain ZIP archive")
+    with archive.open(file) as stream:
+        return stream.read(file.file_size)
+
+
+def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tuple[Table, list[str]]:
+    """A row for each file."""
+    texts = {each for each in files if each.filename.lower().endswith(_TEXTS)}
+    if not texts or len(files) > ROWS_MAX:
+        raise RefusedError(f"must hold one table, or 1 to {ROWS_MAX:,} submissions as HTML or text")
+    check_size(sum(each.file_size for each in texts))
+    rows, notices = [], []
+    for number, file in enumerate(files, 1):
+        path = one_line(file.filename)
+        parts = [part[:_NAME_CHARS_MAX] for part in path.split("/")]
+        owner = next(filter(None, (each.fullmatch(part) for part in parts for each in _OWNERS)), None)
+        if owner is None:
+            notices.append(f"It is unclear whose the file “{path}” is. It is marked under its own name.")
+        answer = _text_of(_unpacked(archive, file)) if file in texts else None
+        if answer is None:
+            notices.append(f"The file “{path}” is neither HTML nor text, so look at it yourself.")
+        who = [owner["name"] or "", owner["id"]] if owner else [path, ""]
+        rows.append(Row(number, [*who, path if answer is None else answer]))
+    return Table(["name", "id", "answer"], rows), notices
+
+
+def _text_of(data: bytes) -> str | None:
+    try:
+        return decode_file(data)
+    except NoTextError:
+        return None

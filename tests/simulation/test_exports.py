@@ -1,0 +1,232 @@
+"""Whose answer a link is, what it earns, and where the points go in a gradebook."""
+
+from __future__ import annotations
+
+import io
+import tracemalloc
+import zipfile
+from itertools import permutations
+
+import msgspec
+import pytest
+
+from consensus.simulation.sandbox.exercises import gradebook
+from consensus.simulation.sandbox.exercises.export import Choices, read_export
+from consensus.simulation.sandbox.exercises.files import built_in
+from consensus.simulation.sandbox.exercises.marking import mark
+from consensus.simulation.sandbox.shape import RefusedError
+from consensus.spreadsheets import NoTextError
+from tests.simulation.test_marking import EXERCISE, RIGHT, SANDBOX, TASK, WRONG, table_of
+
+SHEET = [EXERCISE, msgspec.structs.replace(built_in()["old-balance"], points=10)]
+IDLE = f"{SANDBOX}#exercise=old-balance&moves=pay+1+1-2+5"
+OTHER = f"{IDLE},2,peek+2+1"
+A, B = "a@example.org", "b@example.org"
+NOON = "2030-01-01 12:00"
+
+
+def marked(data, **choices):
+    return mark(SHEET, read_export(data, Choices(**choices)))
+
+
+def csv_of(headings, *rows):
+    return table_of(headings.split(","), *rows).encode()
+
+
+def zip_of(files):
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w", zipfile.ZIP_DEFLATED) as archive:
+        for name, content in files.items():
+            archive.writestr(name, content)
+    return data.getvalue()
+
+
+def points_of(marks):
+    return sorted((student.name, student.points) for student in marks.students)
+
+
+TABLES = {
+    "shuffled": (
+        "Username,Answer 1,Answer 2",
+        [("a", RIGHT, OTHER), ("b", OTHER, WRONG)],
+        [("a", 11), ("b", 10.5)],
+        "",
+    ),
+    "a row for each question": (
+        "Username,Question ID,Answer",
+        [("a", 1, RIGHT), ("a", 2, OTHER), ("b", 1, "")],
+        [("a", 11), ("b", 0)],
+        "",
+    ),
+    "the best attempt": ("Email,Link", [(A, WRONG), (A, RIGHT), (A, "-")], [(A, 1)], ""),
+    "the start, and a move that is not allowed": (
+        "Name,Link",
+        [("a", IDLE), ("b", f"{OTHER},kill+1"), ("c", f"{WRONG},x")],
+        [("a", 0), ("b", 0), ("c", 0)],
+        "",
+    ),
+    "the teacher's columns": (
+        "Name,Question 1,Response 1,Right answer 1,Feedback comments",
+        [("a", OTHER, WRONG, RIGHT, ""), ("b", OTHER, "-", RIGHT, RIGHT)],
+        [("a", 0.5), ("b", 0)],
+        "",
+    ),
+    "answers called questions": ("Name,Question 1", [("a", RIGHT), ("b", WRONG)], [("a", 1), ("b", 0.5)], ""),
+    "shuffled model answers in Finnish": (
+        "Osoite,Kysymys 1,Vastaus 1,Oikea 1,Vastaus 2,Oikea 2",
+        [(A, TASK, WRONG, RIGHT, "-", OTHER), (B, IDLE, "-", OTHER, RIGHT, RIGHT)],
+        [(A, 0.5), (B, 1)],
+        "Oikea 1",
+    ),
+    "an answer pasted twice": (
+        "Name,First,Second",
+        [("a", RIGHT, RIGHT), ("b", WRONG, OTHER)],
+        [("a", 1), ("b", 10.5)],
+        "best counts",
+    ),
+    "equal answers": ("Name,Work", [("a", RIGHT), ("b", RIGHT)], [("a", 1), ("b", 1)], "model answer"),
+    "an empty name": (
+        "Email,Name,Your name,Link",
+        [("anonymous", "", "a", RIGHT), (B, "b", "", WRONG)],
+        [("a", 1), ("b", 0.5)],
+        "",
+    ),
+    "numbered responses": (
+        "ID,Alku,Loppu,Osoite,Link",
+        [(1, NOON, NOON, A, RIGHT), (2, NOON, NOON, A, OTHER)],
+        [(A, 11)],
+        "",
+    ),
+    "namesakes": ("Name,ID,Link", [("a", 1, RIGHT), ("a", 2, OTHER)], [("a", 1), ("a", 10)], ""),
+    "perhaps namesakes": ("Name,Link", [("a", RIGHT), ("a", OTHER)], [("a", 1), ("a", 10)], "Rows 2, 3"),
+    "a mistyped number": (
+        "Name,ID,Link",
+        [("a", 1, RIGHT), ("b", 1, OTHER)],
+        [("a", 1), ("b", 10)],
+        "Rows 2, 3",
+    ),
+    "nobody's": ("Name,Link", [("a", RIGHT), ("", OTHER)], [("", 10), ("a", 1)], "whose"),
+}
+
+
+@pytest.mark.parametrize("case", TABLES)
+def test_each_student_gets_their_own_points_in_any_order(case):
+    headings, rows, points, notice = TABLES[case]
+    for order in permutations(rows):
+        marks = marked(csv_of(headings, *order))
+        assert points_of(marks) == points
+        assert notice in " ".join(marks.notices) and bool(marks.notices) == bool(notice)
+
+
+@pytest.mark.parametrize("headings", ["Name,Vastaus,Oikea", "Name,Column 2,Column 3"])
+def test_the_teacher_is_asked_if_a_link_may_be_the_model_answer(headings):
+    data = csv_of(headings, ("a", WRONG, RIGHT), ("b", "", RIGHT), ("c", RIGHT, ""))
+    with pytest.raises(RefusedError, match="column of links"):
+        marked(data)
+    assert points_of(marked(data, links="2")) == [("a", 0.5), ("b", 0), ("c", 1)]
+
+
+def test_the_teacher_can_say_that_names_identify_students():
+    assert points_of(marked(csv_of("Name,Link", ("a", RIGHT), ("A", OTHER)), identifier="name")) == [
+        ("a", 11)
+    ]
+
+
+def test_an_archives_files_are_told_apart_by_their_names():
+    files = {
+        "Ü One_71_assignsubmission_onlinetext/onlinetext.html": f'<a href="{RIGHT}">x</a>',
+        "Ü One_71_assignsubmission_file/more.txt": OTHER,
+        "week/two_LATE_72_link.html": WRONG,
+        "Week 3_three_attempt_2030-01-01-12-00-00.txt": OTHER,
+        "four_74_123456_scan.pdf": "%PDF",
+        "week_3_x.html": RIGHT,
+        "__MACOSX/._x.html": "",
+    }
+    marks = marked(zip_of(files))
+    assert dict(points_of(marks)) == {"Ü One": 11, "two": 0.5, "three": 10, "four": 0, "week_3_x.html": 1}
+    unread, unclear = marks.notices
+    assert "scan.pdf" in unread and "week_3_x" in unclear
+    assert points_of(marked(zip_of({"a.csv": csv_of("Name,Link", ("a", RIGHT))}))) == [("a", 1)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("make", "error"),
+    [
+        (lambda: b"name,link\n" + b"a\n" * 1_000_000, "20,000 rows"),
+        (lambda: b"name,link\n" + b"ab," * 1_100_000, "1,000,000 cells"),
+        (lambda: b"name,link" + b"," * 10_000 + b"\na" * 10_000, "2,000,000 cells"),
+        (lambda: zip_of({f"{number}.html": " " * (1 << 20) for number in range(17)}), "16 MiB"),
+        (lambda: zip_of({"a.csv": "", "b.csv": ""}), "one table"),
+        (lambda: zip_of({"a.html": RIGHT})[:-30], "cannot be unpacked"),
+    ],
+)
+def test_a_file_is_refused_before_it_fills_the_memory(make, error):
+    data = make()
+    tracemalloc.start()
+    try:
+        with pytest.raises((RefusedError, NoTextError), match=error):
+            marked(data)
+        assert tracemalloc.get_traced_memory()[1] < 40 << 20
+    finally:
+        tracemalloc.stop()
+
+
+def filled(answers, book, column=""):
+    export = read_export(answers, Choices())
+    marks = mark(SHEET, export)
+    return gradebook.fill(gradebook.read(book, column), export, marks), marks
+
+
+CLASS = csv_of("Name,ID,Email,Link", ("Ü One", 71, A, RIGHT), ("Ü Two", 72, B, WRONG))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize(
+    ("book", "cells"),
+    [
+        (
+            'Student,ID,Week,Note\r\n  Points Possible,,11.00,\r\n"Two, Ü",72,{},=1+1\r\n"One, Ü",071,{}, x',
+            ("0.5", "1"),
+        ),
+        (
+            'Identifier\tText\tWeek\n"Participant 71"\t"a\r\n""b""\t"\t"{}"\n\nParticipant 72{}\n',
+            ("1", "\t\t0.5"),
+        ),
+        (f"sep=;\rOsoite;Week\r{B.upper()};{{}}\rc@example.org;7\r{A};{{}}\r", ("0,5", "1")),
+        ('Last name,First name,Week,Of\nOne,Ü,{},"11,00"\nTwo,Ü,{},"11,00"\n', ("1", '"0,5"')),
+        ("ID,Student ID,Week\n71,72,{}\n72,73,{}\n", ("1", "0.5")),
+    ],
+)
+def test_only_the_points_change_in_a_gradebook(book, cells, encoding):
+    data, marks = filled(CLASS, book.format("", "").encode(encoding), "Week")
+    assert (data, marks.gradebook.unmatched) == (book.format(*cells).encode(encoding), [])
+
+
+@pytest.mark.parametrize(
+    ("answers", "book"),
+    [
+        (CLASS, "Name,Grade\nÜ One,\nÜ One,\n"),
+        (CLASS, "Name,ID,Grade\nÜ Three,71,\nÜ Two,99,\n"),
+        (CLASS, "Name,Email,Grade\nÜ One,c@example.org,\n"),
+        (CLASS, f"Email,ID,Grade\n{A},72,\n{B},71,\n"),
+        (csv_of("Name,ID,Link", ("a", 1, RIGHT), ("a", 2, WRONG)), "Name,Grade\na,\n"),
+    ],
+    ids=["namesakes", "other numbers", "another address", "identifiers disagree", "one row for two"],
+)
+def test_a_doubtful_match_is_listed_and_not_filled_in(answers, book):
+    data, marks = filled(answers, book.encode())
+    assert (data.decode(), len(marks.gradebook.unmatched)) == (book, 2)
+
+
+def test_a_replaced_grade_and_a_student_without_answers_are_named():
+    data, marks = filled(CLASS, b"ID,Grade\n71,1.00\n72,9\n73,4\n")
+    replaced, absent = marks.notices
+    assert "Ü Two" in replaced and "“9”" in replaced and "73" in absent
+    assert filled(CLASS, data)[0] == data == b"ID,Grade\n71,1\n72,0.5\n73,4\n"
+
+
+@pytest.mark.parametrize("column", ["", "ID", "Week 4"])
+def test_the_column_of_points_is_never_guessed(column):
+    with pytest.raises(RefusedError, match="2 “Week 3”"):
+        gradebook.read(b"ID,Week 3\n71,\n", column)
