@@ -22,7 +22,7 @@ def result(name, sent_s, move_s=(0, 0, 0), plan_s=0, aborted=0, **parameters):
             {"transfers": 1_000, "duration_s": sent, "move_s": moved}
             for sent, moved in zip(sent_s, move_s, strict=True)
         ],
-        "summary": {"move_s": sum(move_s), "plan_s": plan_s},
+        "summary": {"move_s": sum(move_s), "plan_s": plan_s, "moves": 100 * sum(move_s)},
         "aborted": {"lock_timeout": aborted},
     }
 
@@ -60,6 +60,17 @@ def test_notes_tell_of_planning_newcomers_and_failures():
     assert "9.00 s" in planning and "4.00 s saved" in planning
     assert "saved 5.00 s" in newcomers and "lost 1.00 s" in newcomers
     assert "7 of 3,000" in failures
+
+
+def test_moves_get_no_credit_for_what_newcomers_gain():
+    [found] = comparisons([HASHED, result("hash, beside", (1, 1, 1)), result("ours", (2, 2, 2))])
+    assert '"hash, beside" took only 3.00 s' in found.verdict and "no account moved" in found.notes[1]
+
+
+def test_a_file_that_was_read_differently_is_another_load():
+    ours = result("ours", (2, 2, 2))
+    ours["epochs"][0]["transfers"] += 1
+    assert not comparisons([HASHED, ours])
 
 
 def test_only_runs_of_the_same_load_are_compared():

@@ -91,7 +91,9 @@ def comparisons(results: Iterable[Result]) -> list[Comparison]:
     for result in results:
         parameters = result["parameters"]
         if "epochs" in result and not parameters["dry_run"]:
-            load = frozenset(item for item in parameters.items() if item[0] not in MAY_DIFFER)
+            # The options for reading a file are not among the parameters, but may change its transfers.
+            sent = {"transactions": sum(epoch["transfers"] for epoch in result["epochs"])}
+            load = frozenset(item for item in (parameters | sent).items() if item[0] not in MAY_DIFFER)
             name = name_of(parameters["placement"], parameters["newcomers"])
             loads.setdefault(load, {}).setdefault(name, []).append(result)
     compared = {load: by_name for load, by_name in loads.items() if len(by_name) > 1}
@@ -100,7 +102,7 @@ def comparisons(results: Iterable[Result]) -> list[Comparison]:
         curves = [Curve.of(name, runs) for name, runs in by_name.items()]
         curves.sort(key=lambda curve: (curve.name != OURS, curve.is_fixed, curve.name == HASH))
         conditions = _conditions(dict(load), dict(sorted(load - load.intersection(*compared))))
-        found.append(Comparison(conditions, curves, _verdict(curves[0], curves[-1]), list(_notes(curves))))
+        found.append(Comparison(conditions, curves, _verdict(curves), list(_notes(curves))))
     return found
 
 
@@ -118,7 +120,8 @@ def _conditions(load: Mapping[str, Any], distinctive: dict[str, Any]) -> str:
     return ", ".join(words.values())
 
 
-def _verdict(judged: Curve, rival: Curve) -> str:
+def _verdict(curves: Sequence[Curve]) -> str:
+    judged, rival = curves[0], curves[-1]
     if judged.total_s > NOISE_FACTOR * rival.total_s:
         outcome = "did not pay off"
     elif NOISE_FACTOR * judged.total_s >= rival.total_s:
@@ -127,10 +130,13 @@ def _verdict(judged: Curve, rival: Curve) -> str:
         outcome = f"paid off after about {float(f'{crossing:.2g}'):,.0f} transfers"
     else:
         outcome = "paid off from the start"
+    fastest = min(curves, key=lambda curve: curve.total_s)
+    is_third_fastest = fastest is not rival and NOISE_FACTOR * fastest.total_s < judged.total_s
+    ending = f', but "{fastest.name}" took only {fastest.total_s:,.2f} s' if is_third_fastest else ""
     subject = "Our placement" if judged.name == OURS else f'The placement "{judged.name}"'
     return (
         f"{subject} {outcome}: {judged.transfers[-1]:,} transfers took {judged.total_s:,.2f} s, "
-        f'moves included, against {rival.total_s:,.2f} s under "{rival.name}".'
+        f'moves included, against {rival.total_s:,.2f} s under "{rival.name}"{ending}.'
     )
 
 
@@ -153,9 +159,11 @@ def _notes(curves: Sequence[Curve]) -> Iterator[str]:
     if judged.runs[0]["parameters"]["bulk"]:
         yield IN_BULKS
     elif beside and (judged.name, rival.name) == (OURS, HASH):
+        has_moved = any(run["summary"]["moves"] for run in judged.runs)
+        moving = f"moving accounts then {_change(beside, judged)}" if has_moved else "no account moved"
         yield (
             f'Opening new accounts beside their partners ("{HASH_BESIDE}") {_change(rival, beside)}, '
-            f"and moving accounts then {_change(beside, judged)}."
+            f"and {moving}."
         )
     for curve in curves:
         if curve.aborted:

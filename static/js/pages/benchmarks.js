@@ -49,7 +49,7 @@ function drawPayoff(plotly) {
     line: { color: tintColour(tint), width: 3, dash: DASHES[tint - 1] },
     hovertemplate: "%{x:,} transfers: %{y:.2f} s",
   }));
-  const transfers = { title: { text: "transfers done" }, tickformat: "," };
+  const transfers = { title: { text: "transfers done", standoff: 12 }, tickformat: "," };
   plotly.react(root, curves, layout("Seconds so far, moves included", transfers, {}), SETTINGS);
 }
 
