@@ -33,7 +33,7 @@ INTERRUPTED: Final = Status.COORDINATOR_TIMEOUT
 """The reason of an abort on restart. Nothing else in a sandbox has it."""
 
 
-class PeerRow(TxRow):
+class PeerRow(TxRow):  # type: ignore[misc]  # msgspec inherits ``frozen``
     """The attempt about which one participant asks another. A plain row would get a coordinator's answer."""
 
     coordinator: ClusterId

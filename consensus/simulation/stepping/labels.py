@@ -7,7 +7,7 @@ from typing import Final
 from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import Ballot
-from consensus.protocol.vocabulary import LOCK, MESSAGES, TRANSFER
+from consensus.protocol.vocabulary import ENTRIES_BY_WORD, MESSAGES, TRANSFER
 from consensus.simulation.scene import deeds_of
 
 CARGO_MAX: Final = 2
@@ -33,7 +33,8 @@ def of_ballot(ballot: Ballot) -> str:
 def of_value(value: bytes) -> str:
     """As its cell reads on the stage."""
     deed, *others = deeds_of(value)
-    words = {TRANSFER.word: f"pay {deed.amount:,}", LOCK.word: LOCK.label}.get(deed.word, deed.word)
+    labels = {word: each.label for word, each in ENTRIES_BY_WORD.items()}
+    words = f"pay {deed.amount:,}" if deed.word == TRANSFER.word else labels.get(deed.word) or deed.word
     return f"{words} and {len(others)} more" if others else words
 
 

@@ -251,7 +251,11 @@ def _between_peers(moment: Moment, kind: type[Message]) -> list[Any]:
 
 def peers(moment: Moment) -> Iterator[News]:
     """The questions and answers of the variant ask-peers."""
-    kinds = {txn.TxResolve: "asks_peers", txn.TxDecision: "passes_on", txn.TxPending: "does_not_know"}
+    kinds: dict[type[Message], str] = {
+        txn.TxResolve: "asks_peers",
+        txn.TxDecision: "passes_on",
+        txn.TxPending: "does_not_know",
+    }
     addressed: dict[Fact, set[ClusterId]] = {}
     for kind, name in kinds.items():
         for node, target, message in _between_peers(moment, kind):

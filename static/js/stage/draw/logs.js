@@ -248,6 +248,7 @@ const briefly = (label) =>
     .replace(/ transfers$/, " tx")
     .replace(/(, \S+) fails$/, "$1 ×")
     .replace("’s NEW-VIEW", "’s view")
+    .replace("prepared", "prep.")
     .replace(", ", " ");
 
 const fitted = (label, width, font) => shortened(widthOf(label, font) > width ? briefly(label) : label, width, font);
