@@ -13,6 +13,7 @@ import itertools
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from consensus import text_files
@@ -29,6 +30,7 @@ MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)
 TEXT_CHARS_MAX: Final = 16 << 20
 LINES_MAX: Final = 1 << 20
 """As many as a sheet has. Spreadsheets also save empty rows."""
+_SHARED_CELLS_MAX: Final = 1 << 14
 _LISTED_MAX: Final = 8
 
 _OWN_NAMES: Final = {"from": ("sender", "from"), "to": ("receiver", "to"), "amount": ("amount",)}
@@ -170,7 +172,9 @@ def _text_rows(file: io.BytesIO) -> tuple[Iterator[Row], str]:
     text = repair_legacy_encoding(text)
     separator, offset = tables.dialect_of(text)
     rows = tables.numbered_rows(text[offset:], separator, lines_before=bool(offset))
-    return (Row(line, cells, is_hidden=False) for cells, line in rows), separator
+    # A small packed file can repeat a cell millions of times, and each copy would take 50 bytes.
+    shared = lru_cache(maxsize=_SHARED_CELLS_MAX)(str)
+    return (Row(line, list(map(shared, cells)), is_hidden=False) for cells, line in rows), separator
 
 
 def _filled_width(cells: Sequence[str]) -> int:
