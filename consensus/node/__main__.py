@@ -10,7 +10,6 @@ JSON lines to stderr. If it cannot start, it prints the reason as one line of pl
 from __future__ import annotations
 
 import argparse
-import contextlib
 import logging
 import os
 import signal
@@ -207,8 +206,10 @@ def _listening_on(address: str, me: NodeId, topology: Topology) -> Topology:
 
 def _report_failure(status: int, reason: str) -> int:
     # If stderr is a file on a full disk, the write fails. The exit status still reports the kind of failure.
-    with contextlib.suppress(OSError):
+    try:
         sys.stderr.write(reason.replace("\n", " ") + "\n")
+    except OSError:  # Python would write the buffer again at exit, and then change the status to 120
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
     return status
 
 

@@ -159,7 +159,8 @@ def test_unusable_data_folder_is_reported_clearly(config: Path) -> None:
     assert "a part of the path is a file; choose another data folder" in stderr_lines[-1]
 
 
-def test_stderr_on_a_full_disk_does_not_change_the_exit_status(config: Path) -> None:
+def test_stderr_on_a_full_disk_does_not_change_the_exit_status(config: Path, monkeypatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     command = [sys.executable, "-m", "consensus.node", "--config", str(config), "--data", str(config.parent)]
     with Path("/dev/full").open("wb") as full_disk:
         assert subprocess.run([*command, "--node", "7"], stderr=full_disk, check=False).returncode == 2
