@@ -38,6 +38,7 @@ INCLUDED = (
 """Tests that run in any case."""
 
 EXCLUDED = (
+    "benchmark/test_epochs.py",
     "course/judge/",
     "simulation/test_board.py",
     "site/",

@@ -75,7 +75,8 @@ def dropping_ring(folder: Path) -> Path:
 def saved(folder: Path) -> Path:
     """A gzip file with keyframes and a single gzip member, as earlier versions of the site saved a run."""
     recording = Recording(ring(folder))
-    (folder / "saved.ndjson.gz").write_bytes(gzip.compress(b"".join([json_line(HEADER), *recording.raw()])))
+    text = b"".join([json_line(HEADER), *recording.raw()])
+    (folder / "saved.ndjson.gz").write_bytes(gzip.compress(text, 9))  # Python's default level varies
     return folder / "saved.ndjson.gz"
 
 

@@ -128,7 +128,7 @@ def test_invalid_recordings_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(TraceError, match="no recording"):
         Recording(tmp_path)
     (tmp_path / "a.ndjson.gz").write_bytes(gzip.compress(b'{"v":99}\n'))
-    with pytest.raises(TraceError, match="schema"):
+    with pytest.raises(TraceError, match="newer release"):
         Recording(tmp_path / "a.ndjson.gz")
     (tmp_path / "b.ndjson").write_text("not json\n")
     with pytest.raises(TraceError, match="JSON"):
