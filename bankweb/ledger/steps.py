@@ -21,6 +21,7 @@ from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError, read, writer
 from consensus.protocol.types import KEPT_PREFIX, NodeId
 from consensus.trace import schema
+from consensus.trace.transactions import is_convoy, with_convoy
 
 _log = logging.getLogger(__name__)
 _encode: Final = msgspec.json.Encoder().encode
@@ -46,12 +47,13 @@ class CollectedSteps(NamedTuple):
 
 
 class _EventBuffer:
-    __slots__ = ("events", "is_stored", "quiet_since_s", "store_task")
+    __slots__ = ("events", "is_stored", "members", "quiet_since_s", "store_task")
 
     def __init__(self) -> None:
         self.events: list[dict[str, Any]] = []
         self.quiet_since_s = 0.0  # monotonic time of the latest event or the latest attempt to store
         self.is_stored = False
+        self.members: set[str] = set()  # of a convoy
         self.store_task: asyncio.Task[None] | None = None
 
 
@@ -71,16 +73,35 @@ class StepCollector(Listener):
             if is_well_formed:
                 self._add_event(tx, event)
 
-    def _add_event(self, tx: str, event: dict[str, Any]) -> None:
+    def _buffer_of(self, tx: str) -> _EventBuffer:
         buffer = self._buffers.get(tx)
         if buffer is None:
             if len(self._buffers) >= HELD_MAX:
                 oldest_tx = next(iter(self._buffers))
                 del self._buffers[oldest_tx]
             buffer = self._buffers[tx] = _EventBuffer()
+        return buffer
+
+    def _add_event(self, tx: str, event: dict[str, Any]) -> None:
+        buffer = self._buffer_of(tx)
         if len(buffer.events) >= STEPS_MAX:
             return
         buffer.events.append(event)
+        if is_convoy(tx):  # it has no row, and is stored with each of its members
+            for member in buffer.members & self._buffers.keys():
+                self._store_later(member)
+            return
+        self._store_later(tx)
+        if "convoy" in event:
+            self._buffer_of(event["convoy"]).members.add(tx)
+
+    def _steps_in(self, buffer: _EventBuffer) -> list[dict[str, Any]]:
+        return _sorted_by_time(
+            with_convoy(buffer.events, lambda tx: self._buffers.get(tx, _EventBuffer()).events)
+        )
+
+    def _store_later(self, tx: str) -> None:
+        buffer = self._buffers[tx]
         buffer.quiet_since_s = time.monotonic()
         buffer.is_stored = False
         if buffer.store_task is None or buffer.store_task.done():
@@ -92,12 +113,12 @@ class StepCollector(Listener):
         while failed_attempts < STORE_ATTEMPTS_MAX:
             while (wait_s := buffer.quiet_since_s + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
-            written_count = len(buffer.events)
-            body = zlib.compress(_encode(_sorted_by_time(buffer.events)), level=1)
+            written = self._steps_in(buffer)
+            body = zlib.compress(_encode(written), level=1)
             try:
                 row_exists = await writer().write(records.store_steps, records.Steps(tx, body))
                 if row_exists:
-                    if len(buffer.events) > written_count:
+                    if len(self._steps_in(buffer)) > len(written):
                         continue  # an event arrived during the write
                     buffer.is_stored = True
                     return
@@ -112,7 +133,7 @@ class StepCollector(Listener):
             return CollectedSteps([], settled=True)
         buffer = self._buffers.get(tx)
         if buffer is not None:
-            return CollectedSteps(_sorted_by_time(buffer.events), buffer.is_stored)
+            return CollectedSteps(self._steps_in(buffer), buffer.is_stored)
         body = await read(records.steps, tx)
         if body is None:
             return CollectedSteps([], settled=False)

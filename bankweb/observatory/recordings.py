@@ -205,8 +205,12 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
         return None
     # Messages between nodes may be reported a little before the first event of the transaction itself.
     search_start = max(0, transaction.first_event - UNRELATED_EVENTS_MAX)
-    events = recording.events_containing(tx.encode(), after=search_start, quiet=UNRELATED_EVENTS_MAX)
-    steps = list(islice((event for event in events if event.get("tx") == tx), STEPS_MAX))
+
+    def steps_of(id: str) -> list[dict[str, Any]]:
+        events = recording.events_containing(id.encode(), after=search_start, quiet=UNRELATED_EVENTS_MAX)
+        return list(islice((event for event in events if event.get("tx") == id), STEPS_MAX))
+
+    steps = sorted(transactions.with_convoy(steps_of(tx), steps_of), key=lambda event: event["q"])
     nodes_by_cluster = {
         cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
     }

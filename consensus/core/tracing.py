@@ -4,6 +4,7 @@ The protocol tells its :class:`Tracer` about every slot and transaction, and the
 
 * every kept transaction;
 * at level 1, a sample of the others, the same on all nodes;
+* the convoys that have such a member;
 * the slots that hold such a transaction or begin a term, which the leader flags in its Accept;
 * at level 1, the slots of some migrations;
 * at level 1 with ``all_slots``, every slot;
@@ -21,12 +22,13 @@ from itertools import islice
 from typing import Any, Final, Protocol, TypeVar
 from zlib import crc32
 
+from consensus.core.bank.convoy import decided_by
 from consensus.core.bank.machine import Applied, Result
 from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import CrossPrepared, PartDecided, PartPrepared
-from consensus.core.bank.twophase_state import Unfinished
+from consensus.core.bank.twophase_state import Prepared, Unfinished
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Status, reason_name
@@ -39,6 +41,7 @@ from consensus.protocol.vocabulary import ENTRIES, NO_OP
 SAMPLE_RUN: Final = 4
 """This many consecutive transactions of a session are sampled together. A power of two."""
 _SAMPLE_RUN_BITS: Final = SAMPLE_RUN.bit_length() - 1
+_SAMPLE_PERIOD_MAX: Final = 1 << 20
 TRACED_MAX: Final = 256
 """When this many traced slots wait to be applied, all are forgotten: a state transfer has skipped them."""
 TRACED_SLOTS_MAX: Final = 32
@@ -77,6 +80,19 @@ def in_sample(session: SessionId, number: int, every: int) -> bool:
     return not (crc32(session) + number) & mask
 
 
+def id_traced_like(rows: Sequence[TxReference], session: SessionId, serial: int) -> TxId:
+    """An id that is kept if one of ``rows`` is, and is in every sample that has one of them.
+
+    A convoy has such an id, because its participant knows nothing of its members.
+    """
+    if any(row.session.startswith(KEPT_PREFIX) for row in rows):
+        session = KEPT_PREFIX + session[len(KEPT_PREFIX) :]
+    # The more zeros the number of a run ends in, the more samples have it. ``run & -run`` is its lowest 1.
+    runs = [(crc32(row.session) + row.number) >> _SAMPLE_RUN_BITS | _SAMPLE_PERIOD_MAX for row in rows]
+    phase = max([run & -run for run in runs]) << _SAMPLE_RUN_BITS
+    return TxId(session, serial * _SAMPLE_PERIOD_MAX + (phase - crc32(session)) % _SAMPLE_PERIOD_MAX)
+
+
 def is_traced_batch(number: int) -> bool:
     """Whether a migration's slots and messages are traced even in heavy traffic."""
     return number % 8 == 1
@@ -100,6 +116,8 @@ class Tracer:
         """The traced slots that are accepted and not yet applied."""
         self._highest_unchosen: Slot = 0
         """The highest of them that is not chosen yet; 0 if there is none."""
+        self._convoys: list[tuple[Prepared, entries.DecideRow]] = []
+        """The convoys that the slot which is being applied decides."""
 
     # --- the decision ------------------------------------------------------------------
 
@@ -245,10 +263,18 @@ class Tracer:
 
     def before_apply(self, state: BankState, slot: Slot, batch: entries.Batch) -> dict[AccountId, int]:
         """The balances of the accounts that the slot's traced transactions name, for :meth:`applied`."""
+        if state.cross.in_convoy:
+            decisions = [entry for entry in batch.entries if type(entry) is entries.Decide]
+            self._convoys = [convoy for entry in decisions for convoy in decided_by(state, entry)]
         if slot not in self._slots and not self._includes_every_slot():
             return {}
         accounts = state.accounts
-        named = (account for legs in self._legs(state, batch) for account in legs[::2] if account in accounts)
+        named = (
+            account
+            for legs in self._legs(state, batch)
+            for account in dict.fromkeys(legs[::2])
+            if account in accounts
+        )
         return {account: accounts[account].balance for account in islice(named, ACCOUNTS_MAX)}
 
     def _legs(self, state: BankState, batch: entries.Batch) -> Iterator[Flat]:
@@ -277,6 +303,8 @@ class Tracer:
         tx_events: list[_TxEvent] = []
         for result in results:
             self._add_events(state, slot, result, tx_events)
+        while self._convoys:
+            self._add_convoy(slot, *self._convoys.pop(), tx_events)
         if tx_events or slot in self._slots or self._includes_every_slot():
             self._slots.discard(slot)
             slot_fields = {**_slot_fields(batch), **_account_fields(state, before)}
@@ -305,6 +333,20 @@ class Tracer:
                 decision = state.cross.finished.get(tx)
                 outcome = _outcome(decision is not None and decision.commit)
                 events.append(("tx.apply", {"tx": str(tx), "s": slot, "outcome": outcome}))
+
+    def _add_convoy(
+        self, slot: Slot, convoy: Prepared, decision: entries.DecideRow, events: list[_TxEvent]
+    ) -> None:
+        """The outcomes of the members name their convoy, which has the events of two-phase commit."""
+        if not self.includes(*convoy.tx):
+            return
+        members = {str(tx) for tx in self.included_rows(convoy.member_ids)}
+        for _, fields in events:
+            if fields["tx"] in members:
+                fields.update(convoy=str(convoy.tx), members=len(convoy.members), participant=convoy.homes[1])
+        events.append(
+            ("tx.apply", {"tx": str(convoy.tx), "s": slot, "outcome": _outcome(not decision.status)})
+        )
 
     def _outcome_events(self, slot: Slot, applied: Applied) -> Iterator[_TxEvent]:
         included = self.included_indexes(applied.session, applied.numbers)
@@ -350,7 +392,7 @@ def _lock_events(state: BankState, rows: Sequence[TxReference]) -> list[_TxEvent
             {
                 "tx": str(prepared.tx),
                 "s": prepared.slot,
-                "accounts": list(prepared.legs[: 2 * ACCOUNTS_MAX : 2]),
+                "accounts": list(dict.fromkeys(prepared.legs[: 2 * ACCOUNTS_MAX : 2])),
             },
         )
         for row in rows

@@ -99,6 +99,7 @@ _MESSAGE_DETAILS: Final = {
     "round": "int",
 }
 _NODE: Final = {"n": "int"}
+_CONVOY: Final = {"convoy": "text", "members": "int", "participant": "int"}
 _VALUE: Final = {"value": "text", "txs": "list", "does": "list", "holds": "map"}
 _BALANCES: Final = {"accounts": "list", "before": "list", "after": "list", "locked": "list"}
 _TRANSFER: Final = {"from": "int", "to": "int", "amt": "int"}
@@ -171,7 +172,7 @@ KINDS: Final[dict[str, Kind]] = {
     "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"}, step=True),
     "tx.apply": Kind(
         {"n": "int", "tx": "text", "s": "int", "outcome": "text"},
-        {"why": "text", "index": "int", "bulk": "int"} | _TRANSFER,
+        {"why": "text", "index": "int", "bulk": "int"} | _TRANSFER | _CONVOY,
         step=True,
     ),
     "tx.reply": Kind(

@@ -14,6 +14,7 @@ from consensus.protocol.types import AMBIENT_PREFIX
 from consensus.trace import fold_paxos
 from consensus.trace.copy_on_write import CopyOnWrite
 from consensus.trace.events import TraceEvent
+from consensus.trace.transactions import is_convoy
 
 TRANSACTIONS_MAX: Final = 100
 AMBIENT_MAX: Final = 20
@@ -87,6 +88,8 @@ def submit(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply``: a node applied the outcome."""
+    if is_convoy(event["tx"]):  # the list has its members
+        return
     entry = _transaction_entry(draft, event)
     _copy_details(entry, event)
     # A participant may apply after the reply. It has another slot, and does not know an abort's reason.

@@ -122,6 +122,7 @@ _TYPE_BY_ROUGH_TYPE: Final[dict[str, Any]] = {
 _ONE_LINE_FIELDS: Final = (
     "k",
     "tx",
+    "convoy",
     "m",
     "mid",
     "name",

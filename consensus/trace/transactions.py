@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from consensus.protocol.types import AMBIENT_PREFIX, KEPT_PREFIX
+from consensus.protocol.types import AMBIENT_PREFIX, CONVOY_SUFFIX, KEPT_PREFIX
 from consensus.trace.events import TraceEvent
 
 KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
@@ -15,6 +15,22 @@ OUTCOMES: Final = ("committed", "aborted", "unknown")
 """The possible outcomes in a row. The outcome is ``unknown`` if no event reports it."""
 _AMBIENT_ID_PREFIX: Final = AMBIENT_PREFIX.hex()
 _KEPT_ID_PREFIX: Final = KEPT_PREFIX.hex()
+_CONVOY_ID_PART: Final = f"{CONVOY_SUFFIX.hex()}-"
+
+
+def is_convoy(tx: str) -> bool:
+    return _CONVOY_ID_PART in tx
+
+
+def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[TraceEvent]]) -> list[TraceEvent]:
+    """A transaction's ``steps``, followed by those of the convoy that decided it, if one did."""
+    outcomes = [step for step in steps if "convoy" in step]
+    if not outcomes:
+        return steps
+    known = {("tx.apply", step["n"]) for step in outcomes}
+    return steps + [
+        step for step in steps_of(outcomes[0]["convoy"]) if (step["k"], step.get("n")) not in known
+    ]
 
 
 class Row:
@@ -65,6 +81,8 @@ class Row:
         self.accounts.update(account for account in listed_accounts if type(account) is int)
         if "outcome" in event:
             fields["outcome"], fields["why"] = event["outcome"], event.get("why", fields["why"])
+        if event.get("participant") in self._cluster_by_node.values():
+            self._processing_clusters.add(event["participant"])
         if kind == "tx.reply":
             fields["ms"] = event.get("ms")
         cluster = self._cluster_by_node.get(event.get("n", 0), 0)
@@ -114,6 +132,9 @@ class Rows:
     def add_events(self, events: Iterable[TraceEvent]) -> None:
         rows = self._rows
         for event in events:
+            self.last = event["q"]
+            if is_convoy(event["tx"]):
+                continue
             row = rows.get(event["tx"])
             if row is None:
                 if len(rows) >= ROWS_MAX:
@@ -121,7 +142,6 @@ class Rows:
                     self.left_out += 1
                 row = rows[event["tx"]] = Row(event, self._cluster_by_node)
             row.add(event)
-            self.last = event["q"]
 
     def get(self, tx: str) -> Row | None:
         return self._rows.get(tx)

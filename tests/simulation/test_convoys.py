@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from consensus.core.step_io import Move
+from consensus.core.tracing import id_traced_like, in_sample
 from consensus.protocol.messages.client import Refusal, ResolveRequest, Status
 from consensus.protocol.messages.entries import CONVOY_LEVEL
 from consensus.protocol.topology import Limits
+from consensus.protocol.types import TxId
 from consensus.simulation.run import run_seed
 from tests.mutations import convoys as mutations
 from tests.simulation.bank import SESSION
@@ -123,6 +125,14 @@ def test_the_abort_of_a_prepared_member_is_noticed(monkeypatch):
     mutations.a_member_can_be_resolved(monkeypatch)
     with pytest.raises(AssertionError):
         test_a_new_leader_finishes_a_convoy_and_its_members_run_once()
+
+
+@pytest.mark.parametrize("every", [1, 2, 16, 256])
+def test_a_convoy_is_sampled_exactly_if_a_member_is(every):
+    for first in range(0, 2_000, 7):
+        members = [TxId(SESSION, number) for number in range(first, first + 3)]
+        convoy = id_traced_like(members, bytes(16), first)
+        assert in_sample(*convoy, every) == any(in_sample(*member, every) for member in members)
 
 
 def trade(bank, hops):

@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from bankweb.ledger.sending import Allowance
-from consensus.protocol.types import KEPT_PREFIX
+from consensus.protocol.types import CONVOY_SUFFIX, KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
 Workers = dict[int, FakeWorker]
@@ -68,6 +68,26 @@ async def test_late_steps_are_added_to_the_stored_ones(site: Site, workers: Work
     await until(lambda: steps()._buffers[kept_id].is_stored and len(steps()._buffers[kept_id].events) == 2)
     body = (await site.get(f"/api/transactions/{kept_id}/steps/")).json
     assert (body["steps"], body["settled"]) == ([first_step, late_step], True)
+
+
+async def test_a_member_is_stored_with_the_steps_of_its_convoy(
+    site: Site, workers: Workers, kept_id: str
+) -> None:
+    from bankweb.ledger import steps
+
+    convoy = f"{(KEPT_PREFIX + bytes(6) + CONVOY_SUFFIX).hex()}-7"
+    lock = _make_step("tx.lock", 1, 10, convoy, s=3, accounts=[1])
+    own = _make_step("tx.apply", 1, 20, kept_id, s=4, outcome="committed", convoy=convoy, members=2)
+    late = _make_step("tx.apply", 4, 30, convoy, s=9, outcome="committed")
+    await workers[1].report(lock, own, _make_step("tx.apply", 1, 21, convoy, s=4, outcome="committed"))
+    while not (await site.get(f"/api/transactions/{kept_id}/steps/")).json["settled"]:
+        pass
+    await workers[4].report(late)
+    await until(
+        lambda: len(steps.steps()._buffers[convoy].events) == 3 and steps.steps()._buffers[kept_id].is_stored
+    )
+    await steps.close()
+    assert (await site.get(f"/api/transactions/{kept_id}/steps/")).json["steps"] == [lock, own, late]
 
 
 async def test_steps_per_transaction_and_buffered_transactions_are_limited(

@@ -141,3 +141,10 @@ def test_every_beat_shows_what_the_simulator_holds(seeds: range, tmp_path: Path)
     assert min(report["compared"].values()) > len(seeds), report["compared"]
     assert {"fault", "elected", "vote", "caught up", "applied"} <= set(report["kinds"])
     assert {"frozen", "copied", "flipped", "active", "rolled back"} <= set(report["batchStates"])
+
+
+@pytest.mark.long
+def test_a_member_is_replayed_with_the_steps_of_its_convoy(tmp_path: Path) -> None:
+    report = compare(range(32, 38), tmp_path)
+    assert report["wrong"] == []
+    assert report["convoys"] > 0

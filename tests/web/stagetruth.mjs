@@ -24,13 +24,14 @@ const TYPES = {
 /** The values of Phase at a batch's source, and of Step at its destination. */
 const PHASES = ["", "frozen", "flipped", "rolled back"];
 const STEPS = ["", "reserved", "copied", "active", "dropped"];
-const report = { wrong: [], unknown: 0, kinds: {}, batchStates: {}, compared: { leader: 0, ballot: 0, cell: 0, message: 0, balance: 0, lock: 0, batch: 0, "chosen unknown to all": 0, open: 0 } };
+const report = { wrong: [], unknown: 0, convoys: 0, kinds: {}, batchStates: {}, compared: { leader: 0, ballot: 0, cell: 0, message: 0, balance: 0, lock: 0, batch: 0, "chosen unknown to all": 0, open: 0 } };
 
 function subjectsOf(events, state) {
   const kinds = [
     ({ k }) => k === "tx.reply", ({ k }) => k === "tx.vote", ({ k }) => k === "paxos.applied", ({ k, n, leader }) => k === "paxos.leader" && n === leader,
     ({ k }) => k === "node.down" || k === "node.fail", ({ k, ts }) => (k === "node.up" || k === "node.recover") && ts > events[0].ts,
     ({ k }) => k === "mig.start", ({ k }) => k === "mig.abort", ({ k, bulk }) => k === "tx.submit" && bulk,
+    ({ convoy }) => convoy,
   ];
   return kinds.flatMap((isOfKind) => {
     const all = events.filter(isOfKind);
@@ -153,6 +154,7 @@ function compareRun(name, truth, header, events) {
         if (!isRight) report.wrong.push(`${what}: ${name} ${word} beat ${index} (${beat.kind}): ${detail}`);
       };
       report.kinds[beat.kind] = (report.kinds[beat.kind] ?? 0) + 1;
+      report.convoys += beat.caption.includes("A's convoy");
       compareNodes(beat, subject, truth, check);
       compareChoices(beat, truth, check);
       compareMessages(beat, beats.at(-1).cut, first, truth, check);

@@ -17,6 +17,7 @@ from consensus.core.bank.state import BankState
 from consensus.core.context import Context
 from consensus.core.lock_queues import Age, ItemWait, Waiting
 from consensus.core.proposal_queue import ProposalQueue, convoy_members_max
+from consensus.core.tracing import id_traced_like
 from consensus.protocol.messages.entries import Convoy, CrossItem, Member
 from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, TxId
 
@@ -84,7 +85,7 @@ class Convoys:
             [Member(session, item.number, below, item.age_us) for session, below, item in transfers]
         )
         legs = tuple(chain.from_iterable([transfer.item.legs for transfer in transfers]))
-        tx = self._next_id()
+        tx = self._next_id(members)
         # Older than each member. If ids broke that tie, two convoys could give way to each other's members
         # for ever.
         age = Age(min(member.age_us for member in members) - 1, tx)
@@ -95,10 +96,10 @@ class Convoys:
         whole = CrossItem(tx.number, age.arrived_us, legs, transfers[0].item.homes * len(members))
         return Convoy(tx.session, 0, [whole], members)
 
-    def _next_id(self) -> TxId:
+    def _next_id(self, members: tuple[Member, ...]) -> TxId:
         """The session is random for each process, as a client's is."""
         self._formed += 1
-        return TxId(self._ctx.first_nonce.to_bytes(10) + CONVOY_SUFFIX, self._formed)
+        return id_traced_like(members, self._ctx.first_nonce.to_bytes(10) + CONVOY_SUFFIX, self._formed)
 
 
 def _can_pay(state: BankState, funds: Funds, transfer: _Transfer) -> bool:

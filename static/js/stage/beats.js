@@ -1,6 +1,7 @@
 /** Turns a trace into beats: scenes of about a second, each with one sentence. This is a pure function. */
 
 import { captionOf } from "./captions.js";
+import { withConvoyOf } from "./convoys.js";
 import { MINOR } from "./nodemoves.js";
 import { phaseOf } from "./phases.js";
 import { Run } from "./run.js";
@@ -19,7 +20,8 @@ const BEATS_MAX = 120;
  *   Its `foldWith(fold)` goes through the run again, and returns `fold(moment, the result for the beat before)`.
  */
 export function beatsOf(state, trace, subject) {
-  const events = inTimeOrder(trace.filter(({ inc }) => !inc || !state.inc || inc === state.inc));
+  const ordered = inTimeOrder(trace.filter(({ inc }) => !inc || !state.inc || inc === state.inc));
+  const events = withConvoyOf(subject.tx, ordered);
   const story = select(state, events, subject);
   if (!story) return { beats: [], isOver: false };
   const told = new Teller(new Run(state, events, story)).tell();

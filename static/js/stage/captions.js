@@ -54,7 +54,8 @@ const isAborted = (moment) =>
 function proposeLock(moment) {
   const { head, story } = moment;
   const asked = sent(moment, "tx.prepare");
-  const proposes = `n${head.n} proposes A's prepare record for slot ${head.s}`;
+  const record = story.members ? `one prepare record of ${story.members} transfers, A's convoy,` : "A's prepare record";
+  const proposes = `n${head.n} proposes ${record} for slot ${head.s}`;
   if (asked.length > 0) return `${proposes}, and asks ${others(moment, asked)} to vote.`;
   if (clusterOf(moment, head.n) === story.clusters[0]) return `${proposes}.`;
   if (isAborted(moment)) return `The request for a vote left before A aborted, and arrives first: ${proposes}.`;
@@ -116,10 +117,10 @@ function appliedBulk({ story }, cluster, lock, result) {
   return `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.`;
 }
 
-function appliedLock(cluster, account, lock) {
+function appliedLock(cluster, account, lock, { members }) {
   if (!account) return `Cluster ${cluster} locks account ${list(lock.accounts ?? [])} and keeps an undo record.`;
   const { id, balance, was } = account;
-  return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it, and keeps ${count(was)} in an undo record.`;
+  return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it${members ? " for the whole convoy" : ""}, and keeps ${count(was)} in an undo record.`;
 }
 
 function appliedDecision(cluster, { id, balance }, { outcome }) {
@@ -152,7 +153,7 @@ function applied(moment) {
   if (step) return filled(step.result, { cluster, accounts: accountsText(story.batch) });
   const [lock, result] = ["tx.lock", "tx.apply"].map((kind) => events.find(({ k, n }) => k === kind && n === head.n));
   if (story.request?.bulk && (lock || result)) return appliedBulk(moment, cluster, lock, result);
-  if (lock) return appliedLock(cluster, accounts[0], lock);
+  if (lock) return appliedLock(cluster, accounts[0], lock, story);
   const wasLocked = [...story.shown].some(
     ({ k, n, ts }) => k === "tx.lock" && clusterOf(moment, n) === cluster && ts <= head.ts,
   );

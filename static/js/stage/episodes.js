@@ -3,7 +3,7 @@
  * `{state, events}`: the state when the episode began, and the events that belong to it.
  */
 
-import { isAmbient } from "../feed/fold/tx.js";
+import { isAmbient, isConvoy } from "../feed/fold/tx.js";
 import { count } from "../base/format.js";
 import { begin, foldAll } from "../feed/reducer.js";
 import { beatsOf } from "./beats.js";
@@ -63,7 +63,7 @@ export function subjectBeats({ state, events }, subject) {
 /** `subjectOf` gives the subject that an event begins, if any. A transfer or a batch is `wanted` until then. */
 function subjectsIn(state, ordered, to) {
   const isTransfer = ({ k, ts, tx }) =>
-    ["tx.submit", "tx.vote", "tx.decide", "tx.reply"].includes(k) && ts <= to && !isAmbient(tx);
+    ["tx.submit", "tx.vote", "tx.decide", "tx.reply"].includes(k) && ts <= to && !isAmbient(tx) && !isConvoy(tx);
   const transfers = [...new Set(ordered.filter(isTransfer).map(({ tx }) => tx))];
   const wanted = new Set(transfers.length > TRANSFERS_MAX ? transfers.slice(0, 1) : transfers);
   const batches = [

@@ -116,6 +116,7 @@ export function transaction(trace, { tx }) {
     own,
     request,
     wordOf,
+    members: all.find(({ members }) => members)?.members,
     isWhole: Boolean(request),
     refusals: all.filter(isRefusal).length,
     closing: own.findLast(({ k, m }) => k === "msg.recv" && m === "tx.ack"),

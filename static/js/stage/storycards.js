@@ -5,6 +5,7 @@
 
 import { count } from "../base/format.js";
 import { inWords } from "../base/words.js";
+import { isConvoy } from "../feed/fold/tx.js";
 
 export const SUBJECT = "A";
 /** How a batch's card looks in each state: the word on it, and whether the cluster owns the accounts. */
@@ -63,7 +64,7 @@ function rivalCard({ tx, events }, story, done) {
   const outcome = events.findLast((event) => event.k === "tx.apply" && done.has(event))?.outcome;
   return {
     tx: letterOf(story, tx),
-    text: request ? requestText(request) : "another transfer",
+    text: request ? requestText(request) : isConvoy(tx) ? "a convoy" : "another transfer",
     state: outcome,
     outcome,
   };

@@ -162,7 +162,8 @@ function describeValue(cell, slot, node, story) {
 }
 
 /** The request says how much an entry moves; the trace's word does not. */
-function ownLabel(word, cluster, { request, accounts }) {
+function ownLabel(word, cluster, { request, accounts, members }) {
+  if (members && word === "prepare") return `prepare ×${members}`;
   if (!request || request.bulk || request.legs?.length > 4) return null;
   const paysHere = accounts.some((account) => account.id === request.from && account.cluster === cluster);
   if (word === "prepare") return deedText({ word, amount: paysHere ? -request.amt : request.amt });

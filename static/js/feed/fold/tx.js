@@ -18,6 +18,9 @@ const APPLIED_MAX = 16;
 /** Whether an event's `tx` is the id of an ambient transaction. In `agg` events, `tx` is a map of counts instead. */
 export const isAmbient = (tx) => typeof tx === "string" && tx.startsWith(AMBIENT_HEX);
 
+/** The session of a convoy ends in the bytes of "convoy". Lists show its members instead. */
+export const isConvoy = (tx) => tx.includes("636f6e766f79-");
+
 /** Return the writable entry of the event's transaction, creating it if it is missing. */
 function writableEntry(draft, event) {
   let index = draft.state.tx.findLastIndex((entry) => entry.id === event.tx);
@@ -53,6 +56,7 @@ export function submit(draft, event) {
 }
 
 export function apply(draft, event) {
+  if (isConvoy(event.tx)) return;
   const entry = writableEntry(draft, event);
   copyDetails(entry, event);
   const { s, outcome, why = "" } = event;
