@@ -69,7 +69,8 @@ class Canaries:
         """Give ``cluster`` this long to confirm a canary that it is opening."""
         if cluster in self._opening:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._opening[cluster].wait(), timeout_s)
+                async with asyncio.timeout(timeout_s):  # Python 3.11's wait_for can lose a cancellation
+                    await self._opening[cluster].wait()
 
     def new_bids(self, home: ClusterId) -> bytes:
         """Name a session of bids after the latest canary, preferably in ``home``. See :func:`place_of`."""
