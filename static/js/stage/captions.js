@@ -117,10 +117,11 @@ function appliedBulk({ story }, cluster, lock, result) {
   return `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.`;
 }
 
-function appliedLock(cluster, account, lock, { members }) {
+function appliedLock(cluster, account, lock, { members, request }) {
   if (!account) return `Cluster ${cluster} locks account ${list(lock.accounts ?? [])} and keeps an undo record.`;
   const { id, balance, was } = account;
-  return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it${members ? " for the whole convoy" : ""}, and keeps ${count(was)} in an undo record.`;
+  const share = members && Math.abs(balance - was) > request?.amt ? " for several transfers" : "";
+  return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it${share}, and keeps ${count(was)} in an undo record.`;
 }
 
 function appliedDecision(cluster, { id, balance }, { outcome }) {
