@@ -6,10 +6,10 @@ import pytest
 
 from consensus.core.step_io import Move
 from consensus.core.tracing import id_traced_like, in_sample
-from consensus.protocol.messages.client import Refusal, ResolveRequest, Status
-from consensus.protocol.messages.entries import CONVOY_LEVEL
+from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, Submit
+from consensus.protocol.messages.entries import CONVOY_LEVEL, Item
 from consensus.protocol.topology import Limits
-from consensus.protocol.types import TxId
+from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from consensus.simulation.run import run_seed
 from tests.mutations import convoys as mutations
 from tests.simulation.bank import SESSION
@@ -57,6 +57,7 @@ def test_transfers_that_lack_funds_fail_alone_and_do_not_wait_for_each_other():
     bank.hop(2)
     assert statuses(bank) == [0, *[Status.INSUFFICIENT_FUNDS] * 50, 0]
     assert len({bank.client.outcome(number).slot for number in range(2, 52)}) == 1
+    assert commits_begun(bank) == 2  # the convoy, and the first of the fifty
 
 
 def test_members_run_again_if_their_money_is_spent_before_the_convoy_is_applied():
@@ -79,6 +80,26 @@ def test_a_dead_participant_fails_only_its_own_transfers():
     bank.hop(110)
     assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, Status.PARTICIPANT_UNAVAILABLE, 0, 0]
     assert bank.client.outcome(3).legs == (0, 100, -1, -1)
+
+
+def test_transfers_on_free_accounts_overtake_one_that_waits_for_a_dead_participant():
+    bank = bank_with((1, 21), (1, 22), (1, 11), (1, 4))
+    for node in (7, 8, 9):
+        bank.crash(node)
+    bank.hop(2)
+    for transfer in ((2, 11), (3, 11), (4, 5)):
+        bank.pay(*transfer)
+    bank.hop(25)
+    assert statuses(bank) == [None] * 4 + [0] * 3
+
+
+def test_the_oldest_possible_members_and_the_session_of_a_convoy_do_no_harm():
+    bank = DistantBank()
+    items = [Item(number, (1, -1, 11, 1), age_us=-(2**63)) for number in (1, 2)]
+    bank.request(1, Submit(SESSION, 0, items), Submit(bytes(10) + CONVOY_SUFFIX, 0, items))
+    bank.hop(2)
+    assert bank.client.status_by_number == {1: 0, 2: 0}
+    assert [each.reason for each in bank.refusals(1)] == [Refusal.UNSUPPORTED]
 
 
 def test_a_receiver_that_stays_locked_fails_only_its_own_transfers():

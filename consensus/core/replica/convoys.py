@@ -22,6 +22,7 @@ from consensus.protocol.messages.entries import Convoy, CrossItem, Member
 from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, TxId
 
 MEMBERS_MIN: Final = 2
+_INT64_MIN: Final = -(1 << 63)
 
 
 class _Transfer(NamedTuple):
@@ -42,6 +43,8 @@ class Convoys:
         self._waiting = waiting
         self._members_max = convoy_members_max(ctx.limits)
         self._formed = 0
+        self.unfunded: set[tuple[SessionId, int]] = set()
+        """Queued transfers that are expected to abort. A vote is asked for only if one does get prepared."""
 
     def form(self, state: BankState) -> None:
         """Call this just before a batch is taken from the queue, so that latecomers can still join."""
@@ -77,6 +80,7 @@ class Convoys:
                 held.update(further)
             elif _lacks_funds(funds, wait.cross):  # it will abort without a lock, so it needs no claim
                 waiting.withdraw(waiter)
+                self.unfunded.add(waiter.tx)
                 self._queue.add_cross(*transfer, self._ctx.now_us)
         return transfers
 
@@ -88,7 +92,7 @@ class Convoys:
         tx = self._next_id(members)
         # Older than each member. If ids broke that tie, two convoys could give way to each other's members
         # for ever.
-        age = Age(min(member.age_us for member in members) - 1, tx)
+        age = Age(max(min(member.age_us for member in members) - 1, _INT64_MIN), tx)
         accounts: Iterable[AccountId] = dict.fromkeys(legs[::2])
         self._waiting.claim(accounts, age)
         self._waiting.give_way_to(age, accounts)

@@ -36,7 +36,19 @@ class Patience:
         if self._ctx.now_us - waiter.payload.arrived_us >= self._ctx.patience_us:
             return False
         holders = self._participant.holder_ages(waiter.accounts)
-        return any(holder.tx.session.endswith(CONVOY_SUFFIX) for holder in holders)
+        if self._is_behind_patient(waiter) or any(
+            each.tx.session.endswith(CONVOY_SUFFIX) for each in holders
+        ):
+            waiter.is_patient = True
+        return waiter.is_patient
+
+    def may_overtake(self, waiter: Waiter) -> bool:
+        """A request whose time is up does not wait on for accounts that a patient one has merely reserved."""
+        is_held = bool(self._participant.holder_ages(waiter.accounts))
+        return isinstance(waiter.payload, ItemWait) and not is_held and self._is_behind_patient(waiter)
+
+    def _is_behind_patient(self, waiter: Waiter) -> bool:
+        return any(head.is_patient for head in self._waiting.heads(waiter.accounts))
 
     def on_resolve(self, message: TxResolve) -> None:
         self.stuck.update([TxId(row.session, row.number) for row in message.rows])
