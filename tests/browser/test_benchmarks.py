@@ -89,6 +89,14 @@ def download_bytes(page: Page, path: Path, control: Locator) -> bytes:
     return path.read_bytes()
 
 
+def use_toolbar(page: Page, plot: Locator, tmp_path: Path) -> None:
+    for toolbar_button in plot.locator(".modebar-btn").all():
+        if toolbar_button.get_attribute("data-title") != "Download plot as a PNG":
+            toolbar_button.click()
+    download_button = plot.locator("[data-title='Download plot as a PNG']")
+    assert download_bytes(page, tmp_path / "plot", download_button).startswith(b"\x89PNG")
+
+
 def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: Visit, tmp_path: Path) -> None:
     visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     page = visitor.open_live_page()
@@ -162,11 +170,7 @@ def test_ticked_runs_are_compared(visit: Visit, tmp_path: Path) -> None:
     expect(distribution_plot.locator(".scatterlayer .trace")).to_have_count(2)
     expect(sweep_plot.locator(".scatterlayer .trace")).to_have_count(1)
     for plot in (distribution_plot, sweep_plot):
-        for toolbar_button in plot.locator(".modebar-btn").all():
-            if toolbar_button.get_attribute("data-title") != "Download plot as a PNG":
-                toolbar_button.click()
-        download_button = plot.locator("[data-title='Download plot as a PNG']")
-        assert download_bytes(page, tmp_path / "plot", download_button).startswith(b"\x89PNG")
+        use_toolbar(page, plot, tmp_path)
     # Plotly shrinks a chart only some time after the window. Here it never does.
     page.evaluate("() => { Plotly.Plots.resize = () => {}; }")
     page.set_viewport_size({"width": 390, "height": 844})
@@ -302,7 +306,7 @@ def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
     expect(page).to_have_url(re.compile(r"/shards/epochs/\d+/"))
 
 
-def test_a_comparison_of_placements_says_whether_it_pays(visit: Visit) -> None:
+def test_a_comparison_of_placements_says_whether_it_pays(visit: Visit, tmp_path: Path) -> None:
     page = visit().open_live_page()
     fill_benchmark_form(page, **{"Clusters": 2, "Nodes in each": 1})
     rows = "".join(f"a{payer},a{payee}\n" for payer, payee in generate(300, 100).tolist())
@@ -316,6 +320,7 @@ def test_a_comparison_of_placements_says_whether_it_pays(visit: Visit) -> None:
     answer = page.get_by_role("region", name="Does it pay?")
     expect(answer).to_contain_text("single transfers, 50 clients, 2 ms")
     expect(answer.locator(".legendtext")).to_have_text(["ours", "hash, beside", "hash"])
+    use_toolbar(page, answer, tmp_path)
 
 
 @pytest.mark.alone
