@@ -85,6 +85,18 @@ TABLES = {
         "best counts",
     ),
     "equal answers": ("Name,Work", [("a", RIGHT), ("b", RIGHT)], [("a", 1), ("b", 1)], "model answer"),
+    "equal answers beside a remark": (
+        "Name,Your solution,Remarks",
+        [("a", RIGHT, ""), ("b", RIGHT, TASK)],
+        [("a", 1), ("b", 1)],
+        "Remarks",
+    ),
+    "a link that may be the marker's": (
+        "Name,Answer,Comments",
+        [("a", "-", f"See {RIGHT}"), ("b", WRONG, "")],
+        [("a", 1), ("b", 0.5)],
+        "Comments",
+    ),
     "an empty name": (
         "Email,Name,Your name,Link",
         [("anonymous", "", "a", RIGHT), (B, "b", "", WRONG)],
@@ -147,6 +159,12 @@ def test_an_archives_files_are_told_apart_by_their_names():
     unread, unclear = marks.notices
     assert "scan.pdf" in unread and "week_3_x" in unclear
     assert points_of(marked(zip_of({"a.csv": csv_of("Name,Link", ("a", RIGHT))}))) == [("a", 1)]
+
+
+@pytest.mark.parametrize("title", ["Week 3", "week_3"])
+def test_user_names_that_end_alike_stay_two_students(title):
+    files = {f"{title}_a_x_attempt_2030-01-01.txt": RIGHT, f"{title}_b_x_attempt_2030-01-01.txt": WRONG}
+    assert points_of(marked(zip_of(files))) == [("a_x", 1), ("b_x", 0.5)]
 
 
 @pytest.mark.long
@@ -217,6 +235,13 @@ def test_only_the_points_change_in_a_gradebook(book, cells, encoding):
 def test_a_doubtful_match_is_listed_and_not_filled_in(answers, book):
     data, marks = filled(answers, book.encode())
     assert (data.decode(), len(marks.gradebook.unmatched)) == (book, 2)
+
+
+def test_a_mistyped_identifier_gives_no_points_to_a_classmate():
+    answers = csv_of("Name,ID,Link", ("One", "s2", RIGHT), ("Nickname", "s3", RIGHT))
+    data, marks = filled(answers, b"Name,ID,Grade\nOne,s1,\nTwo,s2,\nThree,s3,\n")
+    assert data == b"Name,ID,Grade\nOne,s1,\nTwo,s2,\nThree,s3,1\n"
+    assert [each.name for each in marks.gradebook.unmatched] == ["One"]
 
 
 def test_a_replaced_grade_and_a_student_without_answers_are_named():

@@ -104,7 +104,9 @@ def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int
     exercises = _moves_by_exercise(groups, links)
     given = _given_by_the_teacher(exercises)
     doubts = [
-        f"{titles[stem]} has the same link for everybody, so it is not marked." for stem in sorted(given)
+        f"{titles[stem]} has the same link for everybody, so it is not marked. "
+        "If it holds answers, change its heading to “Answer”."
+        for stem in sorted(given)
     ]
     for moves in exercises:
         doubts += _doubts(table, {stem: rows for stem, rows in moves.items() if stem not in given}, titles)
@@ -181,4 +183,6 @@ def _doubts(table: Table, moves: _Moves, titles: dict[str, str]) -> list[str]:
         return [f"All links to an exercise in {where} are equal. Check that they are not the model answer."]
     if len(set(rows)) < len(rows):
         return [f"Some rows answer one exercise in {where}. The best counts, unless you choose a column."]
+    if len({bool(meaning.ANSWER.fullmatch(stem)) for stem in moves}) > 1:
+        return [f"The links in {where} are marked. Check that the students wrote them all."]
     return []

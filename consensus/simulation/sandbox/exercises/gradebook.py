@@ -128,9 +128,10 @@ class _Register:
         if len(rows) != 1:
             return "the identifiers fit several rows"
         (row,) = rows
-        # Two systems may number their students differently, and a number may be mistyped.
-        if all(key.isdecimal() for key, _ in found) and not _may_be_one(person, self._listed[row]):
-            return f"the row with that number is that of {self._listed[row].name}"
+        # Two systems may number their students differently, and any identifier may be mistyped.
+        is_doubtful = all(key.isdecimal() for key, _ in found) or self._by_name[person.words]
+        if is_doubtful and not _may_be_one(person, self._listed[row]):
+            return f"the row with that identifier is that of {self._listed[row].name}"
         return row
 
     def _find_by_name(self, person: Person) -> int | str:

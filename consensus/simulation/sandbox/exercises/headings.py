@@ -19,6 +19,7 @@ MAIL: Final = re.compile("(your )?e ?mail( address| adresse)?")
 SOMEBODY_ELSE: Final = re.compile(".*(teacher|tutor|instructor|grader|marker|partner).*")
 ANSWER: Final = re.compile(
     "(your |student |question )?(answer|response|link)|antwort|réponse|respuesta|online text"
+    "|(your|student) solution"
 )
 QUESTION: Final = re.compile("question( text| title)?|frage(text)?|pregunta")
 FROM_THE_TEACHER: Final = re.compile(

@@ -6,6 +6,7 @@ import io
 import re
 import zipfile
 from importlib.util import find_spec
+from os.path import commonprefix
 from typing import Final
 
 from consensus.simulation.sandbox.exercises.table import (
@@ -23,9 +24,10 @@ from consensus.text_files import DECOMPRESSION_ERRORS, workbooks
 _TABLES: Final = (".csv", ".tsv", ".xls", ".xlsx")
 _TEXTS: Final = (".html", ".htm", ".txt", ".md", ".url")
 _HIDDEN: Final = re.compile(r"(^|/)(__MACOSX/|\.[^./])")
+_BLACKBOARD: Final = re.compile(r"[^_]+_(?P<name>)(?P<id>.+?)_attempt_\d{4}-.*")
 _OWNERS: Final = (
     re.compile(r"(?:Participant|(?P<name>.+))_(?P<id>\d+)_assignsubmission_.*"),  # Moodle
-    re.compile(r".+_(?P<name>)(?P<id>[^_]+)_attempt_\d{4}-.*"),  # Blackboard
+    _BLACKBOARD,
     re.compile(r"(?P<name>[^_\d]+)_(?:LATE_|late_)?(?P<id>\d+)_(?:(?:link|text)\.html|\d{5,}_.+)"),  # Canvas
 )
 """For the name of a file, or of one of its folders."""
@@ -73,7 +75,7 @@ def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tupl
     if not texts or len(files) > ROWS_MAX:
         raise RefusedError(f"must hold one table, or 1 to {ROWS_MAX:,} submissions as HTML or text")
     check_size(sum(each.file_size for each in texts))
-    rows, notices = [], []
+    rows, notices, from_blackboard = [], [], []
     for number, file in enumerate(files, 1):
         path = one_line(file.filename)
         parts = [part[:_NAME_CHARS_MAX] for part in path.split("/")]
@@ -85,7 +87,17 @@ def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tupl
             notices.append(f"The file “{path}” is neither HTML nor text, so look at it yourself.")
         who = [owner["name"] or "", owner["id"]] if owner else [path, ""]
         rows.append(Row(number, [*who, path if answer is None else answer]))
+        if owner and owner.re is _BLACKBOARD:
+            from_blackboard.append(rows[-1])
+    _drop_title(from_blackboard)
     return Table(["name", "id", "answer"], rows), notices
+
+
+def _drop_title(rows: list[Row]) -> None:
+    """Both an assignment's title and a user name may have underscores. The title is what all files share."""
+    start = commonprefix([row.cells[1] for row in rows]).rfind("_") + 1  # noqa: RUF071 - these are no paths
+    for row in rows:
+        row.cells[1] = row.cells[1][start:]
 
 
 def _text_of(data: bytes) -> str | None:
