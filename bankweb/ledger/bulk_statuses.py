@@ -14,7 +14,7 @@ from bankweb.ledger import undone
 from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.models import Bulk
 from consensus.client.bulks import Flight, codes_of, decode_progress, encode_progress
-from consensus.client.results import FORGOTTEN, IN_DOUBT, RESUMED, STATUS_NAMES, UNKNOWN
+from consensus.client.results import FORGOTTEN, IN_DOUBT, RESUMED, SESSION_EXPIRED, STATUS_NAMES, UNKNOWN
 from consensus.protocol.messages import bulk
 from consensus.protocol.messages.client import Status
 from consensus.protocol.types import parse_tx_id
@@ -69,7 +69,7 @@ def summary(row: Bulk, *, is_running: bool, is_complete: bool = False) -> dict[s
 async def _statuses(row: Bulk) -> tuple[int, list[str]]:
     """The incarnation of the bank, and the statuses in it."""
     saved = saved_codes(row)
-    if row.reason in (RESUMED, FORGOTTEN):  # the site's database is, or may be, older than the bank
+    if row.reason in (RESUMED, FORGOTTEN, SESSION_EXPIRED):  # the site's database may be older than the bank
         saved = saved.replace(bytes([bulk.NOT_RUN]), bytes([IN_DOUBT]))
     if not row.incarnation or row.incarnation == incarnation():
         return incarnation(), [STATUS_NAMES[code] for code in saved]

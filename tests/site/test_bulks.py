@@ -15,7 +15,9 @@ from asgiref.sync import sync_to_async
 from django.core.files.base import ContentFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
+from consensus.client.bulks import Progress, encode_progress
 from consensus.core.bank.origin import Ancestor, Origin
+from consensus.protocol.messages.bulk import NOT_RUN
 from tests.site.fakes import FakeBank, Site, restore_to, until
 from tests.site.restart import kill_site
 
@@ -446,3 +448,22 @@ async def test_an_accounts_history_names_the_bulk_and_the_sites_own_traffic(cler
         {"first_version": 4, "last_version": 4, "balance": 13, "bulk": None},
         {"first_version": 1, "last_version": 2, "balance": 13, "bulk": url.split("/")[-2]},
     ]
+
+
+@pytest.mark.parametrize(
+    ("reason", "rest"),
+    [
+        ("resumed", "unknown"),
+        ("forgotten", "unknown"),
+        ("session_expired", "unknown"),
+        ("deadline", "not_run"),
+    ],
+)
+async def test_a_database_that_may_be_older_than_the_bank_calls_nothing_unpaid(site: Site, reason, rest):
+    from bankweb.ledger.models import Bulk
+
+    bulk_id = (await send(site)).json["id"]
+    await settled()
+    progress = encode_progress(Progress(0, bytes([0, NOT_RUN, NOT_RUN]), []))
+    await Bulk.objects.aupdate(progress=zlib.compress(progress), reason=reason)
+    assert (await site.get(f"{URL}{bulk_id}/")).json["statuses"] == ["committed", rest, rest]
