@@ -38,7 +38,7 @@ BULK_CLIENTS: Final = 2
 """The default number of clients that send bulk calls: while one call ends, the next keeps the bank busy."""
 
 EPOCH_BULK: Final = 20_000
-"""A replay in epochs sends bulk calls by default, since single transfers from one hub wait for each other."""
+"""A replay in epochs sends bulk calls by default, since they are much faster than single transfers."""
 
 SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
 """The rates of a sweep (a series of runs at rising rates), as shares of the maximum throughput."""
