@@ -246,7 +246,8 @@ def test_first_release_is_upgraded_downgraded_and_upgraded_again(operator: Opera
             operator.begin_step(name)
             for address in (FIRST, SECOND, THIRD, SPARE):
                 hosts.run(address, f"echo {RELEASED_EXEC_START} >{unit_path}")
-                hosts.install(address, checkout)
+                # One host keeps the first release, because a finished upgrade is final.
+                hosts.install(address, released_checkout if address == THIRD else checkout)
             hosts.run(DESK, "paxos-bank rollout --topology nodes.yaml")
         backup_output = hosts.run(DESK, "! paxos-bank backup early.zip --topology nodes.yaml")
         assert "there is no command 'snapshot'" in backup_output
