@@ -325,10 +325,10 @@ def test_chosen_beats_become_a_vector_pdf_pictures_and_a_page_for_any_frame(
             page.get_by_role("button", name=name).click()
         download.value.save_as(tmp_path / download.value.suggested_filename)
     page.get_by_role("button", name="Close").click()
-    assert "vote: yes" in ElementTree.parse(tmp_path / "across-two-clusters-7.svg").getroot().itertext()
-    assert (tmp_path / "across-two-clusters-7.png").read_bytes().startswith(b"\x89PNG")
+    assert "vote: yes" in ElementTree.parse(tmp_path / "paxos-underneath-7.svg").getroot().itertext()
+    assert (tmp_path / "paxos-underneath-7.png").read_bytes().startswith(b"\x89PNG")
     frame = page.context.browser.new_page(viewport={"width": 560, "height": 315})
-    frame.goto((tmp_path / "across-two-clusters.html").as_uri())
+    frame.goto((tmp_path / "paxos-underneath.html").as_uri())
     expect(frame.locator("[data-slot='2']")).to_have_count(2)
     for part in ("[data-caption]", "[data-beat=play]", "[data-node='6']", "[data-slot='2'] >> nth=1"):
         expect(frame.locator(part)).to_be_in_viewport(ratio=1)

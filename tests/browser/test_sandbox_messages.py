@@ -78,9 +78,9 @@ def test_learn_leads_to_the_diagram_of_a_database_course(visit: Visit, axe: str)
     expect(page.locator(".lane [data-record=prepare]")).to_have_count(2)
     expect(page.locator(".lane .is-doubt")).to_have_text("in doubt")
     expect(page.locator(".lane .cell")).to_have_count(0)
-    assert_is_accessible(page, axe)
     choose(page, "[data-disk='4'] [data-pick=account]", "Pay 3 to 17")
     expect(page.locator("[data-disk='4'] [data-record=transfer]")).to_be_visible()
+    assert_is_accessible(page, axe)
 
 
 def test_a_variant_plays_the_same_moves_to_another_end(visit: Visit) -> None:

@@ -11,6 +11,8 @@
  * @property {object[]} [requests] the cards of the transactions
  * @property {number[]} open the clusters that get lanes
  * @property {number} [first] the first column to show, if that does not depend on the room
+ * @property {object} [manner] draws the lanes in another way. A column may then ask for the `step` after it
+ * @property {Exchange} [whole] as it will be in the end, if all of that should stay in sight
  * @property {boolean} [isByHand] as in a scene, and so is `canAdd`
  */
 
@@ -23,43 +25,14 @@ const PAUSE_US = 100_000;
 const nodeIn = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
 const isAlike = (a, b) => a.from === b.from && a.to === b.to && a.type === b.type;
 
-/** Nodes with `records` are coordinators and participants, not leaders. A migration has no records, so it keeps slots. */
-function withRoles(beats) {
-  if (!beats[0].scene.clusters[0]?.nodes[0]?.records) return beats;
-  const messages = beats.flatMap(({ scene }) => scene.messages);
-  const hasMigration = messages.some(({ type }) => type.startsWith("move."));
-  const is = (end, id) => messages.some((message) => message.type === "tx.prepare" && message[end] === id);
-  const roleOf = (id) =>
-    is("from", id) ? (is("to", id) ? "both roles" : "coordinator") : is("to", id) ? "participant" : "node";
-  const recast = (node) =>
-    hasMigration
-      ? { ...node, records: undefined }
-      : { ...node, role: roleOf(node.id), note: node.note.replace("leader", roleOf(node.id)) };
-  return beats.map(({ scene, ...beat }) => ({
-    ...beat,
-    scene: {
-      ...scene,
-      // At the end, only repetitions have set out.
-      messages: scene.messages.filter(({ isOld }) => isOld !== false || beat.end !== "blocked"),
-      clusters: scene.clusters.map((cluster) => ({ ...cluster, nodes: cluster.nodes.map(recast) })),
-    },
-  }));
-}
-
 /** A column for each beat up to `index`. A message arrives in the first beat that no longer shows it. */
-export function exchangeOfBeats(given, index) {
-  const beats = withRoles(given);
+export function exchangeOfBeats(beats, index) {
   const arrows = new Map();
   const past = beats.slice(0, index + 1);
   for (const [column, { scene }] of past.entries()) {
     const flying = [...arrows.values()].filter(({ isFlying }) => isFlying);
     for (const arrow of flying) Object.assign(arrow, landingOf(arrow, scene));
     for (const message of (scene.messages ?? []).filter(({ isQuiet }) => !isQuiet)) {
-      // Its cross stays where it was lost, and does not follow a receiver that restarts.
-      if (isLostOnItsWay(message, arrows, scene)) {
-        arrows.get(message.id).lost = true;
-        continue;
-      }
       // A message that shared another's pill left with it.
       const start = (arrows.get(message.id) ?? flying.find((arrow) => message.isOld && isAlike(arrow, message)))?.start;
       // The cells on the lanes say which slot it is.
@@ -89,26 +62,12 @@ export function exchangeOfBeats(given, index) {
   return { columns, total, arrows: [...arrows.values()], clusters, requests, isByHand, canAdd, open: [...open] };
 }
 
-/** The columns of an exchange from `first` up to before `end`, as one line of a long diagram. */
-export function partOf(exchange, first, end) {
-  const columns = exchange.columns.slice(0, end);
-  const arrows = exchange.arrows
-    .filter(({ start }) => start < columns.length)
-    .map((arrow) =>
-      arrow.end > columns.length ? { ...arrow, end: columns.length, isFlying: true, lost: false } : arrow,
-    );
-  const requests = first === 0 ? exchange.requests : [];
-  return { ...exchange, columns, arrows, requests, first, clusters: columns.at(-1).clusters };
-}
-
 /** Promises cross each other's lanes, so one that reports values says whose they are. */
 function labelOf({ type, from, label, cargo = [] }) {
   if (type !== "promise" || cargo.length === 0) return label;
   const briefly = ({ tx, text }) => (tx ? text.replace(/.* in slot \d+/, tx) : text.replace(/ in slot \d+/, ""));
   return `Promise: n${from} has ${cargo.map(briefly).join(", ")}`;
 }
-
-const isLostOnItsWay = ({ id, lost }, arrows, { isByHand }) => isByHand && lost && arrows.has(id);
 
 const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });
 

@@ -5,9 +5,8 @@ import { overlap } from "../layout.js";
 import { box, classes, flag, group, hueOf, mark, nameOf, round, tintOf, widthOf, words } from "../marks.js";
 import { pointOn } from "../ways.js";
 import { adderOf, requestOf } from "./cards.js";
-import { CELL_HEIGHT, changeOf, choicesOf, historyOf, newRecordsOf, remarksOf } from "./histories.js";
+import { CELL_HEIGHT, changeOf, choicesOf, historyOf, remarksOf } from "./histories.js";
 import { pillOf, trailOf } from "./messages.js";
-import { DISK_WIDTH, RECORD_HEIGHT, diskOf } from "./records.js";
 import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 
 /** The room after a column: if a message leaves there, if a phase's name stands on either side, and otherwise. */
@@ -39,11 +38,8 @@ const BUTTONS_WIDTH = 400;
 const PITCH_MIN = 46;
 const LEFT = 150;
 const RIGHT = 14;
-/** Records and the words beside them need more room between lanes than cells do. */
-const RECORDS_PITCH_MIN = 60;
-const ROLE_WIDTH = 50;
-
-export const hasRecords = ({ clusters }) => Boolean(clusters[0]?.nodes[0]?.records);
+/** How lanes are drawn, unless the exchange has a `manner` of its own. `marginsAt` a width are left and right of them. */
+const PAXOS = { historyOf, remarksOf, wayOf, pitch: PITCH_MIN, marginsAt: (width) => [width < 700 ? 84 : LEFT, RIGHT] };
 
 /** The last requests that fit, and after them the card that adds one. */
 export function cardsOf({ requests = [], canAdd }, width, pick = undefined) {
@@ -59,29 +55,31 @@ export function cardsOf({ requests = [], canAdd }, width, pick = undefined) {
 
 /** The room that an exchange needs from its column `first` on, below the cards. */
 export function sizeOf(exchange, { hasClient }) {
+  const { pitch, marginsAt } = exchange.manner ?? PAXOS;
+  const [left, right] = marginsAt(Infinity);
   const offsets = offsetsOf(exchange, STEP.arrow);
   const clusters = exchange.clusters.filter(({ id }) => exchange.open.includes(id));
-  const [pitch, margins] = hasRecords(exchange) ? [RECORDS_PITCH_MIN, ROLE_WIDTH + DISK_WIDTH] : [PITCH_MIN, 0];
   const lanes = clusters.reduce((sum, { nodes }) => sum + 18 + GAP + nodes.length * pitch, 0);
   return {
-    width: LEFT + offsets.at(-1) - offsets[exchange.first] + margins + RIGHT + 1,
+    width: left + offsets.at(-1) - offsets[exchange.first] + right + 1,
     height: HEAD + (hasClient ? CLIENT + GAP : 0) + lanes,
   };
 }
 
 /** @param {{top: number, width: number, height: number, hasClient: boolean, opens: boolean, isWhole?: boolean}} room */
 export function diagramOf(exchange, room, pick) {
-  const { columns, arrows } = exchange;
-  const { left, right } = edgesOf(exchange, room);
+  const { columns, arrows, manner = PAXOS } = exchange;
+  const [left, margin] = manner.marginsAt(room.width);
   const { bands, lanes } = layOutLanes(exchange, room);
+  const right = room.width - margin;
   const isSqueezed = room.opens && room.width < 700;
   const arrowStep = isSqueezed ? squeezedStep(columns, right - left) : room.opens ? RECORDED_STEP : STEP.arrow;
   const { first, x } = layOutColumns(exchange, left, right, arrowStep);
-  const grid = { lanes, first, left, right, x, columns, isByHand: exchange.isByHand };
+  const grid = { lanes, first, left, right, x, columns, manner, width: room.width, isByHand: exchange.isByHand };
   const shown = arrows
     .filter(({ from, to, end }) => end > first && lanes.has(from) && lanes.has(to))
     .sort((a, b) => a.start - b.start || Boolean(a.lost) - Boolean(b.lost) || a.end - b.end)
-    .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: wayOf(arrow, grid) }));
+    .map((arrow) => ({ ...arrow, label: (isSqueezed && arrow.short) || arrow.label, way: manner.wayOf(arrow, grid) }));
   const { trails, pills } = arrowsOf(shown, grid, pick);
   const axis = columns[0].number === undefined ? "not to scale" : "beat";
   return [
@@ -103,7 +101,7 @@ export function diagramOf(exchange, room, pick) {
       "g",
       "lanes",
       {},
-      [...lanes.values()].map((lane) => historyOf(lane, grid, pick)),
+      [...lanes.values()].map((lane) => manner.historyOf(lane, grid, pick)),
     ),
     mark(
       "g",
@@ -118,30 +116,6 @@ export function diagramOf(exchange, room, pick) {
       columns.map(({ pauseMs }, column) => column > first && pauseMs > 0 && pauseOf(pauseMs, column, grid, room)),
     ),
     mark("g", "pills", {}, pills),
-    ...disksOf(lanes, { ...room, right }, pick),
-  ];
-}
-
-function edgesOf(exchange, { width }) {
-  if (width < 700) return { left: hasRecords(exchange) ? 98 : 84, right: width - RIGHT };
-  if (hasRecords(exchange)) return { left: LEFT + ROLE_WIDTH, right: width - RIGHT - DISK_WIDTH };
-  return { left: LEFT, right: width - RIGHT };
-}
-
-function disksOf(lanes, room, pick) {
-  const disks = [...lanes.values()].filter(({ node }) => node?.records);
-  if (disks.length === 0) return [];
-  const [{ y, pitch }] = disks;
-  const heading =
-    room.width >= 700 && words("heading", room.right + 14, y - pitch / 2 - 26, "records on disk", "strong", 16);
-  return [
-    mark(
-      "g",
-      "disks",
-      {},
-      heading,
-      disks.map((lane) => diskOf(lane, room, pick)),
-    ),
   ];
 }
 
@@ -157,12 +131,10 @@ function squeezedStep(columns, width) {
 }
 
 /** The distance of each column from the first, and last the room for the messages that are on their way. */
-function offsetsOf({ columns, arrows, clusters }, arrowStep) {
-  const stepAfter = ({ label }, column) => {
-    if (column === 0 && hasRecords({ clusters })) return STEP.plain;
+function offsetsOf({ columns, arrows }, arrowStep) {
+  const stepAfter = ({ label, step }, column) => {
+    if (step) return step;
     if (arrows.some(({ start }) => start === column)) return arrowStep;
-    if (hasRecords({ clusters }) && clusters.some(({ nodes }) => newRecordsOf(nodes[0].id, columns, column).length > 0))
-      return arrowStep;
     return label || columns[column + 1]?.label || columns[column + 1]?.pauseMs ? STEP.label : STEP.plain;
   };
   const offsets = [0];
@@ -203,14 +175,7 @@ function layOutLanes({ clusters: all, open }, { top, height, hasClient, opens })
       height: isOpen ? 18 + pitch * cluster.nodes.length : FOLDED,
     };
     for (const [row, node] of isOpen ? cluster.nodes.entries() : [])
-      lanes.set(node.id, {
-        id: node.id,
-        node,
-        accounts: cluster.accounts,
-        hue: band.hue,
-        pitch,
-        y: y + 18 + (row + 0.5) * pitch,
-      });
+      lanes.set(node.id, { id: node.id, node, hue: band.hue, pitch, y: y + 18 + (row + 0.5) * pitch });
     y += band.height + GAP;
     return band;
   });
@@ -219,14 +184,12 @@ function layOutLanes({ clusters: all, open }, { top, height, hasClient, opens })
 
 function bandOf({ cluster, isOpen, hue, y, height }, { width }, pick) {
   const name = cluster.name ?? `Cluster ${cluster.id}`;
-  const { records, role } = cluster.nodes[0] ?? {};
   return group(
     `band ${cluster.id}`,
     { x: 0, y },
     { class: "ground", "data-hue": hue, ...(!isOpen && pick("cluster", cluster.id, `${name}: open`)) },
     box("box", 0, 0, width, height, 12),
     words("name", 14, 21, name, "cluster-name", 16),
-    records && role !== "node" && words("role", ...(width < 700 ? [width - 100, 28] : [14, 40]), role, "strong", 15),
   );
 }
 
@@ -263,13 +226,6 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     { x: Math.max(left - 24, x(start)), y: lanes.get(from).y },
     { x: x(end), y: lanes.get(to).y },
   ];
-  if (hasRecords(columns[0])) {
-    const clear = (id, column) =>
-      lanes.get(id).node && column > 0 && column < columns.length
-        ? (newRecordsOf(id, columns, column).length * RECORD_HEIGHT) / 2
-        : 0;
-    return wayBetweenRecords(a, b, clear(from, start), clear(to, end));
-  }
   const rimAt = (id, column) => {
     const hasCell = lanes.get(id).node && column > 0 && column < columns.length && changeOf(id, columns, column, a);
     return Math.min(0.3, (hasCell ? RIM : 2) / Math.hypot(b.x - a.x, b.y - a.y));
@@ -291,22 +247,9 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     .map((share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share }));
 }
 
-/** It leaves a record at its edge, and crosses the lanes between before the next column, where they have records. */
-function wayBetweenRecords(a, b, tail, head) {
-  const down = Math.sign(b.y - a.y);
-  const [from, to] = [a.y + down * tail, b.y - down * (head + 2)];
-  const y = to - down * Math.min(BEND, Math.abs(to - from) / 2);
-  return [
-    { x: a.x, y: from },
-    { x: a.x + 20, y },
-    { x: Math.min(b.x - 40, a.x + 60), y },
-    { x: b.x - 2, y: to },
-  ];
-}
-
 function arrowsOf(arrows, grid, pick) {
   const { lanes, left, right, isByHand } = grid;
-  const taken = remarksOf(grid);
+  const taken = grid.manner.remarksOf(grid);
   const hasBadges = new Set(arrows.map(({ tx }) => tx).filter(Boolean)).size > 1;
   const marks = arrows.map((arrow) => {
     const { id, from, to, tx, look, lost, isFlying, label, remark, meaning, hue, cargo = [] } = arrow;

@@ -2,7 +2,6 @@
 
 import { badge, box, bracketOf, group, mark, nameOf, widthOf, words } from "../marks.js";
 import { laneOf } from "./lane.js";
-import { RECORD_HEIGHT, recordWidth, recordsOf } from "./records.js";
 
 export const CELL_HEIGHT = 22;
 const CELLS_MAX = 3;
@@ -24,19 +23,17 @@ export function historyOf({ id, node, hue, y, pitch }, { columns, first, left, r
     .slice(first)
     .map((column, index, all) => ({
       key: first + index,
-      from: index === 0 ? left - (node.records ? 50 : 30) : x(first + index),
+      from: index === 0 ? left - 30 : x(first + index),
       to: index === all.length - 1 ? right : x(first + index + 1),
       state: nodeAt(column, id).state,
-      role: node.records ? nodeAt(column, id).doubt : nodeAt(column, id).role,
+      role: nodeAt(column, id).role,
     }));
-  const picks = isByHand
-    ? { "data-node": id, ...pick("node", id, `${nameOf(node)}, ${node.doubt || node.note || node.role}`) }
-    : {};
+  const picks = isByHand ? { "data-node": id, ...pick("node", id, `${nameOf(node)}, ${node.note || node.role}`) } : {};
   const changes = columns.map(
     (_, column) => column >= Math.max(1, first) && changeOf(id, columns, column, { x: x(column), y }),
   );
   return laneOf(
-    { id, y, hue, r: Math.min(21, pitch / 2 - 2), nodeX: left - (node.records ? 72 : 52), node, stretches, picks },
+    { id, y, hue, r: Math.min(21, pitch / 2 - 2), nodeX: left - 52, node, stretches, picks },
     mark("g", "changes", {}, changes),
   );
 }
@@ -55,7 +52,7 @@ function isNews(now, was) {
 function newCellsOf(id, columns, column) {
   const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
   // A node that is down shows its disk, which is no news.
-  if (node.records || node.state === "down" || before.state === "down") return [];
+  if (node.state === "down" || before.state === "down") return [];
   const cluster = columns[column].clusters.find(({ nodes }) => nodes.includes(node));
   const runs = [];
   for (const slot of slotsOf(cluster).filter((number) => isNews(node.cells?.[number], before.cells?.[number]))) {
@@ -68,18 +65,6 @@ function newCellsOf(id, columns, column) {
     const text = run.first < run.last ? `${run.first}–${run.last}` : String(run.first);
     return { ...run, text, width: widthOf(text, 13) + 12 + (run.tx ? CELL_BADGE : 0) };
   });
-}
-
-export const newRecordsOf = (id, columns, column) =>
-  nodeAt(columns[column], id).records?.slice(nodeAt(columns[column - 1], id).records.length) ?? [];
-
-/** How a node of plain two-phase commit has come to stand. */
-function standingOf(before, node) {
-  const written = node.records.slice(before.records.length);
-  if (node.hasRestarted) return { text: "restarts", x: 0, y: written.length > 0 ? -17 : -9, look: "centred strong" };
-  if (!node.doubt || node.doubt === before.doubt || before.doubt === "blocked") return null;
-  const x = Math.max(0, ...written.map(recordWidth)) / 2 + 4;
-  return { text: node.doubt, x, y: 18, look: node.doubt === "blocked" ? "is-bad" : "is-doubt" };
 }
 
 const widthOfAll = (cells) => cells.reduce((sum, { width }) => sum + width + 2, 0);
@@ -101,33 +86,26 @@ function remarkOf(id, columns, column, cells = newCellsOf(id, columns, column)) 
   const [before, node] = [nodeAt(columns[column - 1], id), nodeAt(columns[column], id)];
   if (node.state !== before.state && node.state !== "up")
     return { text: node.state, x: 0, y: -9, look: "centred is-bad" };
-  if (node.records) return standingOf(before, node);
   const { nodes } = columns[column].clusters.find((cluster) => cluster.nodes.includes(node));
   // The room between two lanes belongs to the messages.
   const y = node === nodes[0] ? -16 : node === nodes.at(-1) && 24;
   if (cells.length === 0 || node.role !== "leader" || !y) return null;
   const [{ state, first, last, text }] = cells;
-  return { text: state === "chosen" ? "knows" : `slot${first < last ? "s" : ""} ${text}`, x: 4, y, look: "strong" };
+  const proposal = recordNameOf(cells[0]) ?? `slot${first < last ? "s" : ""} ${text}`;
+  return { text: state === "chosen" ? "knows" : proposal, x: 4, y, look: "strong" };
 }
 
-/** The boxes of those words and of the records, each around its middle, for pills to keep clear of. */
+const recordNameOf = ({ label }) => /^(prepare|commit|abort)/.exec(label)?.[0].concat(" record");
+
+/** The boxes of those words, each around its middle, for pills to keep clear of. */
 export function remarksOf({ lanes, columns, first, x }) {
   const shown = [...columns.keys()].slice(Math.max(1, first));
   return [...lanes.values()].flatMap(({ id, node, y }) =>
     (node ? shown : []).flatMap((column) => {
       const remark = remarkOf(id, columns, column);
-      const sheets = newRecordsOf(id, columns, column).map((record, _, all) => ({
-        x: x(column),
-        y,
-        width: recordWidth(record),
-        height: all.length * RECORD_HEIGHT,
-      }));
-      if (!remark) return sheets;
+      if (!remark) return [];
       const width = widthOf(remark.text, FONT);
-      return [
-        ...sheets,
-        { x: x(column) + (remark.x && remark.x + width / 2), y: y + remark.y - 4, width, height: FONT - 4 },
-      ];
+      return [{ x: x(column) + (remark.x && remark.x + width / 2), y: y + remark.y - 4, width, height: FONT - 4 }];
     }),
   );
 }
@@ -136,14 +114,12 @@ export function remarksOf({ lanes, columns, first, x }) {
 export function changeOf(id, columns, column, place) {
   const cells = newCellsOf(id, columns, column);
   const remark = remarkOf(id, columns, column, cells);
-  const records = newRecordsOf(id, columns, column);
-  if (cells.length + records.length === 0 && !remark) return null;
+  if (cells.length === 0 && !remark) return null;
   return group(
     column,
     place,
     {},
     cells.map((cell, index) => cellOf(cell, id, widthOfAll(cells.slice(0, index)) - widthOfAll(cells) / 2 + 1)),
-    recordsOf(records),
     remark && words("word", remark.x, remark.y, remark.text, `${remark.look} halo`, FONT),
   );
 }

@@ -4,16 +4,21 @@
  */
 
 import { badge, box, group, mark, shortened, widthOf, words } from "../marks.js";
+import { historyOf as clientLaneOf } from "./histories.js";
+import { laneOf } from "./lane.js";
 
-export const DISK_WIDTH = 262;
-export const RECORD_HEIGHT = 24;
+const DISK_WIDTH = 262;
+const RECORD_HEIGHT = 24;
 const FONT = 14;
 const FOLD = 7;
 const GAP = 3;
+const PHONE_WIDTH = 700;
+/** How far from its receiver's lane an arrow runs. */
+const BEND = 34;
 
 const textOf = ({ word, isVoid }) => (isVoid ? `${word} fails` : word);
 const titleOf = ({ tx, word, isVoid }) => `${tx}’s ${word} record${isVoid ? ", without effect" : ""}`;
-export const recordWidth = (record) => widthOf(textOf(record), FONT) + 32;
+const recordWidth = (record) => widthOf(textOf(record), FONT) + 32;
 
 function recordOf(record, key, place) {
   const [x, y] = [Math.round(recordWidth(record) / 2), RECORD_HEIGHT / 2];
@@ -28,20 +33,20 @@ function recordOf(record, key, place) {
 }
 
 /** The records of one instant, above each other. */
-export const recordsOf = (records) =>
+const recordsOf = (records) =>
   records.map((record, row) => recordOf(record, row, { x: 0, y: (row - (records.length - 1) / 2) * RECORD_HEIGHT }));
 
 const accountText = ({ id, balance, was, locked }) =>
   `account ${id}: ${locked ? `${was} → ${balance}, locked` : balance}`;
 
 /** The last records that fit, and below them one of the accounts. On a phone it is a line below the lane. */
-export function diskOf({ node: { id, records }, accounts, y, pitch }, { right, width }, pick) {
+function diskOf({ node: { id, records, accounts, isFirst }, y, pitch }, { right, width }, pick) {
   const attributes = {
     class: "disk",
     "data-disk": id,
     title: `On the disk of n${id}: ${records.map(titleOf).join("; ") || "no record"}`,
   };
-  if (width - right < DISK_WIDTH) {
+  if (width < PHONE_WIDTH) {
     const line = `on disk: ${records.length > 3 ? "… " : ""}${
       records
         .slice(-3)
@@ -58,6 +63,7 @@ export function diskOf({ node: { id, records }, accounts, y, pitch }, { right, w
     `disk ${id}`,
     { x: right + 8, y: y - 19 },
     attributes,
+    isFirst && words("heading", 6, -pitch / 2 - 7, "records on disk", "strong", 16),
     box("box", 0, -17, DISK_WIDTH, 54, 8),
     words("rest", 6, 5, shown.length < records.length ? "…" : records.length === 0 && "no record", "note", FONT),
     shown.map((each, index) =>
@@ -72,3 +78,93 @@ export function diskOf({ node: { id, records }, accounts, y, pitch }, { right, w
       ),
   );
 }
+
+const nodeAt = (column, id) => column?.clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
+
+/** The word for how a node has come to stand, if that is news. */
+function remarkOf({ state, doubt, hasRestarted, written, was }) {
+  if (state !== was.state && state !== "up") return { text: state, x: 0, y: -12, look: "centred is-bad" };
+  if (hasRestarted) return { text: "restarts", x: 0, y: written.length > 0 ? -17 : -9, look: "centred strong" };
+  if (!doubt || doubt === was.doubt || was.doubt === "blocked") return null;
+  const x = Math.max(0, ...written.map(recordWidth)) / 2 + 4;
+  return { text: doubt, x, y: 18, look: doubt === "blocked" ? "is-bad" : "is-doubt" };
+}
+
+/** A node in each column that is shown. */
+const instantsOf = (id, { columns, first, x }) =>
+  columns
+    .map((column, key) => ({ key, x: x(key), ...nodeAt(column, id), remark: remarkOf(nodeAt(column, id)) }))
+    .slice(first);
+
+function historyOf(lane, grid, pick) {
+  const { id, node, hue, y, pitch } = lane;
+  if (!node) return clientLaneOf(lane, grid, pick);
+  const { left, right, width } = grid;
+  const instants = instantsOf(id, grid);
+  const stretches = instants.map(({ key, x, state, doubt }, index) => ({
+    key,
+    from: index === 0 ? left - 50 : x,
+    to: instants[index + 1]?.x ?? right,
+    state,
+    role: doubt,
+  }));
+  const changes = instants.map(({ key, x, written, remark }) =>
+    group(
+      key,
+      { x, y },
+      {},
+      recordsOf(written),
+      remark && words("word", remark.x, remark.y, remark.text, `${remark.look} halo`, FONT),
+    ),
+  );
+  const picks = { "data-node": id, ...pick("node", id, [`n${id}`, node.note, node.doubt].filter(Boolean).join(", ")) };
+  const [roleX, roleY] = width < PHONE_WIDTH ? [width - 100, 10] : [14, 22];
+  return mark(
+    "g",
+    `records ${id}`,
+    { "data-hue": hue },
+    words("role", roleX, y - pitch / 2 + roleY, node.role, "strong", 15),
+    laneOf(
+      { id, y, hue, r: Math.min(21, pitch / 2 - 2), nodeX: left - 72, node, stretches, picks },
+      mark("g", "changes", {}, changes),
+    ),
+    diskOf(lane, grid, pick),
+  );
+}
+
+/** The boxes of the records and the words, each around its middle, for pills to keep clear of. */
+const remarksOf = (grid) =>
+  [...grid.lanes.values()]
+    .filter(({ node }) => node)
+    .flatMap(({ id, y }) =>
+      instantsOf(id, grid).flatMap(({ x, written, remark }) => {
+        const sheets = written.map((each) => ({
+          x,
+          y,
+          width: recordWidth(each),
+          height: written.length * RECORD_HEIGHT,
+        }));
+        if (!remark) return sheets;
+        const width = widthOf(remark.text, FONT);
+        return [...sheets, { x: x + (remark.x && remark.x + width / 2), y: y + remark.y - 4, width, height: FONT - 4 }];
+      }),
+    );
+
+/** An arrow leaves a record at its edge, and crosses other lanes before the next column, where they have records. */
+function wayOf({ from, to, start, end }, { lanes, left, x, columns }) {
+  const down = Math.sign(lanes.get(to).y - lanes.get(from).y);
+  const rimAt = (id, column) => ((nodeAt(columns[column], id)?.written.length ?? 0) * RECORD_HEIGHT) / 2;
+  const a = { x: Math.max(left - 24, x(start)), y: lanes.get(from).y + down * rimAt(from, start) };
+  const b = { x: x(end) - 2, y: lanes.get(to).y - down * (rimAt(to, end) + 2) };
+  const y = b.y - down * Math.min(BEND, Math.abs(b.y - a.y) / 2);
+  return [a, { x: a.x + 20, y }, { x: Math.min(b.x - 40, a.x + 60), y }, b];
+}
+
+/** The `manner` of an exchange. */
+export const RECORDS = {
+  historyOf,
+  remarksOf,
+  wayOf,
+  pitch: 60,
+  marginsAt: (width) => (width < PHONE_WIDTH ? [98, 14] : [200, 14 + DISK_WIDTH]),
+};
