@@ -41,8 +41,8 @@ TRANSFER: Final = EntryWords("transfer", "transfer", "money moves between accoun
 LOCK: Final = EntryWords(
     "prepare",
     "prepare",
-    "the prepare record of two-phase commit: it locks the accounts, and keeps an undo record",
-    label="prepared",
+    "two-phase commit locks the accounts, and keeps an undo record",
+    label="prepare record",
 )
 DECISION: Final = EntryWords("decision", "decision", "two-phase commit ends")
 """Each row of a decision is a :data:`COMMIT` or an :data:`ABORT`; see :func:`word_of_decision`."""
@@ -302,7 +302,7 @@ MOVE_STEPS: Final = {
 MOVE_STEPS_BY_STATE: Final = {step.state: step for step in MOVE_STEPS.values()}
 
 CAPTIONS: Final = {
-    "round_before_vote": "Cluster {cluster} needs a Paxos round before it can vote: {proposes}.",
+    "round_before_vote": "Cluster {cluster} needs a Paxos round before it can vote yes: {proposes}.",
     "logs_decision": "Cluster {cluster} logs the decision too: {proposes}.",
     "all_ready": "Every cluster is ready. The decision must survive a crash, so {proposes}.",
     "votes_yes": "Cluster {cluster} votes yes. It is in doubt until it hears the decision.",

@@ -71,7 +71,7 @@ def test_a_transfer_plays_in_the_diagram_and_the_log_with_the_same_beats(visit: 
     caption = page.locator("[data-caption]").inner_text()
     assert serious_violations(page, axe) == []
     open_view(page, "Log")
-    expect(page.locator("[data-cell=chosen]", has_text="prepared, +1").first).to_be_visible()
+    expect(page.locator("[data-cell=chosen]", has_text="prepare record, +1").first).to_be_visible()
     expect(page.locator("[data-caption]")).to_have_text(caption)
     open_view(page, "Messages")
     go_to_the_diagrams_first_beat(page)

@@ -16,7 +16,7 @@ test("a slot with several entries says of no transfer what is true of another", 
 });
 
 test("an entry that had no effect keeps its value", () => {
-  assert.equal(cellOf({ tx: "A", word: "prepare", amount: -15, isVoid: true }), "A prepare fails");
+  assert.equal(cellOf({ tx: "A", word: "prepare", amount: -15, isVoid: true }), "A prepare record, −15 fails");
 });
 
 test("a bracket never joins cells of different ballots", () => {

@@ -148,7 +148,7 @@ _TRANSACTIONS: Final = {
     "commits_part": "{clusters} commits its part of {txs}.",
     "aborts_part": "{clusters} aborts its part of {txs}.",
     "unlocks": "That releases its lock on {accounts}.",
-    "undoes": "The undo record restores {accounts}.",
+    "undoes": "That undoes its change to {accounts}.",
     "abort_follows": "The request for a vote has left already; the abort follows it.",
     "waits_for_lock": "{txs} waits for {word}’s lock on {accounts}.",
     "older_waits": "{txs} is older than {word}, so it may wait for the lock on {accounts}.",

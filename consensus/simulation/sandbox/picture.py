@@ -311,7 +311,7 @@ def _client_messages(moment: Moment) -> list[Mark]:
             label = "refused" if is_refused else cards.answer_to(request)
             marks[request.letter, "reply"] = {"from": node, "to": "client", "label": label}
             if marks.get((request.letter, "request"), {}).get("to") == node:
-                del marks[request.letter, "request"]
+                marks[request.letter, "reply"]["answers"] = marks.pop((request.letter, "request"))["label"]
     return [
         mark | {"id": f"{letter} {kind} {moment.bank.now_us}", "type": kind, "tx": letter}
         for (letter, kind), mark in marks.items()

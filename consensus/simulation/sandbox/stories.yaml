@@ -197,7 +197,7 @@
   captions:
     0: Account 1 is about to pay 4 each to accounts 6 and 11. Each is on another node, here a cluster of its own. All three must change, or none.
     1: Phase one. The coordinator, n1, asks the participants to vote. It holds account 1 and so takes part too, with a prepare record of its own.
-    2: n2 locks account 6, and writes a prepare record, with which it can commit even after a crash. Only then does it vote yes.
+    2: n2 writes a prepare record, and with it checks and locks account 6. Now it can commit even after a crash. Only then does it vote yes.
     3: n3 does the same. From its yes until it hears the decision, a participant is in doubt.
     4: Phase two. Every vote is yes, so n1 writes the commit record. That is the commit point. Then it tells the client and the participants.
     5: n2 writes a commit record, releases its lock, and sends its acknowledgement.
@@ -227,7 +227,7 @@
     4: Account 6 has too little money, so cluster 2 locks nothing, and votes no.
     5: One no is enough. The coordinator logs an abort record, undoes its debit, and tells both participants.
     6: Cluster 2 has nothing to undo. It logs the abort and acknowledges it. In a textbook, it would have aborted as soon as it voted no.
-    7: Cluster 3 has voted yes, and is told to abort. Its undo record takes account 11 back to 10.
+    7: Cluster 3 has voted yes, and is told to abort. Account 11 goes back to 10, the balance that was kept at the prepare.
     8: Both acknowledgements have arrived, so the coordinator logs the end record. All three accounts are as they were.
   questions:
     4:
@@ -247,9 +247,10 @@
   moves: [pay 1 1-6.11 4, "2", kill 1, restart 1]
   card: 5
   captions:
-    0: The coordinator is about to crash between the two phases. It will recover as in most textbooks, which is the variant abort-on-restart.
+    0: The coordinator is about to crash before it decides. It will recover as in most textbooks, which is the variant abort-on-restart.
     4: n1 crashes before the votes arrive. Its disk has no decision.
     5: n1 restarts, and finds no commit record, so nobody can have committed. With abort-on-restart, it logs an abort record, and then tells both.
+    8: With both acknowledgements, n1 has logged the end record. The client, which lost n1 in the crash, asks again and gets the stored outcome.
     9: A has aborted although every vote was yes. Without this variant, n1 asks for the votes again, and commits. Both ways are safe.
   questions:
     4:
@@ -304,7 +305,7 @@
         - Only n1 makes the decision, but whoever has heard it can pass it on.
 
 - name: all-in-doubt
-  title: Nobody knows
+  title: All are in doubt
   about: Why two-phase commit blocks.
   bank: 3x1
   variant: ask-peers
@@ -312,8 +313,8 @@
   card: 9
   captions:
     0: The participants still ask each other. This time, the decision will reach neither of them.
-    11: n2 does not know either. Each has found out only that the other has no decision.
-    12: n2 and n3 are blocked, even with ask-peers. They would have seen just the same if n1 had logged an abort. Only its disk can tell.
+    11: n2 does not know either. Both have voted yes, and neither has the decision.
+    12: n2 and n3 are blocked, even with ask-peers. They would have seen just the same if n1 had logged an abort. No node that is up knows.
   questions:
     11:
       ask: What can they do together?
@@ -358,7 +359,9 @@
   captions:
     0: A lone coordinator that dies can block two-phase commit. This one is a cluster of three.
     5: The coordinator’s leader dies, and the vote is lost with it.
+    8: n3 stands for election, and sends Prepare. That message belongs to Paxos, and has nothing to do with a prepare record.
     12: The new leader finds A’s prepare record in the log, without a decision. It takes A up, and asks for the vote again.
+    16: n3 learns that the commit record is chosen, so A has committed. It releases the lock, and tells cluster 2.
     18: A has committed without any help from the client. When that asks again, it only gets the stored outcome.
   questions:
     5:
@@ -379,7 +382,7 @@
     0: A transfer between clusters is about to lose its coordinator at the worst moment.
     7: The coordinator’s leader dies before the vote arrives.
     8: A second node dies. Cluster 1 has no majority, and can decide nothing.
-    10: Cluster 2 cannot know whether cluster 1 has committed. All it can do is ask, and nobody answers.
+    10: Cluster 2 can only ask. But n3 cannot answer, since for all it knows, n1 and n2 have chosen a commit record without it.
     11: Cluster 2 is blocked. Account 6 stays locked until cluster 1 has a majority again. Click n2, restart it, and play on.
   questions:
     8:
@@ -399,11 +402,12 @@
   captions:
     0: Account 1 has 10, and is about to pay 15 to another cluster.
     1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
-    3: Too little money, so A aborts, and locks nothing. The abort sets out, behind the request for a vote.
+    3: Too little money, so the record has no effect. A aborts, and locks nothing in cluster 1. The abort sets out, behind the request for a vote.
     4: The request arrives first. Cluster 2 knows of no abort, and its leader proposes a prepare record.
     6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
     7: The abort arrives, and needs a slot of its own.
-    9: The undo record takes account 6 back to 10.
+    9: Account 6 goes back to 10, the balance that was kept at the prepare.
+    10: Cluster 2’s yes has reached the coordinator after the abort, and changes nothing. Its acknowledgement is on its way.
     11: Both accounts are as they were.
   questions:
     4:
@@ -426,11 +430,11 @@
     1: A locks its payer, account 1, and asks cluster 2 for account 6.
     2: B locks account 6, and asks for account 1. If each waited for the other, that would be a deadlock.
     3: A is the older one, so it may wait.
-    4: "B is younger, so it gives way: cluster 1 votes no. This rule is called wait-die."
+    4: "B is younger, so it gives way: cluster 1, its participant, votes no. This rule is called wait-die."
     5: B aborts, and its debit is undone. A gets the lock on account 6, and cluster 2 votes yes.
     6: A commits in cluster 1.
     7: And in cluster 2.
-    8: No deadlock. B has changed nothing, and its client may try again.
+    8: No deadlock. B has changed nothing, and its client may try again with a new transfer.
   questions:
     2:
       ask: Who gives way?

@@ -6,7 +6,7 @@ export const ENTRIES = {
   "transfer": {"label": "transfer", "meaning": "money moves between accounts of this cluster"},
   "abort": {"label": "abort", "meaning": "the transaction ends without effect"},
   "NEW-VIEW": {"label": "NEW-VIEW", "meaning": "a new leader's first entry of its own"},
-  "prepare": {"label": "prepared", "meaning": "the prepare record of two-phase commit: it locks the accounts, and keeps an undo record"},
+  "prepare": {"label": "prepare record", "meaning": "two-phase commit locks the accounts, and keeps an undo record"},
   "decision": {"label": "decision", "meaning": "two-phase commit ends"},
   "finish": {"label": "end", "meaning": "the end record: a finished two-phase commit or migration is forgotten"},
   "audit": {"label": "audit", "meaning": "the sum of all balances is taken"},
@@ -72,7 +72,7 @@ export const MOVE_STEPS = {
 };
 /** The sentences that the sandbox says too. */
 export const CAPTIONS = {
-  "round_before_vote": "Cluster {cluster} needs a Paxos round before it can vote: {proposes}.",
+  "round_before_vote": "Cluster {cluster} needs a Paxos round before it can vote yes: {proposes}.",
   "logs_decision": "Cluster {cluster} logs the decision too: {proposes}.",
   "all_ready": "Every cluster is ready. The decision must survive a crash, so {proposes}.",
   "votes_yes": "Cluster {cluster} votes yes. It is in doubt until it hears the decision.",

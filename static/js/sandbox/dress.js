@@ -114,7 +114,6 @@ const shortly = (deeds) => lettersOf(deeds).join("") || (deeds[0].leader ? `n${d
 /** A word stands only behind the letters that it is true of. The second line and the title have the rest. */
 function lettering(deeds) {
   const txs = lettersOf(deeds.filter(({ word }) => word === deeds[0].word));
-  if (deeds.length === 1 && deeds[0].isVoid && deeds[0].word === "prepare") return { txs, label: "prepare fails" };
   if (deeds.length === 1) return { txs, label: `${ownedText(deeds[0])}${deeds[0].isVoid ? " fails" : ""}` };
   const wordOf = ({ tx, word }) => (tx && !txs.includes(tx) ? "…" : deedText({ word }));
   const others = deeds.filter((deed) => wordOf(deed) === "…").map(deedWords);

@@ -61,7 +61,7 @@ export const isHousekeeping = (word) => HOUSEKEEPING.has(word);
 export function deedText({ word, amount }) {
   if (word === "prepare") return amount ? `${ENTRIES.prepare.label}, ${signed(amount)}` : ENTRIES.prepare.label;
   if (word === "transfer") return amount ? `pay ${count(amount)}` : "transfer";
-  return ENTRIES[word]?.label ?? word.replace(/^([\d,]+) prepares$/, "$1 prepared");
+  return ENTRIES[word]?.label ?? word;
 }
 
 /** A slot's `value` in the trace, such as "prepare +3", as a label and the number of further entries. */

@@ -31,7 +31,15 @@ function recast({ scene, ...beat }, before, allMessages) {
   });
   // At a blocked end, only repetitions have set out.
   const messages = scene.messages.filter(({ isOld }) => isOld !== false || beat.end !== "blocked");
-  return { ...beat, scene: { ...scene, clusters, messages } };
+  return { ...beat, scene: { ...scene, clusters, messages: messages.flatMap(withRequest) } };
+}
+
+/** A scene leaves out a request that is answered at once. Between lanes there is room for both. */
+function withRequest(reply) {
+  const { id, from, to, answers } = reply;
+  return answers
+    ? [{ ...reply, id: `${id} asked`, type: "request", from: to, to: from, label: answers }, reply]
+    : [reply];
 }
 
 function upTo(beats, index) {

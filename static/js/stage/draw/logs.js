@@ -220,7 +220,7 @@ function contentOf(cell, { width, height, font, isAlone }) {
   const second = isTall && (replaced || secondLineOf(cell, width, isAlone));
   const middle = height / 2 - (second ? 9 : 0);
   const { ballot, ballotX, right } = isTall ? { right: width } : tailOf(cell, left, width);
-  const label = labelOf(cell, isTall);
+  const label = labelOf(cell, isTall).replace(" record", "");
   const size = sizeFor(label, right - left - 3, font);
   // Where there is room for only one, a transaction's letter says enough, and the ballot stays.
   const text = right - left > LABEL_MIN || !ballot ? fitted(label, right - left - 2, size) : "";
@@ -248,7 +248,7 @@ const briefly = (label) =>
     .replace(/ transfers$/, " tx")
     .replace(/(, \S+) fails$/, "$1 ×")
     .replace("’s NEW-VIEW", "’s view")
-    .replace("prepared", "prep.")
+    .replace(/prepares?/, "prep.")
     .replace(", ", " ");
 
 const fitted = (label, width, font) => shortened(widthOf(label, font) > width ? briefly(label) : label, width, font);
