@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { exchangeOfState } from "../../static/js/panels/drawings.js";
 import { diagramOf } from "../../static/js/stage/draw/diagram.js";
-import { exchangeOfBeats, exchangeOfState } from "../../static/js/stage/exchange.js";
+import { exchangeOfBeats } from "../../static/js/stage/exchange.js";
 import { wholeRunDrawing } from "../../static/js/stage/rundiagram.js";
 import { pointOn } from "../../static/js/stage/ways.js";
 

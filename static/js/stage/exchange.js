@@ -1,5 +1,5 @@
 /**
- * What a space-time diagram shows (draw/diagram.js), from beats or from the last recorded messages. Pure functions.
+ * What a space-time diagram shows (draw/diagram.js), from beats. Pure functions.
  *
  * @typedef {object} Exchange
  * @property {{label?: string, number?: number, ms?: number, pauseMs?: number, clusters: object[], title?: string}[]} columns instants,
@@ -15,12 +15,6 @@
  * @property {Exchange} [whole] as it will be in the end, if all of that should stay in sight
  * @property {boolean} [isByHand] as in a scene, and so is `canAdd`
  */
-
-import { writeMessage } from "./notation.js";
-
-/** More than any window has room for. */
-const RECENT_MESSAGES = 60;
-const PAUSE_US = 100_000;
 
 const nodeIn = ({ clusters }, id) => clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
 const isAlike = (a, b) => a.from === b.from && a.to === b.to && a.type === b.type;
@@ -70,79 +64,3 @@ function labelOf({ type, from, label, cargo = [] }) {
 }
 
 const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });
-
-/**
- * The last messages within one cluster of a state (feed/reducer.js). Columns keep the order of time, not its length: a
- * new one begins where an event could otherwise not be told from the one before.
- */
-export function exchangeOfState(state, scene, clusterId) {
-  const { messages = [], elections = [] } = state.paxos[clusterId] ?? {};
-  const names = state.clusters[clusterId]?.names;
-  const recent = [...elections.filter(({ sent }) => sent >= (messages[0]?.sent ?? 0)), ...messages]
-    .filter(({ sent }) => sent)
-    .sort((a, b) => a.sent - b.sent)
-    .slice(-RECENT_MESSAGES);
-  const arrows = recent.map((message) => arrowOf(message, Boolean(names)));
-  const times = arrows.length > 0 ? placeInColumns(arrows) : [{}];
-  // The clients and services of another program report no state, and get a lane only if they take part.
-  const takesPart = ({ id, state: known }) =>
-    !names || known !== "unknown" || arrows.some(({ from, to }) => from === id || to === id);
-  const clusters = scene.clusters.map((cluster) => ({
-    ...cluster,
-    name: names ? "Nodes" : cluster.name,
-    nodes: cluster.nodes.filter(takesPart).map((node) => ({ ...node, name: names?.[node.id], cells: {} })),
-  }));
-  // The state tells roles and faults only for the present.
-  const plain = clusters.map((cluster) => ({
-    ...cluster,
-    nodes: cluster.nodes.map(({ id }) => ({ id, state: "up" })),
-  }));
-  const columns = times.map((time) => ({ clusters: plain, ...time }));
-  return { columns, total: columns.length, arrows, clusters, open: [clusterId] };
-}
-
-function arrowOf(message, isForeign) {
-  const { mid, m, n, to, sent, got, lost, body } = message;
-  const fate = lost ? `lost: ${lost}` : got ? `${((got - sent) / 1_000).toFixed(2)} ms on the way` : "not yet reported";
-  return {
-    ...(isForeign ? { label: m, look: m.endsWith("_ok") ? "reply" : "ask" } : writeMessage({ ...message, type: m })),
-    id: `${mid} ${sent} ${to}`,
-    type: isForeign ? "" : m,
-    from: n,
-    to,
-    sent,
-    // Two clocks may disagree by more than the trip takes.
-    got: got && Math.max(got, sent + 1),
-    lost: Boolean(lost),
-    isFlying: !got && !lost,
-    remark: [fate, body].filter(Boolean).join(". "),
-  };
-}
-
-/** Set each arrow's `start` and `end`. Returns each column's `ms` and `pauseMs`. */
-function placeInColumns(arrows) {
-  const points = arrows
-    .flatMap((arrow) => [
-      { arrow, ts: arrow.sent, node: arrow.from, isSend: true },
-      { arrow, ts: arrow.got, node: arrow.to },
-    ])
-    .filter(({ ts }) => ts)
-    .sort((a, b) => a.ts - b.ts);
-  const times = [];
-  let [sent, origin] = [[], points[0].ts];
-  for (const [index, { arrow, ts, node, isSend }] of points.entries()) {
-    const gap = ts - (points[index - 1]?.ts ?? ts);
-    const isAfterPause = gap > PAUSE_US;
-    if (isAfterPause) origin = ts;
-    const clashes = (other) => (isSend ? other.from === node && other.to === arrow.to : other.from === node);
-    if (times.length === 0 || isAfterPause || sent.includes(arrow) || sent.some(clashes)) {
-      times.push({ ms: (ts - origin) / 1_000, pauseMs: isAfterPause ? gap / 1_000 : 0 });
-      sent = [];
-    }
-    arrow.end = times.length - Number(!isSend);
-    if (!isSend) continue;
-    arrow.start = times.length - 1;
-    sent.push(arrow);
-  }
-  return times;
-}
