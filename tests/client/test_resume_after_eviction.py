@@ -138,7 +138,10 @@ async def test_a_call_that_never_reached_its_cluster_is_resumed_once(world, monk
 async def test_a_silent_cluster_is_not_said_to_have_forgotten(world):
     progress = (await world.call(deadline_s=0)).progress
     world.silent = (1, 2, 3)
-    assert (await world.call(resume=progress, deadline_s=0.2)).statuses == ["not_run"]
+    result = await world.call(resume=progress, deadline_s=0.2)
+    assert result.reason != "forgotten"
+    world.silent = ()
+    assert ((await world.call(resume=result.progress)).committed, world.paid) == (1, 1)
 
 
 async def test_calls_that_save_do_not_fill_the_table(world):

@@ -62,3 +62,20 @@ async def test_a_call_that_waited_for_a_dead_cluster_is_resumed_in_a_full_table(
     async with bank.client() as client:
         assert (await client.transfer_many(*COLUMNS, resume=result.progress)).committed == 12
         assert {*(await client.balances(RECEIVERS)).values()} == {101}
+
+
+@pytest.mark.parametrize(
+    ("delay_s", "deadline_s", "dead"),
+    [(0, None, ()), (8, 0, ()), (8, None, (1,)), (8, None, (1, 2, 3))],
+    ids=["cancelled", "deadline", "dead cluster", "dead bank"],
+)
+@on_virtual_bank(Setup(nodes=1))
+async def test_a_second_resume_that_ends_early_calls_nothing_unpaid(bank, delay_s, deadline_s, dead):
+    async with bank.client() as client:
+        used = (await client.transfer_many(*COLUMNS, deadline_s=0)).progress
+        assert (await client.transfer_many(*COLUMNS, resume=used)).committed == 12
+    for node in dead:
+        bank.kill(node)
+    async with bank.client() as client:
+        result = await cancelled_after(delay_s, client, deadline_s=deadline_s, resume=used)
+    assert result.counts == {"unknown": 12}
