@@ -14,7 +14,7 @@ from bankweb.ledger import undone
 from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.models import Bulk
 from consensus.client.bulks import Flight, codes_of, decode_progress, encode_progress
-from consensus.client.results import FORGOTTEN, IN_DOUBT, RESUMED, SESSION_EXPIRED, STATUS_NAMES, UNKNOWN
+from consensus.client.results import FORGOTTEN, RESUMED, SESSION_EXPIRED, STATUS_NAMES, UNKNOWN
 from consensus.protocol.messages import bulk
 from consensus.protocol.messages.client import Status
 from consensus.protocol.types import parse_tx_id
@@ -40,6 +40,8 @@ class _FormerDecision(NamedTuple):
 async def describe(row: Bulk, *, is_running: bool) -> dict[str, Any]:
     """The REST body, :class:`bankweb.ledger.schemas.BulkResult`."""
     as_of, statuses = await _statuses(row)
+    if may_rest_have_run(row):
+        statuses = [UNKNOWN if status == NOT_RUN else status for status in statuses]
     counts = Counter(statuses)
     body = summary(row, is_running=is_running, is_complete=not (counts[NOT_RUN] or counts[UNKNOWN]))
     return {**body, "counts": dict(counts), "incarnation": as_of, "statuses": statuses}
@@ -69,8 +71,6 @@ def summary(row: Bulk, *, is_running: bool, is_complete: bool = False) -> dict[s
 async def _statuses(row: Bulk) -> tuple[int, list[str]]:
     """The incarnation of the bank, and the statuses in it."""
     saved = saved_codes(row)
-    if row.reason in (RESUMED, FORGOTTEN, SESSION_EXPIRED):  # the site's database may be older than the bank
-        saved = saved.replace(bytes([bulk.NOT_RUN]), bytes([IN_DOUBT]))
     if not row.incarnation or row.incarnation == incarnation():
         return incarnation(), [STATUS_NAMES[code] for code in saved]
     client = await gateway().client()
@@ -83,6 +83,11 @@ async def _statuses(row: Bulk) -> tuple[int, list[str]]:
         undone.UNDONE if before == Status.COMMITTED and code == bulk.NOT_RUN else STATUS_NAMES[code]
         for before, code in zip(saved, codes, strict=True)
     ]
+
+
+def may_rest_have_run(row: Bulk) -> bool:
+    """Whether the row may be older than the bank. Only its reason says so, so no other may replace that."""
+    return row.reason in (RESUMED, FORGOTTEN, SESSION_EXPIRED)
 
 
 def saved_codes(row: Bulk) -> bytes:

@@ -29,7 +29,7 @@ from bankweb import store
 from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
 from bankweb.identity import action_log
 from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, undone
-from bankweb.ledger.bulk_statuses import INTERRUPTED, OUTLIVED, progress_of, saved_codes
+from bankweb.ledger.bulk_statuses import INTERRUPTED, OUTLIVED, may_rest_have_run, progress_of, saved_codes
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.keys import Key
 from bankweb.ledger.models import Bulk, BulkChanges, BulkTransfers
@@ -181,6 +181,8 @@ async def _save(row: Bulk, progress: bytes) -> None:
 async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -> None:
     if (BulkResult(saved_codes(row)) if result is None else result).complete:
         reason = detail = ""
+    elif may_rest_have_run(row):
+        reason, detail = row.reason, row.detail
     elif undone.is_past(row.incarnation):
         reason, detail = undone.RESTORED, OUTLIVED
     changes = [] if result is None else change_sources.rows_of(row.id, result.runs)
@@ -245,10 +247,10 @@ async def _settle(row: Bulk) -> None:
         token = secrets.token_hex(8)
         if not await store.writer().write(_take_over_if_silent, (row.id, row.updated, token)):
             return
-        row.runner, row.reason, row.detail = token, "interrupted", INTERRUPTED
+        row.runner = token
     with contextlib.suppress(_TakenOverError):
         if row.ended is None:
-            await _end(row, None, row.reason, row.detail)
+            await _end(row, None, "interrupted", INTERRUPTED)
         while _is_in_doubt(row) and row.reason not in OUTCOME_DELETED_REASONS:
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, resolver.WAIT_MAX_S)
@@ -258,6 +260,8 @@ async def _settle(row: Bulk) -> None:
             is_lost = result.reason in OUTCOME_DELETED_REASONS
             reason, detail = (result.reason, result.detail) if is_lost else (row.reason, row.detail)
             await _end(row, result, reason or "", detail)
+            if is_lost:
+                return
 
 
 async def settle_inherited() -> None:

@@ -467,3 +467,23 @@ async def test_a_database_that_may_be_older_than_the_bank_calls_nothing_unpaid(s
     progress = encode_progress(Progress(0, bytes([0, NOT_RUN, NOT_RUN]), []))
     await Bulk.objects.aupdate(progress=zlib.compress(progress), reason=reason)
     assert (await site.get(f"{URL}{bulk_id}/")).json["statuses"] == ["committed", rest, rest]
+
+
+@pytest.mark.parametrize("event", ["failed repeat", "killed repeat", "restore"])
+async def test_the_rest_of_a_request_stays_in_doubt(site: Site, bank: FakeBank, event):
+    from bankweb.ledger import bulks
+    from bankweb.ledger.models import Bulk
+
+    bank.incarnation = 1
+    bank.verdicts = ["commit", "refused:no_majority", "refused:no_majority"]
+    url = (await send(site)).headers["location"]
+    await Bulk.objects.aupdate(reason="resumed")
+    if event == "restore":
+        restore(bank, slot=9)
+    if event == "killed repeat":
+        await Bulk.objects.aupdate(ended=None)
+        await bulks.settle_inherited()
+    else:
+        await send(site)
+    await settled()
+    assert (await site.get(url)).json["statuses"] == ["committed", "unknown", "unknown"]
