@@ -25,10 +25,11 @@ _TOKEN: Final = re.compile(
     re.VERBOSE,
 )
 """What must stay as it is, or else a space beside punctuation. The same test checks this."""
-_OPTIONAL_LINE_END: Final = re.compile(
-    rb",(?=\n+[)}\]])|;(?=\n+(?:\}|(?:const|let|if|for|return|function|export|import)\b))"
-)
-"""A trailing comma, or a semicolon that JavaScript inserts by itself before a brace or a statement."""
+_OPTIONAL_LINE_END: Final = re.compile(rb",(?=\n+[)}\]])|;(?=\n+(?:[}#a-zA-Z]|\Z))")
+"""A trailing comma, or a semicolon that JavaScript inserts by itself before a brace, a word or the end.
+
+It inserts none in the head of a ``for``, so that must stay on one line. The same test checks this.
+"""
 
 
 @lru_cache(maxsize=512)

@@ -140,11 +140,8 @@ export class Run {
     this.#reach(this.plan, main.id, main.end);
     const moves = [main];
     for (const { id } of main.kind.startsWith("link.") ? soon.slice(0, 1) : soon) {
-      for (
-        let move = moveOf(this, id, this.plan.get(id));
-        move && this.#goesWith(move, main);
-        move = moveOf(this, id, move.end)
-      ) {
+      const first = moveOf(this, id, this.plan.get(id));
+      for (let move = first; move && this.#goesWith(move, main); move = moveOf(this, id, move.end)) {
         const plan = new Map(this.plan);
         if (!this.#reach(plan, id, move.end)) break;
         this.plan = plan;
