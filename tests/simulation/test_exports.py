@@ -84,6 +84,14 @@ TABLES = {
         [("a", 1), ("b", 10.5)],
         "best counts",
     ),
+    "one student, one unknown heading": ("Name,Vastaus,Oikea", [("a", "-", RIGHT)], [("a", 1)], "Oikea"),
+    "one student, a row for each question": (
+        "Username,Oikea",
+        [("a", RIGHT), ("a", OTHER)],
+        [("a", 11)],
+        "Oikea",
+    ),
+    "one student, one answer": ("Name,Answer", [("a", RIGHT)], [("a", 1)], ""),
     "equal answers": ("Name,Work", [("a", RIGHT), ("b", RIGHT)], [("a", 1), ("b", 1)], "model answer"),
     "equal answers beside a remark": (
         "Name,Your solution,Remarks",

@@ -81,6 +81,12 @@ def read_export(data: bytes, choices: Choices) -> Export:
         ]
 
     students = students_in(table.rows, people, trusts_ids=bool(choices.identifier))
+    if len(students) == 1 and not choices.links:  # no other row can give a model answer away
+        notices += [
+            f"“{table.headings[first][:40]}” is marked. Check that it does not hold the model answer."
+            for stem, (first, *_) in _by_stem(table.headings, columns).items()
+            if not meaning.ANSWER.fullmatch(stem)
+        ]
     return Export(
         [table.headings[column] for column in people.names or people.ids[:1]],
         [table.headings[column] for column in people.ids],
