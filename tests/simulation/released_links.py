@@ -8,6 +8,7 @@ links of the stories, the exercises and some random runs of One value, unless an
 from __future__ import annotations
 
 import sys
+from itertools import islice
 from pathlib import Path
 from random import Random
 from zlib import crc32
@@ -52,14 +53,14 @@ def digest(state):
     return f"{crc32(repr(state).encode()) % 4096:03x}"
 
 
-def beats_of(bank, rule, moves):
+def beats_of(bank, rule, moves, count=None):
     """Three hexadecimal digits for each beat. In One value, ``bank`` is the number of nodes."""
     if bank.isdigit():
         played = steps(bank, moves.split(","), rule, ahead=300)
-        return [digest(one_value_state_of(step.world)) for step in played]
+        return [digest(one_value_state_of(step.world)) for step in islice(played, count)]
     with switched_off(rule):
         run = Run(Request(bank, tuple(moves.split(",")), rule))
-        return [digest(state_of(run.bank)) for _ in run.beats()]
+        return [digest(state_of(run.bank)) for _ in islice(run.beats(), count)]
 
 
 def random_one_value_link(seed):

@@ -52,7 +52,11 @@ def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
 @pytest.mark.parametrize(
     ("bank", "moves", "end"),
     [
-        ("2x1", "pay 1 1-6 5,1,restart 2", "A commits"),
+        ("2x1", "pay 1 1-6 5", "A commits"),
+        ("2x1", "pay 1 1-6 5,1,restart 2", "broken"),
+        ("2x1", "pay 1 1-6 5,2,kill 2", "broken"),
+        ("2x1", "pay 1 1-6 5,3,restart 2", "A commits"),
+        ("2x1", "pay 1 1-6 5,2,pay 2 6-2 1", "A and B commit"),
         ("2x1", "pay 1 1-6 5,stall 2,3,unstall 2", "A commits"),
         ("2x1", "pay 1 1-6 5,stall 2,1,restart 2", "broken"),
         (
@@ -63,11 +67,11 @@ def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
             ),
             "A commits",
         ),
-        ("2x1", "pay 2 6-7 9,pay 1 1.6-2 5", "A commits, B aborts"),
+        ("2x1", "pay 1 1.6-2 5,1,pay 2 6-7 9", "broken"),
         ("2x3", "pay 1 1-6 5", "A commits"),
     ],
 )
-def test_an_early_yes_loses_money_only_if_it_is_forgotten(bank, moves, end):
+def test_an_unwritten_yes_does_damage_only_if_it_cannot_be_kept(bank, moves, end):
     answer = play(Request(bank, tuple(moves.split(",")), "vote-on-disk"))
     assert (answer.refused, answer.beats[-1].end) == ("", end)
 

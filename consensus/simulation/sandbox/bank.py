@@ -19,9 +19,9 @@ from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submi
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Commit, Heartbeat, NewViewNotice, Promise
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
-from consensus.protocol.messages.txn import TxVote
+from consensus.protocol.messages.txn import TxPrepare, TxVote
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
@@ -31,8 +31,9 @@ from consensus.simulation.sandbox.damage import Watchman
 from consensus.simulation.sandbox.network import Network, Trip
 from consensus.simulation.sandbox.shape import RefusedError, Shape
 from consensus.simulation.sandbox.variants import Variants
-from consensus.simulation.scene import SESSION, Mark, cells_of, letter_of
+from consensus.simulation.scene import SESSION, Mark, cells_of, deeds_of, letter_of
 from consensus.simulation.stepping.cluster import Unchecked
+from consensus.simulation.stepping.unwritten_votes import unwritten_votes
 
 STEPS_MAX: Final = 30_000
 """Replica steps in one sandbox, heartbeats included. They take about a second."""
@@ -48,7 +49,7 @@ class Bank(ManualCluster):
         self.shape = shape
         self.network = Network(shape.topology)
         self.client = Client(shape.topology)
-        self.watchman = Watchman(shape, self.client.requests, rule) if rule else None
+        self.watchman = Watchman(shape, self.client.requests, rule, self._may_prepare) if rule else None
         self.acceptances = {cluster.id: Acceptances(cluster.members) for cluster in shape.topology.clusters}
         self.variants = Variants(variant, self.acceptances)
         self.fresh_choices: list[tuple[Cluster, Slot, Choice]] = []
@@ -153,6 +154,25 @@ class Bank(ManualCluster):
             and target.leader is not None
             and trip.message.ballot > target.acceptor.promised
             and self.reaches(trip.source, trip.target)
+        )
+
+    def _may_prepare(self, cluster: ClusterId, request: Request) -> bool:
+        """Whether the request is in a node's memory or log there, or is about to arrive."""
+        tx = TxId(SESSION, request.number)
+        nodes = [node for node, home in self.topology.cluster_by_node.items() if home.id == cluster]
+        replicas = [replica for node in nodes if (replica := self.nodes[node].replica)]
+        values = [value for (node, _), value in self._values.items() if node in nodes]
+        arriving = [
+            row.number
+            for trip in self.network.trips
+            if isinstance(trip.message, TxPrepare) and trip.target in nodes
+            if not trip.is_held and not self.loses(trip)
+            for row in trip.message.rows
+        ]
+        return (
+            any(tx in unwritten_votes(replica.participant) for replica in replicas)
+            or any(deed.tx == request.letter for value in values for deed in deeds_of(value))
+            or request.number in arriving
         )
 
     def local_us(self, node: NodeId) -> int:

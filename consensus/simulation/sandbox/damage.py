@@ -5,7 +5,7 @@ The simulator's own checks would stop at the broken rule itself, before there is
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import product
 from typing import NamedTuple
 
@@ -39,7 +39,14 @@ class DamageError(Exception):
 
 
 class Watchman:
-    def __init__(self, shape: Shape, requests: list[Request], rule: str) -> None:
+    def __init__(
+        self,
+        shape: Shape,
+        requests: list[Request],
+        rule: str,
+        may_prepare: Callable[[ClusterId, Request], bool] = lambda cluster, request: False,
+    ) -> None:
+        self._may_prepare = may_prepare
         self._watches_reads = RULES[rule].is_about_reads
         self._shape = shape
         self._requests = requests
@@ -78,6 +85,15 @@ class Watchman:
         if self._watches_reads:
             self._check_reads()
 
+    def after_move(self, told: list[Fact]) -> None:
+        """A crash can erase the only trace of a yes. ``told`` describes the move."""
+        try:
+            for request in self._requests:
+                for payer, payee in product(request.payers, request.payees):
+                    self._check_both_sides(request, payer, payee)
+        except DamageError as error:
+            raise DamageError(error.damage._replace(facts=[*told, *error.damage.facts])) from None
+
     def _conflict(self, clash: Fact, replica: Replica) -> DamageError:
         letters = {deed.tx for value in (clash.old, *clash.values) for deed in deeds_of(value)}
         place = replica.ctx.cluster.id, clash.slots[0]
@@ -115,7 +131,10 @@ class Watchman:
 
     def _check_both_sides(self, request: Request, *sides: AccountId) -> None:
         states = [self._parts.get((request.number, self._home(account)), (0, ""))[1] for account in sides]
-        if "committed" in states and {"forgotten", "aborted"} & set(states):
+        if "committed" in states and any(
+            state in ("forgotten", "aborted") if state else not self._may_prepare(self._home(side), request)
+            for side, state in zip(sides, states, strict=True)
+        ):
             harm = "lost" if states[0] == "committed" else "created"
             names = tuple(self._shape.names[account] for account in sides)
             half = fact(f"money_{harm}", txs=(request.letter,), accounts=names, number=request.amount)

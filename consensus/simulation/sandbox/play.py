@@ -325,6 +325,8 @@ class Run:
         is_request = move.startswith(("pay", "read", "peek"))
         self._told = {key for key in self._told if is_request and key[0] == "timeout"}
         opening = moves.make(self.bank, move)
+        if self.bank.watchman is not None:
+            self.bank.watchman.after_move(opening)
         news = [each for each in self._fresh_news() if not each.is_aside]
         self._end = ""
         return self._beat(opening, news)

@@ -22,6 +22,7 @@ from consensus.simulation.manual_cluster import Flight
 from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 from consensus.simulation.stepping.cluster import BrokenError
 from consensus.simulation.stepping.two_clusters import TwoClusters, check_payment
+from consensus.simulation.stepping.unwritten_votes import unwritten_votes
 
 NAME: Final = "two-clusters"
 NODES: Final = (1, 2)
@@ -213,6 +214,7 @@ class _OneNode(TwoClusters):
             tuple((tx, tuple(unacked.waiting)) for tx, unacked in coordinator._unacked.items()),
             tuple(participant._proposed.items()),
             tuple(sorted(participant._deciding)),
+            tuple(unwritten_votes(participant)),
         )
 
 

@@ -24,8 +24,8 @@ from consensus.simulation.stepping.unsafe import (
     reads_without_a_round,
     retries_run_again,
     values_of_the_quorum_ignored,
-    yes_leaves_before_it_is_written,
 )
+from consensus.simulation.stepping.unwritten_votes import yes_only_in_memory
 
 
 class Rule(NamedTuple):
@@ -171,10 +171,10 @@ RULES: Final[dict[str, Rule]] = {
         title="A yes is written before it is sent",
         sentence="A cluster that votes yes has locked the account in its log, and can commit later.",
         source=COMMIT_PAPER,
-        without="A cluster sends its yes first. If it crashes before the write, it forgets the payment.",
-        fewest_moves=3,
-        switch_off=yes_leaves_before_it_is_written,
-        goal="Let the decision to commit reach a cluster that has forgotten its yes, so that money is lost.",
+        without="A cluster’s leader keeps its yes only in memory, and logs nothing until the decision comes.",
+        fewest_moves=2,
+        switch_off=yes_only_in_memory,
+        goal=HALF_COMMIT_GOAL,
         is_two_phase_commit=True,
     ),
     "decision-is-awaited": Rule(
@@ -228,7 +228,7 @@ SOLUTIONS: Final = {
             f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,retry 2,"
             "deliver 2-3 Accept 2,deliver 3-2 Accepted 2,read 1 1"
         ),
-        "vote-on-disk": "deliver 1-2 TxPrepare crash,deliver 2-1 TxVote,deliver 1-2 TxDecision",
+        "vote-on-disk": "deliver 1-2 TxPrepare crash,deliver 2-1 TxVote",
         "decision-is-awaited": "deliver 1-2 TxPrepare,deliver 2-1 TxVote,wait 2",
         "decision-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote crash,deliver 1-2 TxDecision,wait 1",
     }.items()

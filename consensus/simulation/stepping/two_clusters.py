@@ -14,6 +14,7 @@ from consensus.simulation.stepping.cluster import (
     BrokenError,
     SteppedCluster,
 )
+from consensus.simulation.stepping.unwritten_votes import unwritten_votes
 
 WAIT_US: Final = 10_000_000
 """The time that a ``wait`` move lets pass. It exceeds the coordinator's timeout for votes."""
@@ -53,19 +54,19 @@ class TwoClusters(SteppedCluster):
         check_payment(self.payment_state(1), self.payment_state(2))
 
     def payment_state(self, node: NodeId) -> str:
-        """The state of the payment at ``node``: ``prepared``, ``committed``, ``open`` or ``unknown``.
+        """The state of the payment at ``node``: ``prepared``, ``committed`` or ``open``.
 
-        It is ``unknown`` to a participant that has logged nothing about it, and so may still prepare it.
-        Otherwise it is ``open`` if the node's account is unchanged, as after an abort.
+        ``open`` covers both a payment that has not been prepared yet and one that was aborted.
+        A yes that the node keeps only in memory counts as ``prepared``.
         """
         account, change = LEG_BY_NODE[node]
         state: BankState = self.replica(node).machine.state
         payment_id = TxId(CLIENT, 1)
-        if payment_id in state.cross.prepared:
+        if payment_id in state.cross.prepared or payment_id in unwritten_votes(
+            self.replica(node).participant
+        ):
             return "prepared"
-        if state.accounts[account].balance == BALANCE + change:
-            return "committed"
-        return "unknown" if account == PAYEE and payment_id not in state.cross.finished else "open"
+        return "committed" if state.accounts[account].balance == BALANCE + change else "open"
 
 
 def check_payment(at_payer: str, at_payee: str) -> None:

@@ -11,7 +11,6 @@ from typing import Any, Protocol
 from consensus.core import context
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import PartPrepared
 from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.paxos import Paxos
@@ -22,7 +21,7 @@ from consensus.protocol.messages.client import Level, Status
 from consensus.protocol.messages.entries import DecideRow
 from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, VoteRow
-from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId, TxId
+from consensus.protocol.types import BALLOT_NONE, Ballot, TxId
 
 
 class Patch(Protocol):
@@ -186,43 +185,6 @@ def yes_without_an_entry(patch: Patch) -> None:
         self._votes.setdefault(coordinator, []).append(vote)
 
     patch.setattr(Participant, "_on_new_attempt", vote_yes_without_logging)
-
-
-def yes_leaves_before_it_is_written(patch: Patch) -> None:
-    """A participant's leader votes yes as soon as it has queued its prepare entry."""
-    original_admit, original_on_prepared = Participant.admit, Participant.on_prepared
-    voted_at_us: dict[tuple[NodeId, TxId], int] = {}
-
-    def admit_and_vote(self: Participant, coordinator: int, row: PrepareRow) -> None:
-        original_admit(self, coordinator, row)
-        after_commit: list[int] = []
-        for account_id, change in zip(row.legs[::2], row.legs[1::2], strict=True):
-            account = self._state().accounts.get(account_id)
-            if account is None or account.balance + change < 0 or row.conditions:
-                return  # the log decides this vote
-            after_commit += (account.version + 1, account.balance + change)
-        vote = VoteRow(
-            row.session,
-            row.number,
-            row.attempt_slot,
-            Status.COMMITTED,
-            0,
-            0,
-            BALLOT_NONE,
-            tuple(after_commit),
-        )
-        self._votes.setdefault(coordinator, []).append(vote)
-        voted_at_us[self._ctx.me, TxId(row.session, row.number)] = self._ctx.now_us
-
-    def vote_again_if_time_has_passed(self: Participant, result: PartPrepared) -> None:
-        original_on_prepared(self, result)
-        for vote in result.votes:
-            if voted_at_us.pop((self._ctx.me, TxId(vote.session, vote.number)), None) == self._ctx.now_us:
-                self._votes[result.coordinator].remove(vote)
-        self._votes = {coordinator: votes for coordinator, votes in self._votes.items() if votes}
-
-    patch.setattr(Participant, "admit", admit_and_vote)
-    patch.setattr(Participant, "on_prepared", vote_again_if_time_has_passed)
 
 
 def participant_ends_it_by_the_clock(patch: Patch) -> None:

@@ -18,6 +18,7 @@ from consensus.simulation.sandbox.moment import Fields, Moment, News
 from consensus.simulation.sandbox.records import END, records_in
 from consensus.simulation.sandbox.variants import INTERRUPTED, is_between_peers
 from consensus.simulation.scene import deeds_of, letter_of
+from consensus.simulation.stepping.unwritten_votes import unwritten_votes
 
 
 def _letter(row: Any) -> str:
@@ -50,6 +51,8 @@ def proposal(moment: Moment, node: NodeId, slot: Slot, value: bytes) -> Fact:
         if isinstance(entry, entries.CrossPrepare):
             asked = _addressed(moment, node, txn.TxPrepare, deed.tx)
             return plain._replace(kind="asks_votes", clusters=asked) if asked else plain
+        if isinstance(entry, entries.PartPrepare) and unwritten_votes(moment.bank.replica(node).participant):
+            return plain  # it has voted already
         if kind := _purpose(entry):
             return plain._replace(kind=kind)
     return plain
