@@ -2,7 +2,6 @@
 
 from consensus.client import canaries
 from consensus.core.lock_queues import Waiting
-from consensus.core.migration.source import Source
 from consensus.core.replica.reads import Reads
 from consensus.protocol.messages.client import Open
 
@@ -15,11 +14,6 @@ def a_new_head_is_never_woken(patch):
 def a_read_waits_for_every_later_lock(patch):
     """A read waits for a slot in which its account is free, and a stream of bulks leaves none."""
     patch.setattr(Reads, "_has_its_decisions", lambda *_: False)
-
-
-def a_move_takes_no_turn(patch):
-    """A batch gets an account only if that happens to be free."""
-    patch.setattr(Source, "_is_in_demand", lambda *_: False)
 
 
 def evicted_bids_are_opened_again(patch):

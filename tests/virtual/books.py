@@ -26,6 +26,7 @@ class Single:
     began_s: float
     ended_s: float = math.inf
     outcome: str = UNKNOWN
+    reason: str | None = None
 
 
 @dataclass
@@ -68,7 +69,7 @@ class Books(Recorder):
     def answer(self, single, result):
         flat_legs = sum(single.legs, ())  # a client that resolves another's transaction lacks them
         self.record_transfer_answer(str(single.id), msgspec.structs.replace(result, legs=flat_legs).to_json())
-        single.outcome = result.outcome
+        single.outcome, single.reason = result.outcome, result.reason
         if result.outcome != UNKNOWN:
             single.ended_s = time.monotonic()
 
@@ -107,9 +108,15 @@ class Books(Recorder):
 
     def check_history(self):
         verdict = judge(history.collect(enumerate(self.events)))
-        if any(UNKNOWN in payment.statuses for payment in self.payments):
-            # The history lacks a bulk whose outcome was evicted, and so some versions lack their writer.
-            verdict.anomalies[:] = [each for each in verdict.anomalies if each.kind != "aborted_read"]
+        # The history lacks a bulk whose outcome was evicted, and so versions of its accounts lack a writer.
+        gaps = tuple(
+            f"account {account} went from version"
+            for payment in self.payments
+            for row, status in zip(payment.rows, payment.statuses, strict=True)
+            if status == UNKNOWN
+            for account in row[:2]
+        )
+        verdict.anomalies[:] = [each for each in verdict.anomalies if not each.text.startswith(gaps)]
         assert verdict.ok, "\n".join(line[:400] for line in verdict.text_lines()[:12])
 
     def check_balances(self, balances, outcome_of=lambda single: single.outcome):

@@ -26,13 +26,13 @@ class Traffic:
         first, last = topology.clusters[0], topology.clusters[-1]
         self._employers = (first.first_account, first.first_account + 1)
         self._staff = range(last.first_account + 2, last.last_account + 1)[:20]
-        self.busiest = (self._ranked[0], self._staff[0])
+        self.hub, self.employee = self._ranked[0], self._staff[0]
 
     def zipf(self, count):
         return self._random.choices(self._ranked, cum_weights=self._zipf, k=count)
 
     def pair(self, pattern):
-        random, hub = self._random, self._ranked[0]
+        random, hub = self._random, self.hub
         match pattern:
             case "uniform":
                 pair = random.choices(self._ranked, k=2)
@@ -143,7 +143,10 @@ class Customers:
     async def resume_again(self, client, payment):
         """Resume a complete payment from an old progress. The books show it if that pays anything."""
         current_payment.set(payment)
-        await client.transfer_many(*payment.columns, resume=self._random.choice(payment.resumed_from))
+        again = await client.transfer_many(*payment.columns, resume=self._random.choice(payment.resumed_from))
+        pairs = zip(again.statuses, payment.statuses, strict=True)
+        is_true = all(status in (UNKNOWN, true_status) for status, true_status in pairs)
+        assert is_true, f"a second resume says {again} ({again.reason}) of what is {payment.result}"
         self._world.seen["second resume"] += 1
 
     # --- reads ---
@@ -158,7 +161,7 @@ class Customers:
     async def _read(self, client):
         random, waits = self._random, self._world.waits
         level = random.choice((Level.LINEARIZABLE, *Level))
-        first = random.choice((*self._traffic.busiest, *self._traffic.zipf(1)))
+        first = random.choice((self._traffic.hub, self._traffic.employee, *self._traffic.zipf(1)))
         accounts, options, since_ns = [first], {}, time.monotonic_ns()
         if level in (Level.LINEARIZABLE, Level.LEASE):
             others = sorted(set(self._traffic.zipf(random.choice((0, 12)))) - {first})

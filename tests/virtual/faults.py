@@ -48,7 +48,9 @@ class Faults:
             await self._start_later(node, span_s)
 
     async def kill_cluster(self, node, span_s):
+        """Kill all nodes of a cluster, or a bare majority."""
         members = self._bank.topology.cluster_by_node[node].members
+        members = self._random.sample(members, self._random.choice((len(members), len(members) // 2 + 1)))
         await asyncio.gather(*(self.kill(member, span_s) for member in members))
 
     async def stop(self, node, span_s):

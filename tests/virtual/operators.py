@@ -69,7 +69,7 @@ class Operators:
             except* BankResetError:
                 self._world.seen["plan outlived"] += 1
 
-    async def move(self, admin, load):
+    async def move(self, admin, load, to_its_end=False):
         """Carry out a new plan, or the rest of the one whose mover was killed."""
         random, loop = self._random, self._bank.loop
         self._move_plan = plan_id, moves = self._move_plan or (random.randbytes(16).hex(), self._draw_moves())
@@ -80,8 +80,10 @@ class Operators:
         if random.random() < 0.3:
             loop.call_later(0.05, mover.pause)
             loop.call_later(0.15, mover.resume)
-        loop.call_later(random.choice((0.2, 1.5)), mover.abort)
+        if not to_its_end:
+            loop.call_later(1.5 if len(moves) == 1 else random.choice((0.2, 1.5)), mover.abort)
         state = await mover.run()
+        assert len(mover.moved) == len(moves) or not to_its_end, f"accounts did not move: {mover.given_up}"
         if len(moves) == 1:
             self._world.waits.check("batches for one account", len(self._batches))
         self._world.seen.update({f"plan {state}": 1, "account moved": len(mover.moved)})
@@ -92,7 +94,8 @@ class Operators:
         random, moves = self._random, []
         accounts = random.sample(list(self.owners), len(self.owners) // random.choice((1, 3, 10)))
         if random.random() < 0.4:
-            accounts = [random.choice(self._world.traffic.busiest)]
+            traffic = self._world.traffic
+            accounts = [traffic.employee if self._world.plan.payer_pattern == "payroll" else traffic.hub]
         for account in accounts:
             targets = [each for each in self._topology.cluster_by_id if each != self.owners[account]]
             moves.append(AccountMove(account, self.owners[account], random.choice(targets)))
@@ -126,13 +129,16 @@ class Operators:
         async with self._bank.admin() as admin:
             while self._world.is_open:
                 await asyncio.sleep(self._random.uniform(0, 0.8))
-                path, began_ns = self._bank.folder / f"backup-{len(self.backups)}", time.monotonic_ns()
                 with self._may_fail_under_faults("backup"):
-                    await backup.save(admin, path, report=lambda line: None)
-                    self.backups.append(Saved(path, began_ns / 1e9, time.monotonic()))
-                    rows = backup_file.read(path).accounts()
-                    values = {account: (version, balance) for account, balance, version in rows}
-                    self._world.books.saw(BACKUP, began_ns, values)
+                    await self.back_up(admin)
+
+    async def back_up(self, admin):
+        path, began_ns = self._bank.folder / f"backup-{len(self.backups)}", time.monotonic_ns()
+        await backup.save(admin, path, report=lambda line: None)
+        self.backups.append(Saved(path, began_ns / 1e9, time.monotonic()))
+        rows = backup_file.read(path).accounts()
+        values = {account: (version, balance) for account, balance, version in rows}
+        self._world.books.saw(BACKUP, began_ns, values)
 
     async def restore(self, saved):
         """Repeat the command until it succeeds, as its errors advise."""

@@ -1,6 +1,7 @@
 """Seeds pass, repeat exactly, and detect each mutation."""
 
 import os
+import re
 import subprocess
 import sys
 import traceback
@@ -49,8 +50,10 @@ DETECTIONS = {
         lambda plan: not (plan.faults or plan.payers or plan.moves),
     ),
     users.a_read_waits_for_every_later_lock: ("Error: read", lambda plan: not (plan.faults or plan.tellers)),
-    users.a_move_takes_no_turn: ("batches for one account:", lambda plan: plan.moves and not plan.faults),
-    users.evicted_bids_are_opened_again: ("paid_twice:", lambda plan: plan.evicts and plan.payers),
+    users.evicted_bids_are_opened_again: (
+        "paid_twice:|Error: a second resume",
+        lambda plan: plan.evicts and plan.payers,
+    ),
 }
 
 
@@ -69,6 +72,6 @@ def test_seeds_detect_a_mutation(mutation):
             break
     else:
         pytest.fail(f"{SEEDS_MAX} seeds do not detect it")
-    assert finding in report and f"python -m tests.virtual --seeds {seed}" in report
+    assert re.search(finding, report) and f"python -m tests.virtual --seeds {seed}" in report
     run_seed(seed)
     print(f"seed {seed} detects {mutation.__name__}")

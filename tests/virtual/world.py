@@ -11,7 +11,7 @@ import pytest
 
 from consensus.client import bulk_call
 from consensus.client.formation import form
-from consensus.client.results import UNKNOWN
+from consensus.client.results import FORGOTTEN, SESSION_EXPIRED, UNKNOWN
 from consensus.supervisor.audit import audit
 from consensus.verification.checker.history import AUDIT
 from tests.virtual.bank import run, until
@@ -68,6 +68,8 @@ class World:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(bulk_call, "Run", self.books.new_run)
             await self._load(self._programs(), self.plan.load_s)
+            if self.plan.setup.init:
+                assert not await form(self.bank.topology, self.bank.secret), "the bank was formed twice"
             await self._settle()
             await self._resume_again()
             await self._check()
@@ -112,15 +114,16 @@ class World:
 
     async def _settle(self):
         """The faults are over, so one more call must end each transfer, unless its outcome was evicted."""
+        excuses = (SESSION_EXPIRED, FORGOTTEN) if self.plan.evicts else ()
         async with self.bank.client() as client:
             singles = [single for single in self.books.singles if single.outcome == UNKNOWN]
             await asyncio.gather(*(self._customers.resolve(client, single) for single in singles))
             for single in singles:
-                assert single.outcome != UNKNOWN or self.plan.evicts, f"{single} cannot be resolved"
+                assert single.outcome != UNKNOWN or single.reason in excuses, f"{single} cannot be resolved"
             for payment in self.books.payments:
                 if not payment.is_complete:
                     await self._customers.pay(client, payment)
-                assert payment.is_complete or self.plan.evicts, _describe(payment)
+                assert payment.is_complete or payment.result.reason in excuses, _describe(payment)
 
     async def _resume_again(self):
         payments = [each for each in self.books.payments if each.is_complete and each.resumed_from]
@@ -133,7 +136,9 @@ class World:
     async def _check(self):
         async with self.bank.admin() as admin:
             if self.plan.moves:
-                await self._operators.move(admin, "ended")
+                await self._operators.move(admin, "ended", to_its_end=True)
+            if self.plan.backups and not self._operators.backups:
+                await self._operators.back_up(admin)
             balances = await self._balances_at_rest(admin)
             began_ns = time.monotonic_ns()
             rows = (await self._operators.cut(admin, accounts=True)).accounts
