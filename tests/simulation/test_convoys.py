@@ -120,6 +120,15 @@ def test_convoys_of_one_age_leave_their_deadlock_without_a_timeout(cycle):
     assert set(statuses(bank)) == {0}
 
 
+def test_a_deadlock_with_a_transaction_over_three_clusters_ends_without_a_timeout():
+    bank = DistantBank()
+    bank.pay(11, 21), bank.pay(12, 21)
+    bank.run(1)
+    bank.request(1, Submit(SESSION, 0, [Item(3, (1, -2, 11, 1, 21, 1))]))  # younger, but first at account 21
+    bank.hop(6)
+    assert bank.client.status_by_number == {1: 0, 2: 0, 3: Status.LOCK_CONFLICT}
+
+
 def test_a_convoy_waits_for_an_older_one_that_is_in_no_cycle():
     bank = bank_with((1, 11), (1, 12))
     bank.run(1)
