@@ -51,6 +51,7 @@ def topology(clusters=1):
 def test_every_command_is_tried_here_or_leaves_a_running_bank_to_its_clients():
     others = {
         *("runbank", "runsite", "site", "node", "init", "topology", "certificates", "units"),  # start a bank
+        "runserver",  # so does this
         "secret",  # like certificates, it talks to no node
         *("bankshell", "bench", "scenario", "testset", "report"),  # clients, and ``reset``
         *("verify", "simulate", "judge", "maelstrom", "mark", "partition", "check-history"),  # need no bank
