@@ -17,6 +17,7 @@ from tests.process.test_migration import (
     initial_owners,
     verify_accounts,
 )
+from tests.waiting import until
 
 PLAN_ID = "5a" * 16
 
@@ -93,25 +94,24 @@ async def test_plan_survives_the_loss_of_its_mover_and_of_a_leader(bank: LocalBa
 
 
 async def test_account_under_constant_lock_contention_still_moves(bank: LocalBank) -> None:
-    """The mover retries until one of its attempts falls between two transactions on the account."""
+    """Convoys hold the account one after the other, so a batch has to take a turn at it."""
     hot_account = 1
     source, target = (cluster.id for cluster in bank.topology.clusters[:2])
     third_cluster = bank.topology.clusters[2]
     client = BankClient(bank.topology, bank.secret, name="hot")
 
-    saw_lock_conflict = asyncio.Event()
+    outcomes: list[str] = []
 
     async def pay(partner: AccountId) -> None:
         while True:
             for payer, payee in ((hot_account, partner), (partner, hot_account)):
-                if (await client.transfer(payer, payee, 1)).reason == "lock_conflict":
-                    saw_lock_conflict.set()
+                outcomes.append((await client.transfer(payer, payee, 1)).outcome)
 
     async with AdminClient(bank.topology, bank.secret) as admin:
         await client.start()
         payment_tasks = [asyncio.create_task(pay(third_cluster.first_account + i)) for i in range(12)]
         try:
-            await saw_lock_conflict.wait()
+            await until(lambda: outcomes.count("committed") >= 100, "the account is busy")
             mover = Mover(
                 bank.topology,
                 PLAN_ID,
