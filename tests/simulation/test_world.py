@@ -90,7 +90,7 @@ def test_command_prints_the_expected_json_fields(tmp_path: Path, capsys: pytest.
     assert run["seed"] == 7 and len(str(run["trace_hash"])) == 32
     coverage = run["coverage"]
     assert isinstance(coverage, dict)
-    assert set(coverage) == {"committed", "cross", "migrated", "elections", "crashes", "faults"}
+    assert set(coverage) == {"committed", "cross", "convoys", "migrated", "elections", "crashes", "faults"}
     assert coverage["faults"] == {"crash_leader": 1} and coverage["crashes"] >= 1
 
 
