@@ -103,16 +103,17 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
         (folder / STAMP).write_text(
             "Written by make playground, which replaces this folder.\n", encoding="utf-8"
         )
+        stories, words = _set_words_apart(folder, shelf["stories"])
         contexts: dict[str, dict[str, Any]] = {
             "lab": {"shelf": shelf},
-            "step": {"shelf": shelf, "mode": "sandbox"},
+            "step": {"shelf": shelf | {"stories": stories}, "mode": "sandbox"},
             "shards": {"tale": json.loads(gzip.decompress(RECORDING.read_bytes()))},
             "by-hand": asyncio.run(by_hand.example()),
             "mark": {"exercises": _to_mark(shelf), "bytes_max": BYTES_MAX},
         }
         prepared = {
             "lab": _prepare(folder, card_requests(shelf)),
-            "step": _prepare(folder, opening_requests(shelf)),
+            "step": _prepare(folder, opening_requests(shelf)) + words,
         }
         packing.result()
     # Named by their content, because a cache must not mix the files of two builds.
@@ -134,14 +135,25 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
 
 def _prepare(folder: Path, requests: Iterable[dict[str, Any]]) -> list[tuple[dict[str, Any], str]]:
     """Write the engine's answers. Returns each request with the file of its answer."""
+    return [(request, _store(folder, play_json(json.dumps(request)))) for request in requests]
+
+
+def _set_words_apart(
+    folder: Path, stories: list[dict[str, Any]]
+) -> tuple[list[dict[str, Any]], list[tuple[dict[str, Any], str]]]:
+    """Captions and questions become prepared answers, so that a story does not load those of all others."""
+    listed, prepared = [story | {"is_apart": True} for story in stories], []
+    for story in listed:
+        words = {key: story.pop(key) for key in ("captions", "questions") if key in story}
+        prepared.append(({"words": story["name"]}, _store(folder, json.dumps(words).encode())))
+    return listed, prepared
+
+
+def _store(folder: Path, answer: bytes) -> str:
+    file = f"beats/{_digest(answer)}.json"
     (folder / "beats").mkdir(exist_ok=True)
-    prepared = []
-    for request in requests:
-        answer = play_json(json.dumps(request))
-        file = f"beats/{_digest(answer)}.json"
-        (folder / file).write_bytes(answer)
-        prepared.append((request, file))
-    return prepared
+    (folder / file).write_bytes(answer)
+    return file
 
 
 def _digest(content: bytes) -> str:

@@ -89,7 +89,7 @@ export class SandboxPage {
     ];
     try {
       if (link.exercise && !exercise) throw new Error(`There is no exercise “${link.exercise}” here.`);
-      const branches = await this.sandbox.open(setup, lists);
+      const branches = await this.#load(story, setup, lists);
       if (!branches) return;
       Object.assign(this, { link, story, exercise, given });
       this.#begin(branches, branches[lists.findIndex((moves) => String(moves) === String(shown))], Boolean(told));
@@ -98,6 +98,13 @@ export class SandboxPage {
       this.banner.begin();
       this.sandbox.refuse(`This link cannot be played. ${error.message}`);
     }
+  }
+
+  /** A playground keeps a story's words apart from the shelf. Returns nothing if another link was opened meanwhile. */
+  async #load(story, setup, lists) {
+    this.opening = setup;
+    if (story?.is_apart) Object.assign(story, await this.engine({ words: story.name }), { is_apart: false });
+    return this.opening === setup && this.sandbox.open(setup, lists);
   }
 
   #begin(branches, shown, isTold) {
