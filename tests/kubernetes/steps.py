@@ -6,6 +6,7 @@ import json
 import re
 import shlex
 import time
+from itertools import permutations
 from pathlib import Path
 
 import yaml
@@ -152,7 +153,6 @@ def restore(bank: Bank) -> tuple[float, float]:
 
 def provoke(bank: Bank) -> None:
     """Cause every alert of a running site. Some take five minutes, for which :func:`alerts` waits."""
-    nodes = bank.rest("nodes/")["results"]
 
     def set_link(source: int, target: int, **fault: object) -> None:
         answer = bank.rest("links/", {"from": source, "to": target, **fault})
@@ -160,6 +160,7 @@ def provoke(bank: Bank) -> None:
 
     def members(cluster: int) -> list[int]:
         """The leader comes last."""
+        nodes = bank.rest("nodes/")["results"]
         return [n["id"] for n in sorted(nodes, key=lambda n: n["role"]) if n["cluster"] == cluster]
 
     # A follower of cluster 3 misses many slots. Then it hears of them, but cannot ask for them.
@@ -171,18 +172,35 @@ def provoke(bank: Bank) -> None:
     for other in others:
         set_link(other, straggler)
     # The leader of cluster 2 gets its answers late, and more requests than it can then serve.
-    *followers, slow_leader = members(2)
-    for delay_ms in range(50, 501, 50):  # a sudden delay would look like a lost majority
-        for follower in followers:
-            set_link(follower, slow_leader, delay_ms=delay_ms)
+    slowed: list[int] = []
+
+    def slow_the_leader() -> None:
+        """A leader under such strain may be replaced, and its successor would serve the queue."""
+        *followers, leader = members(2)
+        if slowed[-1:] == [leader]:
+            return
+        print(f"the answers to n{leader} are delayed", flush=True)
+        slowed.append(leader)
+        for source, target in permutations([*followers, leader], 2):
+            set_link(source, target)
+        for delay_ms in range(50, 501, 50):  # a sudden delay would look like a lost majority
+            for follower in followers:
+                set_link(follower, leader, delay_ms=delay_ms)
+
+    def queue_has_grown() -> bool:
+        slow_the_leader()
+        return bool(bank.query('ALERTS{alertname="BankQueueGrows",alertstate="firing"}'))
+
+    slow_the_leader()
     flood = bank.start(bank.python("tests.kubernetes.strain", "queue", 2), "flood.log")
-    until(lambda: bank.query("bank_node_queue > 10000"), "a queue is long")
+    until(queue_has_grown, "a queue stays long")
+    bank.wait_for_alerts("BankQueueGrows")
     bank.run("kubectl scale statefulset cluster-1 --replicas 1")
     # Another program locks the site's database, while a user acts.
     lock = bank.start(f"kubectl exec deploy/site -- python -c {shlex.quote(LOCK_DATABASE)}", "lock.log")
     until(lambda: "locked" in (bank.folder / "lock.log").read_text(), "the database is locked")
     set_link(straggler, others[0], cut=True)
-    bank.wait_for_alerts("BankQueueGrows", "BankActionsNotLogged", "BankClusterWithoutLeader")
+    bank.wait_for_alerts("BankActionsNotLogged", "BankClusterWithoutLeader")
     (bank.folder / "enough").touch()
     assert flood.wait() == lock.wait() == 0
 
