@@ -206,6 +206,33 @@ def test_stored_outcomes_move_with_their_payer_in_chunks() -> None:
     assert clusters.replica(DESTINATION).machine.state.accounts[1].balance == 40
 
 
+@pytest.mark.parametrize(("answered", "owner"), [(100, 2), (8, 1)])
+def test_a_long_copy_is_rolled_back_only_if_it_stalls(answered: int, owner: int) -> None:
+    """An old bank has so many sessions that their chunks take longer than the time to flip."""
+    clusters = create_three_clusters()
+    for number in range(200):
+        session = number.to_bytes(16)
+        for request in (Open(session), Submit(session, 1, [Item(1, (2, -1, 3, 1))])):
+            clusters.request(SOURCE, request, connection=SOURCE)
+            clusters.run_due_events()
+    sent: set[int] = set()
+
+    def lose_each_chunk_once(flight: Flight) -> bool:
+        if not isinstance(flight.message, MoveInstall):
+            return True
+        is_resent = flight.message.chunk in sent
+        sent.add(flight.message.chunk)
+        return is_resent and len(sent) <= answered
+
+    clusters.intercept = lose_each_chunk_once
+    clusters.replica(SOURCE).ctx.limits = Limits(batch_bytes=2_048)
+    start_move(clusters, 1)
+    clusters.run(1_500)
+    assert len(sent) > 8
+    assert owners_of(clusters, 1) == [owner]
+    assert not clusters.replica(SOURCE).machine.state.moves.batches
+
+
 @pytest.mark.parametrize(("batch_bytes", "taken"), [(2_048, 64), (8_192, 91), (49_152, 512)])
 def test_a_large_batch_with_many_outcomes_fits_its_slots(batch_bytes: int, taken: int) -> None:
     clusters = ManualCluster(topology=topology_of(3, 520, 100, Limits(batch_bytes=batch_bytes), clusters=2))

@@ -5,11 +5,12 @@ from collections import Counter
 from contextlib import contextmanager
 
 from consensus.client.reads import REFUSED_WAIT_S
+from consensus.core.migration.source import Source
 from consensus.redistribution import mover
 from consensus.supervisor import consistent_cut
 
 
-def bounds(plan):
+def bounds(plan, chunks=1):
     """In seconds, but for the number of batches."""
     setup, timings = plan.setup, plan.setup.topology().timings
     # A follower answers no request while it syncs.
@@ -22,6 +23,8 @@ def bounds(plan):
     transfer = 4 * step
     # Prepare, reserve, install, flip, activate and finish; the mover connects, finds the leader and polls.
     batch = 6 * step + (3 + setup.nodes) * request + mover.POLL_S
+    # Each further chunk of sessions is logged by the destination, and confirmed, before the next one leaves.
+    batch += (chunks - 1) * (step + setup.far_s)
     lock_wait = timings.lock_wait_ms / 1e3
     # A read waits for the holder of a lock, which may itself wait for one in a third cluster.
     read = 2 * request + transfer + lock_wait
@@ -46,14 +49,31 @@ class Waits:
     def __init__(self, plan):
         self.is_healthy = not plan.faults
         self.shares = Counter()
+        self._plan = plan
         self._bounds = bounds(plan)
+        self._long_copies = []
         self._has_only_singles = not plan.payers and not plan.moves
         self._pending_singles = 0
         self._last_progress_s = 0
 
+    def watch_copies(self, patch):
+        """A copy of several chunks extends only the waits that it can overlap."""
+        split = Source._split_into_chunks
+
+        def split_and_note(*arguments):
+            chunks = split(*arguments)
+            if len(chunks) > 1:
+                longer = bounds(self._plan, len(chunks))
+                self._long_copies.append((time.monotonic() + longer["batch"], longer))
+            return chunks
+
+        patch.setattr(Source, "_split_into_chunks", split_and_note)
+
     def check(self, kind, waited):
         if self.is_healthy:
-            bound = self._bounds[kind]
+            began_s = time.monotonic() - waited
+            extended = (longer[kind] for ends_s, longer in self._long_copies if ends_s > began_s)
+            bound = max(extended, default=self._bounds[kind])
             self.shares[kind] = max(self.shares[kind], waited / bound)
             assert waited <= bound, f"{kind}: {waited:.3g} on a healthy bank, above the bound of {bound:.3g}"
 

@@ -67,6 +67,7 @@ class World:
             await self.bank.healthy()
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(bulk_call, "Run", self.books.new_run)
+            self.waits.watch_copies(patch)
             await self._load(self._programs(), self.plan.load_s)
             if self.plan.setup.init:
                 assert not await form(self.bank.topology, self.bank.secret), "the bank was formed twice"
