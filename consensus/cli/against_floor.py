@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from consensus.benchmark.floor import FloorOptions, FloorResult, run_floor
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
-from consensus.cli import bulk_bench, other_version
+from consensus.cli import bulk_bench, hub_bench, other_version
 from consensus.cli.command import UsageError
 from consensus.cli.harness import Figure, Group, Report
 from consensus.cli.served_bank import served_bank
@@ -82,7 +82,7 @@ async def against_floor(
     only: str = "",
     commit: str = "",
 ) -> Report:
-    """Measure the floor and a new bank alternately under each load. With all loads, bulk calls follow.
+    """Measure the floor and a new bank alternately under each load. With all loads, hubs and bulks follow.
 
     ``only`` selects the groups that have it in their name. ``commit`` is measured in each round, too.
     """
@@ -121,7 +121,8 @@ async def against_floor(
                 Group(f"{load.name}, {load.clients:,} clients", measurements, partial(_compare, load, commit))
             )
         if loads is LOADS:
-            groups += bulk_bench.groups(on_new_bank, BenchOptions(duration_s=duration_s, warmup_s=WARMUP_S))
+            base = BenchOptions(duration_s=duration_s, warmup_s=WARMUP_S)
+            groups += [hub_bench.group(on_new_bank, base), *bulk_bench.groups(on_new_bank, base)]
             if site:
                 groups.append(
                     bulk_bench.rest_group(partial(topology_of, 3, 3, accounts, balance), duration_s)

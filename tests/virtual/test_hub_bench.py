@@ -1,0 +1,30 @@
+"""The benchmark of hubs sends what its rows say."""
+
+from random import Random
+
+from consensus.benchmark.options import BenchOptions
+from consensus.cli import hub_bench
+from consensus.cli.harness import Report, standard_topology
+from tests.virtual.bank import Setup, on_virtual_bank
+
+
+def test_every_transfer_crosses_and_the_hub_is_on_its_side():
+    topology, random = standard_topology(), Random(1)
+    sides = {}
+    for load in (hub_bench.UNIFORM, *hub_bench.HUBS):
+        pairs = [hub_bench.draw(topology, load, random) for _ in range(50)]
+        assert all((sender - 1) // 3_000 != (receiver - 1) // 3_000 for sender, receiver in pairs)
+        sides[load] = {pair.index(1) if 1 in pair else None for pair in pairs}
+    assert sides == {"uniform": {None}, "a hub pays": {0}, "a hub receives": {1}, "a hub does both": {0, 1}}
+
+
+@on_virtual_bank(Setup(nodes=1, far_s=0.01, balance=20))
+async def test_a_hub_that_runs_out_of_money_misses_the_target_for_failures(bank):
+    async def on_this_bank(measurement):
+        return await measurement(bank.topology, bank.secret)
+
+    report = Report()
+    await report.measure(hub_bench.group(on_this_bank, BenchOptions(duration_s=0.1, warmup_s=0)), rounds=1)
+    *rates, failed = report.rows
+    assert all(row.value > 0 for row in rates)
+    assert failed.met is False and report.conserved
