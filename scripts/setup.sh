@@ -83,6 +83,7 @@ make_venv() {
 install_venv() {
   local requirements=$1
   make_venv
+  install -m 755 scripts/paxos-bank .venv/bin/
   [ -n "$requirements" ] || return 0
   say "installing $requirements"
   PATH=$PWD/.venv/bin:$PATH

@@ -62,7 +62,8 @@ def test_the_examples_work(tmp_path, monkeypatch):
             ["git", "apply", "-"], cwd=tmp_path, input=patch, capture_output=True, text=True, check=False
         )
         assert apply_result.returncode == 0, f"{title}: {apply_result.stderr}"
-        shell_command = command.replace(".venv/bin/python", sys.executable)
+        shell_command = command.replace("paxos-bank ", "python manage.py ")
+        shell_command = shell_command.replace("python ", f"{sys.executable} ")
         command_result = subprocess.run(
             shell_command, shell=True, cwd=tmp_path, capture_output=True, text=True, check=False
         )

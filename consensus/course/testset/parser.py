@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from consensus import project
 from consensus.course.testset.columns import (
     COLUMNS,
     HEAD_ROWS,
@@ -71,6 +72,10 @@ class TestSet(msgspec.Struct, frozen=True):
 
 
 def read(path: Path) -> list[TestSet]:
+    """Where ``testcases/NAME`` does not exist, it means the file of that name that comes with the bank."""
+    shipped = project.folder() / path
+    if path.parent == Path("testcases") and not path.exists() and shipped.exists():
+        path = shipped
     return parse(read_start(path, BYTES_MAX))
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from consensus.course.testset.csvtext import BYTES_MAX, rows
 from consensus.course.testset.errors import FaultError
-from consensus.course.testset.parser import Command, parse
+from consensus.course.testset.parser import Command, parse, read
 from consensus.protocol.messages.client import Level
 
 DATA_DIR = Path(__file__).resolve().parents[2] / "data" / "testsets"
@@ -174,3 +174,15 @@ def test_every_consistency_level_of_the_client_is_accepted() -> None:
     text = HEADER + "1,(1),[n1]\n" + "".join(f',"(1, {level.name.title()})",\n' for level in Level)
     (test_set,) = parse(text.encode())
     assert [command.level for command in test_set.commands[1:]] == list(Level)
+
+
+def test_shipped_files_are_found_from_any_folder_unless_it_has_its_own(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    path = Path("testcases/course-testcases.csv")
+    assert read(path) == read(COURSE_SETS_FILE)
+    for missing in ("testcases/mine.csv", "other/course-testcases.csv"):
+        with pytest.raises(FileNotFoundError):
+            read(Path(missing))
+    path.parent.mkdir()
+    path.write_text('Set Number,Transactions,Live Nodes\n77,"(1, 2, 3)","[n1, n2]"\n')
+    assert [test_set.number for test_set in read(path)] == [77]
