@@ -103,6 +103,7 @@ export function engineAt() {
     const response = await fetch(file);
     if (!response.ok) throw new Error((await followNewBuild()) || `the server answered ${response.status}`);
     const answer = await jsonOf(response);
+    if (request.words) return answer; // the story's beats are still to come
     if (stage) setTimeout(() => setTimeout(load, stage.hasAttribute("data-playing") ? HEAD_START_MS : 0));
     return answer;
   };

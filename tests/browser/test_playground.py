@@ -169,6 +169,15 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     assert problems == []
 
 
+def test_the_engine_does_not_load_before_the_story(page):
+    page.route("**/beats/*", lambda route: None)
+    page.route("**/beats/*", lambda route: route.continue_(), times=1)  # the words arrive, the beats never
+    page.goto("lab/step/#story=one-round")
+    expect(page.locator("#stage")).to_have_attribute("aria-busy", "true")
+    page.wait_for_timeout(500)
+    assert not page.locator("[data-loading]").get_attribute("data-loading")
+
+
 def test_homework_leaves_neither_hints_nor_solution_in_the_files(served):
     files = [file for file in (served / PATH).rglob("*") if file.is_file()]
     whole = b"".join(
