@@ -13,6 +13,7 @@ from consensus.client.attempts import submit_until
 from consensus.client.results import TxResult
 from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.types import Ballot, TxId
+from tests.virtual.loop import Loop
 
 LEGS = (1, -1, 3001, 1)
 """Pairs of account and amount: account 1 pays 1 to account 3001."""
@@ -60,8 +61,8 @@ async def test_commits_and_permanent_aborts_are_not_retried(reason: str) -> None
     assert len(client.options_per_attempt) == 1
 
 
-async def test_last_abort_is_returned_at_the_deadline() -> None:
+def test_last_abort_is_returned_at_the_deadline() -> None:
     client = ScriptedClient("lock_conflict")
-    result = await submit_with_retries(client, deadline_s=0.05)
+    result = Loop().run(submit_with_retries(client, deadline_s=0.05), limit_s=1)
     assert (result.outcome, result.reason) == ("aborted", "lock_conflict")
-    assert 2 <= len(client.options_per_attempt) <= 5
+    assert len(client.options_per_attempt) == 4  # after 0, 5, 15 and 35 ms

@@ -67,9 +67,12 @@ async def test_refused_command_raises_with_its_reason(bank: FakeBank, make_opera
 
 
 async def test_call_to_a_silent_node_times_out(bank: FakeBank, make_operator: Any) -> None:
+    bank.nodes[1].script = script_replying({})
+    operator = make_operator()
+    await operator.call("status")  # connecting must not count against the short timeout
     bank.nodes[1].silent = True
     with pytest.raises(TimeoutError, match="did not answer within"):
-        await make_operator().call("status", timeout_s=0.1)
+        await operator.call("status", timeout_s=0.1)
 
 
 async def test_call_to_a_stopped_node_reports_it_unreachable(bank: FakeBank, make_operator: Any) -> None:

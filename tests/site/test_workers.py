@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from typing import Any
 
 import pytest
@@ -184,10 +185,11 @@ async def test_telemetry_updates_node_status_and_age(site: Site, workers: dict[i
     node_view = connections().nodes[3]
     assert node_view.status["applied"] == 7
     assert node_view.age_s is not None
-    assert 0 <= node_view.age_s < 10
+    sent_s = time.monotonic()
     await workers[3].send(Telemetry(2, {**workers[3].status, "applied": 9}, events=[], dropped=4))
     await until(lambda: node_view.reports == 2)
     assert (node_view.status["applied"], node_view.dropped) == (9, 4)
+    assert 0 <= node_view.age_s <= time.monotonic() - sent_s
 
 
 async def test_new_workers_receive_a_watch_command(site: Site, workers: dict[int, FakeWorker]) -> None:
