@@ -14,6 +14,8 @@ INCLUDED = (
     "core/bank/test_stateful.py",
     # The simulators
     "simulation/test_seeds.py",
+    "virtual/test_seeds.py::test_the_answers_explain_the_bank[6]",  # backups and restores
+    "virtual/test_seeds.py::test_the_answers_explain_the_bank[7]",  # killed clients, among other faults
     # The site over a fake bank
     "site/test_accounts_api.py",
     "site/test_gate.py",
