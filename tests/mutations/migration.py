@@ -6,7 +6,7 @@ Defect numbers refer to the table in docs/testing.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from consensus.core.bank import twophase
 from consensus.core.bank.machine import Machine
@@ -46,8 +46,8 @@ def outcomes_stay_behind(patch: Patch) -> None:
 
     def chunks_without_sessions(
         self: Source, number: int, since: int
-    ) -> list[tuple[list[MovedAccount], list[MovedSession]]]:
-        return [(accounts_to_send(self._state(), number), [])]
+    ) -> Iterator[tuple[list[MovedAccount], list[MovedSession]]]:
+        yield accounts_to_send(self._state(), number), []
 
     patch.setattr(Source, "_split_into_chunks", chunks_without_sessions)
 

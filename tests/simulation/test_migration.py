@@ -227,6 +227,9 @@ def test_a_long_copy_is_rolled_back_only_if_it_stalls(answered: int, owner: int)
     clusters.intercept = lose_each_chunk_once
     clusters.replica(SOURCE).ctx.limits = Limits(batch_bytes=2_048)
     start_move(clusters, 1)
+    assert len(clusters.replica(SOURCE).machine.state.sessions) > 200
+    clusters.run(20)
+    clusters.request(SOURCE, Open(b"during the copy."), connection=SOURCE)
     clusters.run(1_500)
     assert len(sent) > 8
     assert owners_of(clusters, 1) == [owner]

@@ -61,11 +61,11 @@ class Waits:
         split = Source._split_into_chunks
 
         def split_and_note(*arguments):
-            chunks = split(*arguments)
+            chunks = list(split(*arguments))
             if len(chunks) > 1:
                 longer = bounds(self._plan, len(chunks))
                 self._long_copies.append((time.monotonic() + longer["batch"], longer))
-            return chunks
+            return split(*arguments)
 
         patch.setattr(Source, "_split_into_chunks", split_and_note)
 
