@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs screenshots requirements clean
+.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs manual diagrams screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -147,6 +147,13 @@ bench-ui: $(DEV) ## Frame rate and memory of the live pages at 20,000 events a s
 
 docs: $(DEV) ## Check links, anchors and diagrams of the documentation
 	@exec $(PY) scripts/check_docs.py
+
+manual: $(RUN) ## The documentation as web pages with a search, in dist/manual
+	@exec $(PY) -m bankweb.manual.build dist
+
+diagrams: $(DEV) ## Draw the manual's Mermaid diagrams anew, with npm and a browser
+	@scripts/setup.sh chromium
+	@exec $(PY) scripts/diagrams.py
 
 screenshots: $(DEV) ## Make docs/images anew from a running bank
 	@scripts/setup.sh chromium

@@ -8,6 +8,7 @@ from django.urls import URLPattern, URLResolver, include, path
 from bankweb import account_pages, errors
 from bankweb.ending import end_experiment
 from bankweb.identity.roles import open_to_operators, open_to_viewers
+from bankweb.manual.views import manual
 from bankweb.rest.docs import Docs, Schema
 
 urlpatterns: list[URLPattern | URLResolver] = [
@@ -31,6 +32,8 @@ urlpatterns: list[URLPattern | URLResolver] = [
     path("accounts/", open_to_viewers(account_pages.find_account), name="accounts"),
     path("accounts/<int:account>/", open_to_viewers(account_pages.account), name="account"),
     path("experiments/end/", open_to_operators(end_experiment), name="experiment-end"),
+    path("manual/", open_to_viewers(manual), name="manual"),
+    path("manual/<path:name>", open_to_viewers(manual), name="manual-file"),
     path("admin/", admin.site.urls),
 ]
 

@@ -8,6 +8,7 @@ import gzip
 import json
 import os
 import shutil
+import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterable
@@ -97,6 +98,7 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
     engine.mkdir(parents=True)
     with ThreadPoolExecutor() as pool:
         packing = pool.submit(runtime.write_engine, engine)
+        manual = pool.submit(_write_manual, folder)
         shutil.copytree(ROOT / "static", folder / "static", ignore=shutil.ignore_patterns(*UNUSED))
         shutil.copy(ROOT / "playground" / "playground.css", folder / "static" / "css")
         shutil.copy(ROOT / "LICENSE", folder)
@@ -116,6 +118,7 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
             "step": _prepare(folder, opening_requests(shelf)) + words,
         }
         packing.result()
+        manual.result()
     # Named by their content, because a cache must not mix the files of two builds.
     files = [*sorted(engine.iterdir()), ROOT / "playground" / "js" / "worker.js"]
     engine = engine.rename(folder / f"engine-{_digest(b''.join(file.read_bytes() for file in files))}")
@@ -131,6 +134,12 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
         (folder / page.path).mkdir(parents=True, exist_ok=True)
         html = pages.relocated(page, pages.with_bundles(html, bundles), folder)
         (folder / page.path / "index.html").write_text(html, encoding="utf-8")
+
+
+def _write_manual(folder: Path) -> None:
+    command = [sys.executable, "-m", "bankweb.manual.build", str(folder)]
+    if subprocess.run(command, cwd=ROOT, check=False).returncode:
+        raise BuildError("The manual could not be built (see above).")
 
 
 def _prepare(folder: Path, requests: Iterable[dict[str, Any]]) -> list[tuple[dict[str, Any], str]]:

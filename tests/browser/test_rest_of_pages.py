@@ -22,7 +22,10 @@ Visit = Callable[..., Visitor]
 def test_links_on_the_help_page_work(visit: Visit) -> None:
     visitor = visit()
     page = visitor.page
+    page.route("**/manual/**", lambda route: route.fulfill(body="<h1>Manual</h1>", content_type="text/html"))
     for name, path in (
+        ("Open the manual", "/manual/"),  # its own controls are those of MkDocs
+        ("tutorial", "/manual/tutorial.html"),
         ("a story", "/lab/"),
         ("REST API", "/api/docs/"),
         ("Reset the bank", "/reset/"),

@@ -54,9 +54,10 @@ async def test_get_without_trailing_slash_is_redirected(site: Site) -> None:
 
 
 @pytest.mark.long
-async def test_pages_vary_on_the_htmx_request_header(site: Site) -> None:
+async def test_pages_vary_on_the_htmx_request_header(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without ``Vary: HX-Request``, the Back button would show a cached fragment instead of the full page."""
     await site.sign_in()
+    monkeypatch.setattr("bankweb.manual.views.BUILD_COMMAND", ("true",))
     paths_with_fragment = set()
     for route in routes():
         if route.is_rest:
