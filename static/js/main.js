@@ -12,7 +12,6 @@ import { withCurrentLevel, startLevels } from "./shell/level.js";
 import { RECORDED_MARKS_MAX } from "./feed/landmarks.js";
 import { PlaybackControls, numberParam } from "./feed/playback.js";
 import { withNodeNames, narrator, notability } from "./feed/narrate.js";
-import { startCopy } from "./shell/copy.js";
 import { startDrafts } from "./shell/drafts.js";
 import { closeDrawer } from "./shell/drawer.js";
 import { showExperiments } from "./shell/experiments.js";
@@ -159,6 +158,10 @@ function startActions() {
   return actions;
 }
 
+async function startCopy() {
+  if (find("[data-copy]")) (await import("bank/shell/copy.js")).startCopy();
+}
+
 async function start() {
   startFrame();
   startToasts();
@@ -166,7 +169,7 @@ async function start() {
   startTheme(() => themeListeners.forEach((listener) => listener()));
   startDrafts(() => live?.status() === "signed-out", toast);
   startCopy();
-  document.addEventListener("htmx:afterSwap", () => startCopy());
+  document.addEventListener("htmx:afterSwap", startCopy);
   const actions = startActions();
   if (!livePath && !replayUrl) return;
   const [{ Why }, { TimeBar }, { narrate, isNotable }, pageModule, connection] = await Promise.all([

@@ -5,7 +5,6 @@ import { Paced } from "../base/paced.js";
 import { startCharts } from "../charts/livecharts.js";
 import { BankStage } from "../panels/bankstage.js";
 import { Feed } from "../panels/eventlist.js";
-import { startHosts } from "../panels/hosts.js";
 import { startNodes } from "../panels/nodetable.js";
 import { startRecordedViews } from "../panels/recordedviews.js";
 import { CAPTIONS, startStageViews } from "../panels/stageviews.js";
@@ -15,12 +14,13 @@ import { toast } from "../shell/toasts.js";
 /** The nodes' figures change at most this often, so that they can be read. */
 const NODES_MS = 200;
 
-// What changes the bank is loaded only where its controls are, and so never in a recording.
+// What concerns only a live bank is loaded where its markup is, and so never in a recording.
 const dialog = find("#link-picker");
-const [links, actions, ambient] = await Promise.all([
+const [links, actions, ambient, hosts] = await Promise.all([
   dialog && import("bank/panels/linkpicker.js"),
   find("#transfer") && import("bank/panels/stageactions.js"),
   find("[data-ambient]") && import("bank/panels/ambient.js"),
+  find("[data-host]") && import("bank/panels/hosts.js"),
 ]);
 
 /** @param {object} shell what main.js passes to a page's `start` */
@@ -37,8 +37,8 @@ export function start(shell) {
   else startRecordedViews(shell, stage.root, () => shown);
   const charts = startCharts(shell.moves.marks, (error) => toast(`No charts: ${error.message}`, "bad"));
   const feed = new Feed(narrate);
-  const updates = [startNodes(), startHosts(), (view) => picker?.update(view)];
-  const nodes = new Paced((view) => updates.forEach((update) => update(view)), NODES_MS);
+  const updates = [startNodes(), hosts?.startHosts(), (view) => picker?.update(view)];
+  const nodes = new Paced((view) => updates.forEach((update) => update?.(view)), NODES_MS);
   startDrawers();
   onLevel(() => feed.redrawText());
   onTheme(() => charts.recolour());
