@@ -70,6 +70,7 @@ def _placeholders(load: BenchOptions) -> dict[str, str]:
     placeholders = {
         parameter.name: _value_text(parameter, getattr(load, parameter.field, parameter.default))
         for parameter in PARAMETERS
+        if parameter.name != "engine"  # its choices have titles
     }
     if load.transactions:
         placeholders["duration"] = "until they end"

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from consensus.benchmark.engines import ETCD, POSTGRES
+from consensus.benchmark.engines import ETCD, PAXOS, POSTGRES, TITLES
 from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.epochs.generated import generate
 from tests.browser.bank import running_bank
@@ -315,6 +315,7 @@ def test_a_comparison_of_placements_says_whether_it_pays(visit: Visit, tmp_path:
     page.get_by_label("Send single transfers").check()
     page.get_by_label("Compare with hashing").check()
     expect(page.locator("#plan")).to_contain_text("in 10 epochs")
+    expect(page.get_by_label("System").locator("option").first).to_have_text(TITLES[PAXOS])
     page.get_by_role("button", name="Run", exact=True).click()
     expect(page.locator(".finding")).to_contain_text("300 transfers took", timeout=RUN_TIMEOUT_MS)
     answer = page.get_by_role("region", name="Does it pay?")
