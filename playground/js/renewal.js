@@ -33,5 +33,7 @@ export async function followNewBuild(isMoveLost = false) {
 }
 
 export function greetNewBuild() {
-  if (history.state?.isMoveLost) toast("The playground was updated. Please make your move again.");
+  if (!history.state?.isMoveLost) return;
+  history.replaceState(null, "");
+  toast("The playground was updated. Please make your move again.");
 }

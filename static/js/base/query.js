@@ -1,11 +1,44 @@
-/** Reads and writes the page's query parameters without adding history entries. */
+/** Reads and writes the page's address without adding history entries. */
+
+/**
+ * Safari refuses more than 100 changes of the address in ten seconds, and other browsers more than 200. After `BURST`
+ * changes in that time, each further one waits for `DELAY_MS`, and only the newest is made.
+ */
+const WINDOW_MS = 10_000;
+const BURST = 50;
+const DELAY_MS = 250;
+
+let recent = 0;
+/** The change that waits, `{from, to}`. A navigation in the meantime cancels it. */
+let waiting = null;
+
+/** The page's address, including a change that still waits. */
+export const currentAddress = () => new URL(waiting?.from === location.href ? waiting.to : location.href);
+
+function write() {
+  const { href } = currentAddress();
+  waiting = null;
+  if (href === location.href) return;
+  history.replaceState(history.state, "", href);
+  recent += 1;
+  setTimeout(() => (recent -= 1), WINDOW_MS);
+}
+
+/** @param {URL | string} address may be relative */
+export function replaceAddress(address) {
+  const isScheduled = waiting;
+  waiting = { from: location.href, to: new URL(address, currentAddress()) };
+  if (isScheduled) return;
+  if (recent < BURST) write();
+  else setTimeout(write, DELAY_MS);
+}
 
 /** The value of a query parameter; "" when there is none. */
-export const queryParameter = (name) => new URLSearchParams(location.search).get(name) ?? "";
+export const queryParameter = (name) => currentAddress().searchParams.get(name) ?? "";
 
 /** A copy of the page's URL with the query parameters in `values` set. A value of "" removes the parameter. */
 export function addressWith(values) {
-  const address = new URL(location.href);
+  const address = currentAddress();
   for (const [name, value] of Object.entries(values)) {
     if (value === "") address.searchParams.delete(name);
     else address.searchParams.set(name, value);
@@ -14,10 +47,7 @@ export function addressWith(values) {
 }
 
 /** Write parameters into the URL, so that a reload restores them. A value of "" removes the parameter. */
-export function writeToUrl(values) {
-  const address = addressWith(values);
-  if (address.href !== location.href) history.replaceState(history.state, "", address);
-}
+export const writeToUrl = (values) => replaceAddress(addressWith(values));
 
 /** The address at which the stage plays a subject (panels/bankstage.js) of the bank or recording that this page shows. */
 export function stageAddress(subject, ts) {

@@ -4,12 +4,13 @@
  * do with moving accounts.
  */
 
+import { currentAddress, replaceAddress } from "../base/query.js";
 import { landmarkWord, Marks } from "./landmarks.js";
 import { speedOf } from "./stretch.js";
 
 /** The position of the speed slider (0 to 100) that is nearest to real time. */
 export const NORMAL_POSITION = 77;
-/** Debounce delay for URL updates, which browsers rate-limit. */
+/** The URL is written once the view has rested for this long. */
 const URL_DEBOUNCE_MS = 250;
 /** `t` is a time, and `q` is an event's sequence number. */
 const PARAMETERS = ["recording", "t", "q", "speed", "play"];
@@ -148,7 +149,7 @@ export class PlaybackControls {
 
   #writeUrl() {
     const { timeline, view, live, source } = this.store;
-    const url = new URL(location.href);
+    const url = currentAddress();
     const parameters = url.searchParams;
     if (timeline?.playing) return;
     for (const name of PARAMETERS) parameters.delete(name);
@@ -160,6 +161,6 @@ export class PlaybackControls {
       return;
     }
     if (this.speedPosition !== NORMAL_POSITION) parameters.set("speed", this.speedPosition);
-    if (url.href !== location.href) history.replaceState(history.state, "", url);
+    replaceAddress(url);
   }
 }

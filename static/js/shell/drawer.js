@@ -1,6 +1,7 @@
 /** A node's panel. It is open while the URL's fragment names it, which also works without scripts. */
 
 import { find } from "../base/dom.js";
+import { replaceAddress } from "../base/query.js";
 
 const NODE_FRAGMENT = /^#node-\d+$/;
 const GAP_PX = 12;
@@ -41,6 +42,6 @@ export function closeDrawer(returnsFocus = true) {
   if (!drawer) return;
   // Only a navigation changes `:target`, and one to an empty fragment would scroll to the top.
   location.replace("#-");
-  history.replaceState(null, "", location.pathname + location.search);
+  replaceAddress(location.pathname + location.search);
   if (returnsFocus) nodeOf(drawer)?.focus({ preventScroll: true });
 }
