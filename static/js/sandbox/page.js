@@ -6,6 +6,7 @@
 
 import { find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
+import { currentAddress, replaceAddress } from "../base/query.js";
 import { toast } from "../shell/toasts.js";
 import { Asking } from "../stage/asking.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
@@ -20,6 +21,8 @@ import { SetupForms } from "./setup.js";
 import { Telling } from "./telling.js";
 
 const DEFAULT_BANK = "2x3";
+/** The buttons that read the run, and so wait for a pending move. */
+const READS_THE_RUN = ["copy", "answer", "slides", "write", "others", "hint"];
 
 export class SandboxPage {
   /** @param {{stories: object[], exercises: object[], puzzles: object[], board?: object}} shelf from bankweb/lab/shelf.py */
@@ -41,7 +44,10 @@ export class SandboxPage {
     const { picture, player } = this.sandbox.stage;
     const drawWith = (drawing) => this.sandbox.drawBankWith(drawing);
     offerMessagesView({ picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player }, this.parts.messages);
-    this.forms = new SetupForms(this.parts, () => movesOf(this.sandbox.path, true));
+    this.forms = new SetupForms(this.parts, async () => {
+      await this.sandbox.making;
+      return movesOf(this.sandbox.path, true);
+    });
     // A beat may have rewritten the address before this event arrives.
     addEventListener("hashchange", ({ newURL }) => {
       const { hash } = new URL(newURL);
@@ -54,30 +60,38 @@ export class SandboxPage {
   #listen() {
     const { sandbox, parts } = this;
     const actions = {
-      copy: () => copyLink(location.href, "The link to this beat"),
+      copy: () => copyLink(currentAddress().href, "The link to this beat"),
       answer: () => this.#copyAnswer(),
       again: () => location.assign(linkText(exerciseFieldsOf(this.link))),
       slides: () => this.#openSlides(),
       heal: () => sandbox.make("heal"),
       write: () => this.telling.openEditor(parts.menu),
-      skipped: () => sandbox.show(sandbox.branches.current, this.skipped),
+      skipped: () => sandbox.player.step(this.skipped, 0),
       others: () => sandbox.offer("others", "", parts.menu),
       lead: () => this.lead?.(),
       hint: () => this.banner.hint(),
     };
     for (const [name, action] of Object.entries(actions)) {
-      parts[name].addEventListener("click", async () => {
-        parts[name].closest("[popover]")?.hidePopover();
+      const act = async () => {
         try {
           await action();
         } catch (error) {
           toast(`That did not work: ${error.message}`, "bad");
         }
+      };
+      parts[name].addEventListener("click", () => {
+        parts[name].closest("[popover]")?.hidePopover();
+        if (READS_THE_RUN.includes(name)) sandbox.inTurn(act);
+        else act();
       });
     }
   }
 
-  async open(hash = location.hash) {
+  open(hash = location.hash) {
+    return this.sandbox.awaitLink(this.#open(hash));
+  }
+
+  async #open(hash) {
     const link = parseLink(hash);
     const { story, exercise, given, setup } = subjectOf(link, this.shelf);
     if (link.damage) toast(link.damage, "warn");
@@ -118,7 +132,8 @@ export class SandboxPage {
     this.banner.begin(link.kept || this.shelf.board?.kept ? undefined : this.exercise);
     this.telling.begin(...this.#wordsFor(own));
     if (link.reenacts && link.at === undefined) Object.assign(shown, { seen: Infinity, isGiven: true });
-    sandbox.show(shown, this.#beatToOpen(shown, isStory), { plays: isStory && link.at === undefined });
+    const plays = sandbox.player.isPlaying || (isStory && link.at === undefined);
+    sandbox.show(shown, this.#beatToOpen(shown, isStory), { plays });
   }
 
   /** In One value nothing travels by itself, so its end is that of the moves. */
@@ -261,7 +276,7 @@ export class SandboxPage {
 
   #copyAnswer() {
     const { isSolved, ...played } = this.banner.answer();
-    const { href } = new URL(linkText({ ...exerciseFieldsOf(this.link), ...played }), location.href);
+    const { href } = new URL(linkText({ ...exerciseFieldsOf(this.link), ...played }), currentAddress());
     return isSolved ? copyLink(href, "Your answer") : copyLink(href, "Not solved yet. Your attempt", "warn");
   }
 
@@ -301,7 +316,7 @@ export class SandboxPage {
         .filter((moves) => moves.some((move) => move !== PASS)),
       at: player.index > 0 ? player.index : undefined,
     };
-    history.replaceState(null, "", linkText(fields));
+    replaceAddress(linkText(fields));
   }
 
   async #openSlides() {

@@ -38,9 +38,10 @@ export class Sandbox extends EventTarget {
       this.offer("fate", offer.dataset.id, offer);
     });
     this.player = this.stage.player;
+    this.player.inTurn = (action) => this.inTurn(action);
     this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
     this.form = new TransferForm(find("[data-new-transfer]"), (move) => this.make(move));
-    this.timeLine = new TimeLine(find("[data-timeline]", root), (...place) => this.show(...place));
+    this.timeLine = new TimeLine(find("[data-timeline]", root), (...place) => this.#goTo(...place));
     this.branches = new Branches();
     /** Changes the beats of a branch before they are played: a story writes its captions on them. */
     this.tell = (beats) => beats;
@@ -63,7 +64,7 @@ export class Sandbox extends EventTarget {
    */
   async open(setup, lists) {
     const opening = (this.opening = {});
-    const answers = await this.#busy(Promise.all(lists.map((moves) => this.engine({ ...setup, moves }))));
+    const answers = await Promise.all(lists.map((moves) => this.engine({ ...setup, moves })));
     if (this.opening !== opening) return null;
     const refused = answers.find((answer) => answer.refused)?.refused;
     if (answers.some(({ beats }) => beats.length === 0)) throw new Error(refused);
@@ -141,30 +142,81 @@ export class Sandbox extends EventTarget {
 
   /** Make a move at the beat that is shown. Moves that come faster than their answers are made in turn. */
   make(move) {
-    this.making = Promise.resolve(this.making)
-      .then(() => this.#make(move))
-      .then(() => this.#focusNextOffer())
-      .catch((error) => this.onProblem(`The move was not made: ${error.message}`));
+    this.player.play(false);
+    this.making = this.#enqueue(async () => {
+      await this.#make(move);
+      this.#focusNextOffer();
+    }, "The move was not made");
     return this.making;
   }
 
+  /** Use a control now, or on the run that the pending moves or the pending link will bring. */
+  inTurn(action) {
+    if (!this.pending) return action();
+    return this.#enqueue(async () => {
+      if (!this.player.isOpen) return;
+      await this.#lookAhead(this.branches.current);
+      action();
+    }, "That did not work");
+  }
+
+  /** Let the controls wait until a link is `opened`. Those that still wait for the run before are dropped. */
+  awaitLink(opened) {
+    this.player.play(false);
+    Object.assign(this, { opened, making: null });
+    return this.#holdUntil(opened);
+  }
+
+  #enqueue(action, failure) {
+    const { opened } = this;
+    return this.#holdUntil(
+      Promise.resolve(this.pending)
+        .then(() => this.opened === opened && action())
+        .catch((error) => this.onProblem(`${failure}: ${error.message}`)),
+    );
+  }
+
+  async #holdUntil(done) {
+    const { player } = this;
+    this.#setPending(done);
+    await done;
+    if (this.pending !== done) return;
+    this.#setPending(null);
+    if (player.isPlaying && !player.timer) player.play(true);
+  }
+
+  #setPending(promise) {
+    this.pending = promise;
+    this.player.isHeld = Boolean(promise);
+    attribute(this.root, "aria-busy", promise && "true");
+  }
+
+  /** A place on the current branch means that beat of the run which a pending move makes of it. */
+  #goTo(branch, index, { plays }) {
+    const isOther = branch !== this.branches.current;
+    this.player.isPlaying = plays;
+    this.inTurn(() => {
+      const { all, current } = this.branches;
+      this.show(isOther && all.includes(branch) ? branch : current, index, { plays: this.player.isPlaying });
+    });
+  }
+
+  /** Play may have been pressed since the move was chosen. */
   async #make(move) {
     const { branches, player } = this;
     const [{ index }, { current }] = [player, branches];
-    player.play(false);
+    const showMove = (branch) => this.show(branch, index + 1, { travels: true, plays: player.isPlaying });
     const known = branches.find(index, move);
-    if (known) return this.show(known, index + 1, { travels: true });
+    if (known) return showMove(known);
     if (this.setup.goal && this.beat.reached === undefined)
       return this.onProblem("The start of the exercise is given. Go forward to your turn.");
     const moves = [...movesOf(this.path, true), move];
-    const { beats, refused } = await this.#busy(this.engine({ ...this.setup, moves, first: index + 1, ahead: 0 }));
+    const { beats, refused } = await this.engine({ ...this.setup, moves, first: index + 1, ahead: 0 });
     if (this.branches !== branches) return undefined;
     if (refused) return this.onProblem(refused);
-    // Play may have been pressed since the move was chosen.
-    const plays = player.isPlaying;
     branches.current = current;
     branches.fork(index, beats);
-    return this.show(branches.current, index + 1, { travels: true, plays });
+    return showMove(branches.current);
   }
 
   /** In One value, the keyboard follows the attempt from one message to the next. */
@@ -174,8 +226,10 @@ export class Sandbox extends EventTarget {
   }
 
   async #lookAhead(branch) {
-    if (branch !== this.branches.current || branch.isAsked) return;
-    branch.isAsked = true;
+    if (branch === this.branches.current && !isWhole(branch)) await (branch.asked ??= this.#askAhead(branch));
+  }
+
+  async #askAhead(branch) {
     try {
       const { beats, refused } = await this.engine({
         ...this.setup,
@@ -185,7 +239,7 @@ export class Sandbox extends EventTarget {
       branch.beats = [...branch.beats, ...beats];
       if (refused) branch.beats.push({ ...branch.beats.pop(), end: "limit", note: refused });
     } catch (error) {
-      branch.isAsked = false;
+      branch.asked = null;
       this.player.play(false);
       this.onProblem(`What follows is not known: ${error.message}`);
       return;
@@ -193,15 +247,6 @@ export class Sandbox extends EventTarget {
     if (branch !== this.branches.current) return;
     this.player.extend(this.#beats(), false);
     this.#showPlace();
-  }
-
-  async #busy(promise) {
-    attribute(this.root, "aria-busy", "true");
-    try {
-      return await promise;
-    } finally {
-      attribute(this.root, "aria-busy", null);
-    }
   }
 
   #onBeat() {

@@ -8,7 +8,7 @@ const ONE_NODES_MIN = 3;
 const SEVERAL_CLUSTERS = /^[2-9]x|_/;
 
 export class SetupForms {
-  /** @param {() => string[]} movesSoFar those that are played again when a rule or a variant is switched */
+  /** @param {() => Promise<string[]>} movesSoFar those that are played again when a rule or a variant is switched */
   constructor({ size, rules, switches, vary, variants }, movesSoFar) {
     Object.assign(this, { size, rules, switches, vary, variants, apart: find("optgroup", size) });
     size.addEventListener("change", () => {
@@ -20,14 +20,14 @@ export class SetupForms {
       const bank = { bank: `${clusters.value}x${nodes.value[0]}`, variant: clusters.value > 1 && this.setup.variant };
       location.hash = linkText(clusters.value === ONE ? one : bank);
     });
-    variants.addEventListener("change", () => {
+    variants.addEventListener("change", async () => {
       const on = findAll("input:checked", variants).map(({ value }) => value);
       const { bank, rule } = this.setup;
-      location.hash = linkText({ bank, rule, variant: on.join(), moves: movesSoFar(), at: "end" });
+      location.hash = linkText({ bank, rule, variant: on.join(), moves: await movesSoFar(), at: "end" });
     });
-    switches.addEventListener("change", () => {
+    switches.addEventListener("change", async () => {
       const off = findAll("input:not(:checked)", switches).map(({ value }) => value);
-      location.hash = linkText({ one: this.setup.one, rule: off.join(), moves: movesSoFar(), at: "end" });
+      location.hash = linkText({ one: this.setup.one, rule: off.join(), moves: await movesSoFar(), at: "end" });
     });
   }
 

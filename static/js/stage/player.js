@@ -31,6 +31,10 @@ export class BeatPlayer extends EventTarget {
     this.isPlaying = false;
     /** Whether more beats may come. */
     this.grows = false;
+    /** Whether the beats are about to be replaced. Until then, playing does not move on. */
+    this.isHeld = false;
+    /** Runs a step. Whoever holds the player can put that off. */
+    this.inTurn = (action) => action();
     /** Whether Space and the keys that step act on the beats. */
     this.hasKeys = true;
     this.parts = Object.fromEntries(findAll("[data-beat]", root).map((element) => [element.dataset.beat, element]));
@@ -85,14 +89,15 @@ export class BeatPlayer extends EventTarget {
 
   play(isPlaying) {
     this.isPlaying = isPlaying;
-    if (isPlaying && this.index === this.beats.length - 1 && !this.grows) this.goto(0);
-    else if (isPlaying) this.#advance();
-    else this.#showControls();
+    if (!isPlaying || this.isHeld) this.#showControls();
+    else if (this.index === this.beats.length - 1 && !this.grows) this.goto(0);
+    else this.#advance();
   }
 
-  step(direction) {
-    this.isPlaying = false;
-    this.goto(this.index + direction);
+  /** @param {number} [from] the beat to count from, if not the one that is shown */
+  step(direction, from) {
+    this.play(false);
+    this.inTurn(() => this.goto((from ?? this.index) + direction));
   }
 
   goto(index, isNext = index === this.index + 1) {
@@ -110,6 +115,7 @@ export class BeatPlayer extends EventTarget {
   #advance() {
     clearTimeout(this.timer);
     this.timer = 0;
+    if (this.isHeld) return;
     if (this.isPlaying && this.index < this.beats.length - 1) this.goto(this.index + 1);
     else if (!this.grows) this.play(false);
     else this.#showControls();
@@ -130,7 +136,7 @@ export class BeatPlayer extends EventTarget {
           { type: "button", "data-phase": "", title: this.beats[index].phase },
           this.beats[index].phase,
         );
-        button.addEventListener("click", () => this.step(index - this.index));
+        button.addEventListener("click", () => this.step(index, 0));
         return button;
       }),
     );

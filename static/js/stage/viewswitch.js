@@ -8,7 +8,7 @@ const VIEW = "messages";
 
 /** @param {import("./stage.js").Stage} stage */
 export function offerMessagesView({ picture, player }, button) {
-  picture.onPick.beat = (index) => player.step(Number(index) - player.index);
+  picture.onPick.beat = (index) => player.step(Number(index), 0);
   picture.onPick.arrow = (_, element) => picture.tip.show(element);
   const isWanted = () => button.getAttribute("aria-pressed") === "true";
   const draw = async () => {
