@@ -63,6 +63,10 @@ def test_the_messages_view_marks_a_choice_takes_moves_and_becomes_one_slide(visi
             page.get_by_role("button", name=f"The whole run as {kind}").click()
         assert download.value.suggested_filename.endswith(kind.lower())
     assert len(re.findall(rb"/Type /Page\b", page.pdf(prefer_css_page_size=True))) == 1
+    page_names = """[...document.styleSheets].filter(({ media }) => media.mediaText !== "screen")
+      .flatMap(({ cssRules }) => [...cssRules]).filter((rule) => rule instanceof CSSPageRule)
+      .map(({ selectorText }) => selectorText)"""
+    assert page.evaluate(page_names) == [""], "Firefox prints several slides on a named page"
     page.get_by_role("button", name="Close").click()
     assert_is_accessible(page, axe)
     page.get_by_role("button", name="Messages").click()

@@ -16,7 +16,7 @@ let styled = null;
 const loadStyles = () =>
   new Promise((resolve, reject) => {
     const link = make("link", { rel: "stylesheet", href: new URL("../../css/slides.css", import.meta.url) });
-    link.addEventListener("load", resolve);
+    link.addEventListener("load", () => resolve(link));
     link.addEventListener("error", () => {
       styled = null;
       reject(new Error("the site cannot be reached"));
@@ -144,7 +144,8 @@ function wholeRunOf(beats, title) {
  */
 export async function openSlides(root, { beats, index }, given = "", options = {}) {
   const { drawing = drawingOf, entry = "./standalone.js", styles = [], ticked = [...beats.keys()] } = options;
-  await (styled ??= loadStyles());
+  const styleSheet = await (styled ??= loadStyles());
+  styleSheet.media = "all";
   const title = given || titleOf(beats);
   const items = beats.map((beat, place) => itemOf(slideOf(beat, title, drawing), place, title, ticked.includes(place)));
   const list = make("ol", { class: "slides-list" }, ...items);
@@ -187,6 +188,8 @@ export async function openSlides(root, { beats, index }, given = "", options = {
   printWith(slides, title, listening.signal);
   dialog.addEventListener("close", () => {
     listening.abort();
+    // The page itself is printed on the usual paper.
+    styleSheet.media = "screen";
     dialog.remove();
   });
   document.body.append(dialog);
