@@ -24,13 +24,6 @@ HUES_JS = """(canvas) => {
   return hues.size;
 }"""
 """How many of red, green and blue dominate somewhere on a canvas."""
-WORDS_JS = """() => [...document.querySelectorAll("body *")]
-  .filter((element) => element.checkVisibility() && !element.closest(".unseen, .skip, .experiments"))
-  .filter((element) => element.getBoundingClientRect().top < innerHeight)
-  .flatMap((element) => [...element.childNodes].filter((node) => node instanceof Text))
-  .flatMap((node) => node.data.match(/\\S*[a-z→]\\S*/gi) ?? [])
-  .filter((word) => !word.endsWith("/s"))"""
-"""Numbers and rates are no words."""
 STORY = "/lab/step/#story=one-round&at=2"
 
 
@@ -90,7 +83,7 @@ def test_the_shortcuts_work_with_a_russian_layout(visit):
 
 
 @pytest.mark.parametrize("width", [1280, 390])
-def test_the_home_page_is_brief_and_its_form_has_its_button(visit, width):
+def test_the_home_page_names_the_accounts_and_its_form_has_its_button(visit, width):
     page = visit(width=width).open_live_page()
     send_transfer(page, "2303", "8303")
     form, outcome = (page.locator(part).bounding_box() for part in ("#transfer", "#outcome .result"))
@@ -98,4 +91,5 @@ def test_the_home_page_is_brief_and_its_form_has_its_button(visit, width):
     expect(page.locator("#transfer").get_by_role("button", name="Send a transfer")).to_be_in_viewport(ratio=1)
     page.reload()
     expect(page.locator("[data-caption]")).to_contain_text("one log")
-    assert 30 < len(page.evaluate(WORDS_JS)) < 80
+    expect(page.locator("#transfer")).to_contain_text("Account pays to account")
+    expect(page.locator(".ground", has_text="accounts")).to_have_count(3)

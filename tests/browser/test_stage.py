@@ -45,7 +45,6 @@ FIRST_SCREEN_JS = """() => {
   const { width, height } = picture.getBoundingClientRect();
   return {
     share: (width * height) / (innerWidth * innerHeight),
-    words: texts.flatMap(([data]) => data.match(/[a-z]{3,}/gi) ?? []).length,
     controls: controls.filter((control) => isOnScreen(control) && !picture.contains(control)).length,
     smallest: Math.min(...texts.map(([, element]) => sizeOf(element))),
   };
@@ -61,7 +60,7 @@ def test_first_screen_is_the_picture_and_grows_with_the_window(visit: Visit) -> 
     page = visit(viewport={"width": 1280, "height": 720}).open_live_page()
     expect(page.locator("[data-node][data-lead]")).to_have_count(3)
     screen = page.evaluate(FIRST_SCREEN_JS)
-    assert screen["share"] >= 0.65 and screen["words"] <= 80 and screen["controls"] <= 20, screen
+    assert screen["share"] >= 0.65 and screen["controls"] <= 20, screen
     assert screen["smallest"] >= 12.99, screen
     page.set_viewport_size({"width": 1920, "height": 1080})
     expect(page.locator("[data-picture]")).not_to_have_css("--unit", "1px")

@@ -9,6 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { OWNERS_MAX } from "../../static/js/feed/fold/moves.js";
 import { headline, heights, lastStretch, loadCaption, quietCaption, shownSeconds } from "../../static/js/charts/livecharts.js";
 import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
@@ -170,6 +171,8 @@ test("a moved account belongs to its new cluster, and range descriptions count t
   assert.equal(rangeWords(state, clusters[1]), "29 accounts, 1 moved in");
   assert.equal(rangeWords({ clusters, owners: {} }, clusters[2]), "accounts 31–60");
   assert.equal(rangeWords({ owners: { 5: [3, 1], 6: [3, 1] } }, { id: 3, first: 61, last: 60 }), "2 accounts, 2 moved in");
+  const owners = { ...Array(OWNERS_MAX).fill([2, 1]) };
+  assert.doesNotMatch(rangeWords({ owners }, clusters[2]), /\d/, "a full table may lack further moves");
 });
 
 test("the live charts begin after the last long gap, and bridge short ones", () => {

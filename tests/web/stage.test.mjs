@@ -11,6 +11,7 @@ import { layOut, overlap } from "../../static/js/stage/layout.js";
 import { marksOf } from "../../static/js/stage/drawing.js";
 import { reenactmentOf } from "../../static/js/stage/reenactment.js";
 import { instantScene, restScene } from "../../static/js/stage/scene.js";
+import { pointOn, wayOf } from "../../static/js/stage/ways.js";
 import { Store } from "../../static/js/feed/store.js";
 import { load, names } from "./fixtures.mjs";
 
@@ -341,6 +342,12 @@ test("with two participants, the words of two-phase commit stand above the highe
   };
   assert.ok(heightWith(7) < heightWith(4));
   assert.equal(heightWith(4, 7), heightWith(7));
+});
+
+test("at rest, no arc rises into the band that has the page's form", () => {
+  const layout = layOut({ ...restScene(bank(3)), hasBand: true, hasForm: true }, 1240, 540);
+  for (const [from, to] of [[1, 4], [1, 7], [1, 9], [2, 7], [3, 8]])
+    for (let share = 0; share < 1; share += 0.05) assert.ok(pointOn(wayOf(layout, from, to), share).y > layout.top - 18);
 });
 
 test("a link carries 1 + 3·log10(rate) dots", () => {

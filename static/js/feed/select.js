@@ -7,6 +7,7 @@
 
 import { ACTIONS_BY_STATE, OUT_STATES } from "../base/declared.js";
 import { ballot, count } from "../base/format.js";
+import { OWNERS_MAX } from "./fold/moves.js";
 
 /** Bucket `i` of a latency histogram stands for HIST_BASE_US * 2 ** (i / HIST_STEPS) microseconds. */
 const HIST_BASE_US = 100;
@@ -188,10 +189,14 @@ export function clusterOf(state, account) {
 
 /** A cluster's range of accounts, or once some have moved, their number: "2,972 accounts, 12 moved in". */
 export function rangeWords(state, { id, first, last }) {
-  const isInRange = (account) => first <= account && account <= last;
-  const moved = Object.entries(state.owners ?? {}).map(([account, [owner]]) => [Number(account), owner]);
-  const movedOut = moved.filter(([account, owner]) => isInRange(account) && owner !== id).length;
-  const movedIn = moved.filter(([account, owner]) => !isInRange(account) && owner === id).length;
+  const moved = Object.keys(state.owners ?? {});
+  if (moved.length >= OWNERS_MAX) return "accounts redistributed";
+  let [movedIn, movedOut] = [0, 0];
+  for (const account of moved) {
+    const isHere = state.owners[account][0] === id;
+    if (first <= account && account <= last) movedOut += !isHere;
+    else movedIn += isHere;
+  }
   if (movedOut + movedIn === 0) return first <= last ? `accounts ${first}–${last}` : "began without accounts";
   return `${count(Math.max(0, last - first + 1) - movedOut + movedIn)} accounts, ${count(movedIn)} moved in`;
 }

@@ -75,6 +75,7 @@ export function layOut(scene, width, height, chosen = null) {
     top,
     isPhone,
     isMiniature: scene.isMiniature,
+    hasForm: scene.hasForm,
     isAllOpen,
     chosen,
     lane,

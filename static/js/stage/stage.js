@@ -14,7 +14,7 @@
  * @property {Record<string, number>} [rates] messages per second on a link
  * @property {number[]} [open] the clusters to show large, if not all; `active` is preferred when they do not fit
  * @property {boolean} [isByHand] the visitor acts on it, so nothing is left out; with `canAdd`, they can add a request
- * @property {boolean} [hasBand] keeps room above the clusters, for a request, an arc or the page's own form
+ * @property {boolean} [hasBand] keeps room above the clusters, for a request, an arc or the page's own form (`hasForm`)
  *
  * @typedef {object} Message
  * @property {string} id names one trip
@@ -36,6 +36,7 @@
  * @property {Account[]} [accounts]
  * @property {number} [cardRoom] keeps room for so many accounts, so that the nodes stay put; `hasCardRow` for a row
  * @property {string} [note] below the name; red with `tone: "bad"`
+ * @property {string} [holds] which accounts it has
  *
  * @typedef {object} Node
  * @property {string} state "up" or a fault

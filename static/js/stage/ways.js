@@ -6,7 +6,7 @@ import { overlap } from "./layout.js";
 const CORNER_WIDTH = 170;
 const NAME_WIDTH = 118;
 const DETOUR = 70;
-/** An arc over an open cluster is this much higher than one between neighbours. */
+/** An arc over an open cluster is this much higher than one between neighbours, unless the page's form is there. */
 const OVERPASS = 40;
 
 const between = (a, b, share) => ({ x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share });
@@ -74,7 +74,8 @@ function arcOf(start, end, layout) {
     }));
     return [rim(start, first), first, second, rim(end, second)];
   };
-  const isOverpass = layout.top > 0 && panelsBetween(start, end, layout, "x").some(({ isOpen }) => isOpen);
+  const isOverpass =
+    layout.top > 0 && !layout.hasForm && panelsBetween(start, end, layout, "x").some(({ isOpen }) => isOpen);
   const high = isOverpass ? arc(layout.apex - OVERPASS, [0.14, 0.9]) : arc(layout.apex, [0.22, 0.78]);
   if (!layout.avoids || (start.isTop && end.isTop)) return high;
   // From a node that is lower in its ring, a flatter or steeper arc may be the one that passes the cards and the other nodes.

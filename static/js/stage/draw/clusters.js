@@ -1,8 +1,11 @@
 /** A cluster's ground, with its name and its logs. */
 
 import { count } from "../../base/format.js";
-import { box, classes, group, words } from "../marks.js";
+import { box, classes, group, widthOf, words } from "../marks.js";
 import { logOf } from "./logs.js";
+
+/** A folded row needs this much room before its first node to name its accounts. */
+const ROW_WORDS_WIDTH = 220;
 
 export function panelOf(cluster, panel, context) {
   const { layout, pick } = context;
@@ -15,6 +18,7 @@ export function panelOf(cluster, panel, context) {
       { ...opens, class: classes("ground", { "is-active": isActive(cluster, panel, context) }) },
       box("box", 0, 0, panel.width, panel.height, panel.isOpen ? 16 : 12),
       !layout.isMiniature && (panel.isOpen ? headOf(name, cluster, layout) : foldedName(name, cluster, panel)),
+      cluster.holds && holdingsOf(cluster, panel, layout),
     ),
     panel.isRow && layout.lane > 0 && accountLine(cluster.accounts ?? [], panel),
     panel.isOpen && panel.log.slots.length > 0 && logOf(cluster, panel.log, pick),
@@ -34,6 +38,16 @@ const headOf = (name, { id, note, tone }, { chosen }) => [
   words("name", 16, 30, name, "cluster-name", 19),
   words("note", 16, 49, note || (chosen === id && "‹ all clusters"), classes("note", { "is-bad": tone }), 14),
 ];
+
+/** Which accounts it holds: below its name and clear of the first node, or beside the name in a folded row. */
+function holdingsOf({ id, holds, note }, { x, height, isOpen, isRow, places: [first] }, { chosen }) {
+  if (!isOpen && (!isRow || first.x < ROW_WORDS_WIDTH)) return null;
+  const left = isOpen ? 16 : 104;
+  const fits = x + left + widthOf(holds, 14) < first.x - first.r;
+  const lines = fits ? [holds] : holds.split(holds.includes(", ") ? ", " : /(?<=^\w+) /);
+  const top = isOpen ? (note || chosen === id ? 66 : 49) : height / 2 + 13 - 8 * lines.length;
+  return lines.map((line, row) => words(`holds ${row}`, left, top + 16 * row, line, "note", 14));
+}
 
 const foldedName = (name, { id }, { isRow, width, height }) =>
   isRow

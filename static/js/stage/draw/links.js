@@ -113,7 +113,7 @@ export function arcsOf(context) {
     const [from, to] = link.split(">").map(Number);
     const [start, end] = [layout.nodes.get(from)?.panel, layout.nodes.get(to)?.panel];
     if (!start || !end || start === end || !rate) return null;
-    borders.push(start.x + start.width, end.x + end.width);
+    borders.push(start.x, end.x);
     const way = wayOf(layout, from, to);
     return mark(
       "g",
@@ -126,7 +126,7 @@ export function arcsOf(context) {
   const name =
     borders.length > 0 &&
     !scene.arcs?.length &&
-    words("name", Math.min(...borders), layout.apex + 50, "two-phase commit", "centred arc-name", 14);
+    words("name", Math.max(...borders), layout.apex - 8, "two-phase commit", "centred arc-name", 14);
   return [...traffic, name, ...(scene.arcs ?? []).map((arc, index) => arcOf(arc, index, context))];
 }
 
