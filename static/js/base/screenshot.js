@@ -11,8 +11,9 @@ const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 /** The largest canvas side that browsers support, in pixels. A longer page is cut off. */
 const CANVAS_SIDE_MAX = 16_000;
 const MARGIN = 16;
+const NO_OUTER_MARGIN = "foreignObject>div>*{margin:0!important}";
 /** Elements left out of the image. */
-const OMITTED_ELEMENTS = "script, [hidden], .unseen, dialog";
+const OMITTED_ELEMENTS = "script, noscript, [hidden], .unseen, dialog";
 /** An HTML element keeps only `HTML_ATTRIBUTES`. An SVG element keeps all but `DROPPED_SVG_ATTRIBUTES`. */
 const HTML_ATTRIBUTES = ["type", "placeholder", "colspan", "rowspan", "start", "open", "max", "checked"];
 const DROPPED_SVG_ATTRIBUTES = /^(class|style|href|id|tabindex|role|aria-.*|data-.*|xmlns.*|on.*)$/;
@@ -27,7 +28,7 @@ const COPIED_PROPERTIES = [
   "justify-items", "justify-self", "gap", "grid-template-columns", "grid-template-rows", "grid-column", "grid-row",
   "grid-auto-flow", "list-style", "transform", "transform-origin", "clip-path", "accent-color", "fill", "stroke", "stroke-width",
   "stroke-dasharray", "stroke-linecap", "stroke-linejoin", "text-anchor", "dominant-baseline", "paint-order", "fill-opacity",
-  "stroke-opacity", "stroke-dashoffset", "rotate", "vector-effect", "writing-mode",
+  "stroke-opacity", "stroke-dashoffset", "rotate", "translate", "scale", "vector-effect", "writing-mode",
 ];
 
 const ENTITIES = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
@@ -43,7 +44,8 @@ function toXml(element, icons) {
   if (element.matches(OMITTED_ELEMENTS)) return "";
   if (element instanceof SVGUseElement) return iconXml(element, icons);
   const styleAttribute = `style="${escapeXml(inlineStyleOf(element))}"`;
-  if (element instanceof HTMLCanvasElement) return `<img ${styleAttribute} alt="" src="${dataUrlOf(element)}" />`;
+  // Without `decoding`, WebKit leaves a large image out of the first drawing.
+  if (element instanceof HTMLCanvasElement) return `<img ${styleAttribute} decoding="sync" alt="" src="${dataUrlOf(element)}" />`;
   const { localName } = element;
   if (localName === "select") return `<span ${styleAttribute}>${escapeXml(element.selectedOptions[0]?.label ?? "")}</span>`;
   const children = [...element.childNodes].map((child) => {
@@ -64,7 +66,9 @@ function pseudoElementXml(element, selector) {
 
 function attributesOf(element) {
   const names = element instanceof SVGElement ? element.getAttributeNames().filter((name) => !DROPPED_SVG_ATTRIBUTES.test(name)) : HTML_ATTRIBUTES;
-  const pairs = names.filter((name) => element.hasAttribute(name)).map((name) => [name, element.getAttribute(name)]);
+  // As a text field, a number field has no arrows, which would cover its digits.
+  const isKept = (name) => element.hasAttribute(name) && !(name === "type" && element.type === "number");
+  const pairs = names.filter(isKept).map((name) => [name, element.getAttribute(name)]);
   if (element.localName === "input") pairs.push(["value", element.value]);
   if (element.localName === "svg") pairs.push(["xmlns", SVG_NAMESPACE]);
   return pairs.map(([name, value]) => `${name}="${escapeXml(value)}"`).join(" ");
@@ -119,7 +123,7 @@ async function toSvg(element) {
   const height = Math.min(CANVAS_SIDE_MAX, Math.ceil(element.scrollHeight) + 2 * MARGIN);
   const wrapperStyle = `padding:${MARGIN}px;width:${width}px;box-sizing:border-box`;
   const fontFaces = (await inlineFonts()).join("");
-  const text = `<svg xmlns="${SVG_NAMESPACE}" width="${width}" height="${height}"><style>${fontFaces}</style>`
+  const text = `<svg xmlns="${SVG_NAMESPACE}" width="${width}" height="${height}"><style>${fontFaces}${NO_OUTER_MARGIN}</style>`
     + `<foreignObject width="100%" height="100%"><div xmlns="http://www.w3.org/1999/xhtml" style="${wrapperStyle}">`
     + `${toXml(element, await fetchIcons())}</div></foreignObject></svg>`;
   return { text, width, height };
