@@ -14,6 +14,7 @@ from consensus.net.dial import DialError, dial
 from consensus.net.wire import (
     GOING_AWAY,
     NORMAL,
+    OTHER_BANK,
     QUEUE_BYTES_MAX,
     REPLACED,
     SETTINGS_DIFFER,
@@ -92,6 +93,7 @@ class Reconnecting:
         self._was_hello_accepted = False
         self._was_refused = False
         """Whether the other end refused the last handshake or hello."""
+        self._met_other_bank = False
 
     def start(self) -> None:
         """Start dialling; the first attempt is made immediately. A second call does nothing."""
@@ -152,12 +154,13 @@ class Reconnecting:
             # The interval counts from the start of the attempt, so a slow attempt is repeated without a wait.
             next_attempt_at = started_at + interval_s * random.uniform(0.5, 1.0)  # with jitter
             await asyncio.sleep(next_attempt_at - loop.time())
-            back_off_s = min(back_off_s * 2, max_s)
+            # A node that lost its disk learns its bank at once, but an added one may need minutes.
+            back_off_s = min(back_off_s * 2, max(max_s, REFUSED_WAIT_S) if self._met_other_bank else max_s)
 
     async def _connect_once(self) -> None:
         """Make one attempt; if it succeeds, return once the connection has closed. Sets :attr:`failure`."""
         self._disconnected.clear()
-        self._was_refused = False
+        self._was_refused = self._met_other_bank = False
         timeout_s = DIAL_TIMEOUT_S if self._dial_timeout_s is None else self._dial_timeout_s
         dialled = self._target
         try:
@@ -176,6 +179,7 @@ class Reconnecting:
                 wire.close(NORMAL, _MOVED)
             await self._disconnected.wait()
             self._was_refused = wire.close_code in (UNKNOWN_VERSION, SETTINGS_DIFFER, REPLACED)
+            self._met_other_bank = wire.close_code == OTHER_BANK
             return
         if self._on_failure is not None:
             self._on_failure()
