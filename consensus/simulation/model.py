@@ -149,13 +149,14 @@ class Bank(ModelState):
         return payer not in self.balances and 1 <= payer <= self.accounts_total
 
     def _record_outcome(
-        self, session_id: SessionId, session: ModelSession, number: int, verdict: Verdict
+        self, session_id: SessionId, session: ModelSession | None, number: int, verdict: Verdict
     ) -> None:
         tx = TxId(session_id, number)
         first_verdict = self.verdict_by_tx.setdefault(tx, verdict)
         if first_verdict is not verdict:
             raise ModelError(f"{tx} ended at slot {first_verdict.slot} and again at {verdict.slot}")
-        session.verdicts[number] = verdict
+        if session is not None:  # a commit is reported even after its session was evicted
+            session.verdicts[number] = verdict
 
     def _execute(self, item: Item, changed_accounts: set[AccountId]) -> Verdict | None:
         """Run a transaction within this cluster. Returns its outcome, or None if it cannot run now."""
@@ -413,7 +414,7 @@ class Bank(ModelState):
             if local_states != _pairs(self._versions_and_balances(local_legs)):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
-        if session is not None and session.in_window(row.number):
+        if not row.status if session is None else session.in_window(row.number):
             if held.statuses:
                 self.statuses_by_bulk[tx] = bytes(NOT_RUN if row.status else s for s in held.statuses)
                 states = () if row.status else states
@@ -520,7 +521,7 @@ class Bank(ModelState):
             of_receiver = (-1, -1) if status else _pairs(parts[participant].after)[i]
             verdict = Verdict(status, self.slot, (self.versions[payer], self.balances[payer], *of_receiver))
             session = self.sessions.get(member.session)
-            if session is not None and session.in_window(member.number):
+            if not status if session is None else session.in_window(member.number):
                 self._record_outcome(member.session, session, member.number, verdict)
 
 

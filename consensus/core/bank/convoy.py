@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from consensus.core.bank.sessions import tells_outcome
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import CrossAnswer, CrossPrepared, PartPrepared, TwoPhase, local_part
 from consensus.core.bank.twophase_state import Prepared
@@ -153,13 +154,14 @@ def answer_members(
             state.touch_session(member.session)
         if decision.status == MOVED:
             answer.refused.append((member.number, Refusal.MIGRATING))
-        elif session is None or not session.in_window(member.number):
+        elif not tells_outcome(session, member.number, decision.status):
             answer.refused.append((member.number, Refusal.SESSION_EXPIRED))
         else:
             payer = convoy.all_legs[4 * i]
             values, position = _share_of(state, decision, i, payer)
             outcome = Outcome(decision.status, slot, index + i, ballot, values, position, payer)
-            session.outcomes[member.number] = outcome
+            if session is not None:
+                session.outcomes[member.number] = outcome
             answer.numbers.append(member.number)
             answer.outcomes.append(outcome)
     return list(answers.values()), rest

@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import astuple
 
-from consensus.protocol.messages.client import Outcome
+from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SessionId, Slot
 
 _encoder = msgspec.msgpack.Encoder()
@@ -94,3 +94,11 @@ def unpack(packed: bytes) -> dict[int, Outcome]:
         msgspec.DecodeError: the bytes are not packed outcomes.
     """
     return _outcomes_decoder.decode(packed)
+
+
+def tells_outcome(session: Session | None, number: int, status: int) -> bool:
+    """Whether a decision is answered with its outcome. A refusal would say that the transaction did not run.
+
+    So a commit is reported even if its session was evicted after the prepare, and cannot store it.
+    """
+    return status == Status.COMMITTED if session is None else session.in_window(number)

@@ -248,7 +248,8 @@ def test_decision_takes_effect_after_its_session_is_evicted() -> None:
     apply(machine, EvictSessions([ALICE]))
     (answer,), decided = decide(machine)
     assert decided.decided == [(TX, Unfinished(2, True, (2,)))]
-    assert answer.outcomes == [] and answer.refused == [(0, Refusal.SESSION_EXPIRED)], "still answered"
+    assert answer.refused == [], "the client would report that no money has moved"
+    assert [outcome.status for outcome in answer.outcomes] == [Status.COMMITTED]
     assert balances(machine)[0] == 70 and versions(machine)[0] == 1
 
 
