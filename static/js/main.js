@@ -14,7 +14,6 @@ import { PlaybackControls, numberParam } from "./feed/playback.js";
 import { withNodeNames, narrator, notability } from "./feed/narrate.js";
 import { startDrafts } from "./shell/drafts.js";
 import { closeDrawer } from "./shell/drawer.js";
-import { showExperiments } from "./shell/experiments.js";
 import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startFrame } from "./shell/frame.js";
 import { startKeyboard } from "./shell/keyboard.js";
 import { startPending } from "./shell/pending.js";
@@ -172,8 +171,8 @@ async function start() {
   document.addEventListener("htmx:afterSwap", startCopy);
   const actions = startActions();
   if (!livePath && !replayUrl) return;
-  const [{ Why }, { TimeBar }, { narrate, isNotable }, pageModule, connection] = await Promise.all([
-    import("./shell/why.js"), import("./shell/timebar.js"),
+  const [{ Why }, { TimeBar }, { showExperiments }, { narrate, isNotable }, pageModule, connection] = await Promise.all([
+    import("./shell/why.js"), import("./shell/timebar.js"), import("./shell/experiments.js"),
     loadNarrator(), page in PAGES ? import(PAGES[page]) : null, livePath ? import("bank/shell/connection.js") : null, startTerms(),
   ]);
   pageModule?.start({

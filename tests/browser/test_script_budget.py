@@ -72,4 +72,4 @@ def test_the_sandbox_loads_neither_the_time_bar_nor_the_causes(visit) -> None:
     page.locator("[data-choices]").wait_for()
     page.get_by_role("button", name="Save as slides").click()
     assert sent_bytes(page, "/slides.js", "/image.js") <= SCRIPT_BYTES_MAX
-    assert not [url for url in requested if url.endswith(("/why.js", "/timebar.js"))]
+    assert not [url for url in requested if url.endswith(("/why.js", "/timebar.js", "/experiments.js"))]

@@ -65,7 +65,7 @@ for (const page of readdirSync(join(root, "static/js/pages"))) {
     // transitiveImports() does not follow such imports, so both modules are listed here.
     const entryPoints = ["main.js", `pages/${page}`, "base/screenshot.js"].map((name) => join(root, "static/js", name));
     // main.js loads these only for a live bank or a recording. The sandbox has neither, as a browser test checks.
-    const unloaded = page === "step.js" ? ["why", "timebar"].map((name) => join(root, `static/js/shell/${name}.js`)) : [];
+    const unloaded = page === "step.js" ? ["why", "timebar", "experiments"].map((name) => join(root, `static/js/shell/${name}.js`)) : [];
     const modules = new Set(entryPoints.flatMap((path) => [...transitiveImports(path, new Set(unloaded))]));
     for (const path of unloaded) modules.delete(path);
     const libraries = [join(vendorDir, "htmx.org/htmx.min.js")];
