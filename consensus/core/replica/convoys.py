@@ -66,10 +66,11 @@ class Convoys:
         transfers = [first] if _can_pay(state, funds, first) else []
         held = set(accounts)
         for waiter in chain.from_iterable(map(waiting.queue_of, accounts)):  # ``accounts`` grows
-            wait, further = waiter.payload, [each for each in waiter.accounts if each not in held]
-            if not isinstance(wait, ItemWait) or wait.cross is None or not waiting.is_next(waiter, further):
+            wait = waiter.payload
+            if not isinstance(wait, ItemWait) or wait.cross is None or not is_transfer(wait.cross):
                 continue
-            if not is_transfer(wait.cross) or wait.cross.legs[2] not in waiter.accounts:
+            further = [each for each in waiter.accounts if each not in held]
+            if wait.cross.legs[2] not in waiter.accounts or not waiting.is_next(waiter, further):
                 continue
             transfer = _Transfer(waiter.tx.session, wait.settled_below, wait.cross)
             fits = 0 < len(transfers) < self._members_max and wait.cross.homes == first.item.homes

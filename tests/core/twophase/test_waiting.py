@@ -198,3 +198,19 @@ def test_clear_returns_the_waiters() -> None:
     locks.waiting.claim((7,), Age(1, tx(5)))
     assert locks.waiting.clear() == [first_waiter, second_waiter]
     assert locks.waiting.free((2, 7)) and locks.waiting.wake_us() == 0
+
+
+def test_the_work_of_looking_past_a_waiting_bulk_is_linear_in_its_accounts() -> None:
+    class Accounts(tuple):
+        passes = 0
+
+        def __iter__(self):
+            self.passes += 1
+            return super().__iter__()
+
+    locks, accounts = Locks(1), Accounts(range(1, 1_001))
+    locks.add_waiter(1, accounts, age=10)
+    transfer = locks.add_waiter(2, (500, 2_000), age=20)
+
+    assert locks.waiting.accounts_before(transfer) == {*range(1, 1_001), 2_000}
+    assert accounts.passes < 10
