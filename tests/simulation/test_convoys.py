@@ -7,7 +7,7 @@ import pytest
 from consensus.core.step_io import Move
 from consensus.core.tracing import id_traced_like, in_sample
 from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Item
+from consensus.protocol.messages.entries import CONVOY_LEVEL, EvictSessions, Item
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from consensus.simulation.run import run_seed
@@ -64,6 +64,13 @@ def test_members_run_again_if_their_money_is_spent_before_the_convoy_is_applied(
     bank = bank_with((1, 2, 50), (1, 11, 40), (1, 12, 40))
     bank.hop(6)
     assert statuses(bank) == [0, 0, Status.INSUFFICIENT_FUNDS]
+
+
+def test_members_learn_of_their_commit_after_their_session_is_evicted():
+    bank = bank_with((1, 11), (1, 12))
+    assert bank.replica(1).queue.add_control(EvictSessions([SESSION]))
+    bank.hop(2)
+    assert (statuses(bank), commits_begun(bank)) == ([0, 0], 1)
 
 
 def test_convoys_fit_small_batches():

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from consensus.core.bank import audit, bulk, bulk_arrays, bulk_loops
-from consensus.core.bank.machine import Machine
+from consensus.core.bank.machine import Applied, Machine
 from consensus.core.bank.state import BankState
 from consensus.protocol.messages import packed, packed_arrays
 from consensus.protocol.messages.bulk import BULK_MAX, NOT_RUN, Bulk, PackedBulk
@@ -21,6 +21,7 @@ from consensus.protocol.messages.client import Refusal, Status
 from consensus.protocol.messages.entries import (
     Decide,
     DecideRow,
+    EvictSessions,
     MoveFlip,
     MovePrepare,
     OpenSession,
@@ -192,6 +193,17 @@ def test_a_prepared_bulk_is_one_row_and_yet_locks_its_accounts():
             0,
         ]
         assert apply(machine, MovePrepare(b"p", 0, 2, (1, 2, 3)))[0].answer.taken == (3,)
+
+
+def test_a_commit_is_reported_after_its_session_is_evicted():
+    bank = new_bank()
+    run = stages(bank, entry([(1, 11, 5), (2, 12, 1_000)]))
+    next(run)
+    apply(bank[1], EvictSessions([ALICE]))
+    _vote, decision, _ack = run
+    (answer,) = [each for each in decision if isinstance(each, Applied)]
+    assert answer.refused == []
+    assert list(answer.outcomes[0].unpacked().statuses) == [Status.COMMITTED, Status.INSUFFICIENT_FUNDS]
 
 
 def test_a_bulk_runs_without_numpy():
