@@ -226,23 +226,28 @@ class Node:
         self._unflushed_wires.append(wire)
         if not self._end_turn_pending:
             self._end_turn_pending = True
-            self._loop.call_soon(self.end_turn)
+            self._loop.call_soon(self._end_pending_turn)
 
     def end_turn_soon(self) -> None:
         if not self._end_turn_pending:
             self._end_turn_pending = True
-            self._loop.call_soon(self.end_turn)
+            self._loop.call_soon(self._end_pending_turn)
+
+    def _end_pending_turn(self) -> None:
+        self._end_turn_pending = False
+        self.end_turn()
 
     def end_turn(self) -> None:
         """Process the inputs of this turn, flush the connections, then start to write the journal.
 
         The connections are flushed first, so that the followers' disk writes overlap with the leader's.
         """
+        was_pending = self._end_turn_pending  # the engine also calls this directly
         self._end_turn_pending = True  # keeps the next two calls from scheduling end_turn again
         self.engine.process_queued()
         self.engine.wake_if_due()
         wires, self._unflushed_wires = self._unflushed_wires, []
-        self._end_turn_pending = False
+        self._end_turn_pending = was_pending
         for wire in wires:
             wire.flush()
         self.engine.flush_journal()

@@ -406,3 +406,22 @@ async def test_idle_heartbeats_alone_prevent_elections(bank: Bank, monkeypatch: 
         running.node.replica.ctx.counters["elections_started"] for running in bank.nodes.values()
     ]
     assert election_counts == [0, 0, 0]
+
+
+async def test_node_with_a_backlog_works_on_it_once_in_a_turn(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = bank.nodes[2].node
+    turns = []
+
+    def ask_for_another_turn() -> None:
+        turns.append(1)
+        node.end_turn_soon()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(node.engine, "flush_journal", ask_for_another_turn)
+        for _ in range(50):
+            node.end_turn()  # as each sync of the journal does
+        turns.clear()
+        await asyncio.sleep(0)
+    assert 1 <= len(turns) <= 3  # a real sync and the timer may each add one

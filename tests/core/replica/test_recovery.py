@@ -8,7 +8,15 @@ from consensus.core.replica.replica import Replica
 from consensus.core.step_io import CheckpointDone, Receive, Recovered, Wake
 from consensus.protocol.codec import encode_batch
 from consensus.protocol.messages.entries import Batch
-from consensus.protocol.messages.paxos import Chosen, Heartbeat, LearnerQuery, LearnerReply, SlotValue
+from consensus.protocol.messages.paxos import (
+    Chosen,
+    Heartbeat,
+    LearnerQuery,
+    LearnerReply,
+    Prepare,
+    Promise,
+    SlotValue,
+)
 from consensus.protocol.messages.records import (
     AcceptedValue,
     ChosenValue,
@@ -164,3 +172,17 @@ def test_node_stays_a_learner_until_the_learner_mark_is_cleared() -> None:
         [SegmentHead(1, FIRST_BALLOT, 0, learner=True), LearnerMark(True), LearnerMark(False)]
     ).learner
     assert recover([LearnerMark(False)], learner=True).learner
+
+
+def test_node_votes_while_it_replays_its_journal_and_campaigns_only_afterwards() -> None:
+    last = 5_000
+    records = [AcceptedValue(FIRST_BALLOT, slot, batch_value(slot)) for slot in range(1, last + 1)]
+    recovered = Recovered(1, bootstrap=False, learner=False, records=[*records, Watermark(last)])
+    replica = Replica(3, TOPOLOGY, recovered, seed=1)
+    for now_us in range(0, 500_000, 10_000):
+        assert not replica.step(now_us, Wake()).sends
+    (answer,) = replica.step(500_000, Receive(2, [Prepare(LATER_BALLOT, last)])).sends
+    assert isinstance(answer.message, Promise) and replica.applied < last
+    for now_us in range(500_000, 1_100_000, 10_000):
+        replica.step(now_us, Wake())
+    assert replica.applied == last and replica.ctx.counters["elections_started"]
