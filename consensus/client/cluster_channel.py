@@ -113,6 +113,8 @@ class ClusterChannel:
         """When the last Open message was sent, for each session that is not open yet."""
         self._last_probe_at = 0.0
         self._probe_interval_s = SILENT_S
+        self._silent_link: NodeLink | None = None
+        """The connection to a leader that has been silent for long."""
 
     # --- leader -----------------------------------------------------------
 
@@ -358,11 +360,16 @@ class ClusterChannel:
         # A leader without a connection counts as silent for long enough that all nodes are probed.
         silent_s = now - max(link.last_frame_at, busy_since_s) if link is not None else PROBE_AFTER_SILENCE_S
         if silent_s <= SILENT_S:
+            if link is self._silent_link and now - busy_since_s > PROBE_WAIT_MAX_S:
+                self.resend_all()  # it may have lost every attempt, and the next can be a second away
+            self._silent_link = None
             self._probe_interval_s = SILENT_S
         elif silent_s < PROBE_AFTER_SILENCE_S and link is not None:
             link.send(codec.encode(WhoLeads()))
         else:
             self.probe()
+            if silent_s > PROBE_WAIT_MAX_S:
+                self._silent_link = link
         if self._queue:
             self.flush()
 

@@ -309,6 +309,21 @@ async def test_resend_is_delayed_while_the_leader_answers_other_transactions(
     assert bank.nodes[1].submitted_numbers().count(1) == 1
 
 
+async def test_pending_transfer_is_resent_to_a_leader_that_returns_from_a_long_silence(
+    bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cluster_channel, "RESEND_S", 60.0)
+    client = await connect(bank)
+    leader = bank.nodes[1]
+    leader.silent = True
+    leader.heard.clear()
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1, deadline_s=10))
+    await until(lambda: leader.heard.count(WhoLeads()) >= 3)
+    leader.silent = False
+    assert (await pending_transfer).outcome == "committed"
+    assert leader.submitted_numbers() == [1, 1]
+
+
 async def test_client_finds_the_successor_of_a_dead_leader(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     await bank.nodes[1].stop()
