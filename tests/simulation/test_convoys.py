@@ -46,6 +46,30 @@ def test_each_member_has_its_own_versions_balances_and_positions():
     assert commits_begun(bank) == 2  # the fourth waited for nobody
 
 
+def test_those_who_wait_run_in_the_slot_of_the_commit_before_them():
+    bank = bank_with((1, 11, 10), (3, 11, 1))
+    bank.hop()
+    for transfer in ((1, 11, 20), (1, 12, 30), (2, 1, 5)):
+        bank.pay(*transfer)
+    bank.hop(3)
+    first, second, third, local = map(bank.client.outcome, (1, 3, 4, 5))
+    assert (local.slot, local.legs) == (first.slot, (1, 95, 2, 95))
+    assert (second.legs, third.legs) == ((3, 75, 3, 131), (4, 45, 1, 130))
+    assert second.slot == third.slot == first.slot + 1
+    assert second.parts[1] == first.parts[1] + 1  # the participant's slots
+
+
+def test_nobody_gives_way_to_a_transfer_whose_commit_is_being_logged():
+    bank = bank_with((1, 11))
+    bank.hop()
+    bank.pay(1, 11)
+    for follower in (2, 3):
+        bank.hold(1, follower)
+    bank.hop(5)
+    assert statuses(bank) == [None, None]
+    assert list(bank.replica(4).waiting.waiters) == [(SESSION, 2)]
+
+
 def test_no_convoy_forms_until_every_node_has_the_level():
     bank = bank_with((1, 11), (1, 12), level=CONVOY_LEVEL - 1)
     bank.hop(4)

@@ -6,6 +6,7 @@ adds what the members need: the checks before the prepare, and an outcome for ea
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -40,15 +41,17 @@ class Disbanded(NamedTuple):
 class Funds:
     """What is left in the payers' accounts while transfers join a convoy."""
 
-    def __init__(self, state: BankState) -> None:
+    def __init__(self, state: BankState, unlocking: Container[AccountId] = ()) -> None:
         self._state = state
+        self._unlocking = unlocking
         self._spent: dict[AccountId, int] = {}
 
     def balance(self, payer: AccountId) -> int | None:
         """The balance before the convoy; None if the account is locked, migrating or elsewhere."""
         state = self._state
         place = state.accounts.places.get(payer)
-        if place is None or payer in state.cross.locks or payer in state.moves.migrating:
+        is_locked = payer in state.cross.locks and payer not in self._unlocking
+        if place is None or is_locked or payer in state.moves.migrating:
             return None
         return state.accounts.balances[place]
 

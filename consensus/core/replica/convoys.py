@@ -19,7 +19,7 @@ from consensus.core.lock_queues import Age, ItemWait, Waiting
 from consensus.core.proposal_queue import ProposalQueue, convoy_members_max
 from consensus.core.tracing import id_traced_like
 from consensus.protocol.messages.entries import Convoy, CrossItem, Member
-from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, TxId
+from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, Slot, TxId
 
 MEMBERS_MIN: Final = 2
 _INT64_MIN: Final = -(1 << 63)
@@ -46,6 +46,15 @@ class Convoys:
         self.unfunded: set[tuple[SessionId, int]] = set()
         """Queued transfers that are expected to abort. A vote is asked for only if one does get prepared."""
 
+    def hand_over(self, state: BankState, slot: Slot) -> list[AccountId]:
+        """Free the accounts of the commits that are about to be proposed in ``slot``, and return them."""
+        waiting, freed = self._waiting, []
+        for tx in self._queue.commits():
+            if (prepared := state.cross.prepared.get(tx)) is not None and tx not in state.cross.bulks:
+                waiting.unlocking.update(dict.fromkeys(prepared.legs[::2], slot))
+                freed += [*prepared.legs[::2], *waiting.release_kept([tx])]
+        return freed
+
     def form(self, state: BankState) -> None:
         """Call this just before a batch is taken from the queue, so that latecomers can still join."""
         waiting = self._waiting
@@ -62,7 +71,8 @@ class Convoys:
 
     def _gather(self, state: BankState, first: _Transfer) -> list[_Transfer]:
         """``first``, the transfers that wait for its accounts, those that wait for theirs, and so on."""
-        waiting, funds, accounts = self._waiting, Funds(state), list(first.item.legs[::2])
+        waiting, accounts = self._waiting, list(first.item.legs[::2])
+        funds = Funds(state, waiting.unlocking)
         transfers = [first] if _can_pay(state, funds, first) else []
         held = set(accounts)
         for waiter in chain.from_iterable(map(waiting.queue_of, accounts)):  # ``accounts`` grows
