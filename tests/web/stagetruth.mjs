@@ -155,6 +155,8 @@ function compareRun(name, truth, header, events) {
       };
       report.kinds[beat.kind] = (report.kinds[beat.kind] ?? 0) + 1;
       report.convoys += beat.caption.includes("A's convoy");
+      const [, unlocked] = /account (\d+) keeps \S+ and is unlocked/.exec(beat.caption) ?? [];
+      if (unlocked) check("lock", !beat.scene.clusters.some(({ accounts }) => accounts.some(({ id, locked }) => locked && id === Number(unlocked))), beat.caption);
       compareNodes(beat, subject, truth, check);
       compareChoices(beat, truth, check);
       compareMessages(beat, beats.at(-1).cut, first, truth, check);

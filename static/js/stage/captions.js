@@ -124,7 +124,9 @@ function appliedLock(cluster, account, lock, { members, request }) {
   return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it${share}, and keeps ${count(was)} in an undo record.`;
 }
 
-function appliedDecision(cluster, { id, balance }, { outcome }) {
+function appliedDecision(cluster, { id, balance, locked }, { outcome }, isShared) {
+  if (outcome === "committed" && (locked || isShared))
+    return `Committed in cluster ${cluster}: A releases account ${id}${locked ? ", and the next transfer locks it at once" : ""}.`;
   if (outcome === "committed")
     return `Committed in cluster ${cluster}: account ${id} keeps ${count(balance)} and is unlocked.`;
   return `Aborted in cluster ${cluster}: the undo record takes account ${id} back to ${count(balance)}, and it is unlocked.`;
@@ -154,12 +156,14 @@ function applied(moment) {
   if (step) return filled(step.result, { cluster, accounts: accountsText(story.batch) });
   const [lock, result] = ["tx.lock", "tx.apply"].map((kind) => events.find(({ k, n }) => k === kind && n === head.n));
   if (story.request?.bulk && (lock || result)) return appliedBulk(moment, cluster, lock, result);
-  if (lock) return appliedLock(cluster, accounts[0], lock, story);
+  // A local transfer in the same slot may have changed the balance too.
+  const isShared = events.some(({ k, has }) => k === "paxos.applied" && has?.includes("transfer"));
+  if (lock) return appliedLock(cluster, !isShared && accounts[0], lock, story);
   const wasLocked = [...story.shown].some(
     ({ k, n, ts }) => k === "tx.lock" && clusterOf(moment, n) === cluster && ts <= head.ts,
   );
   return result && wasLocked && accounts[0]
-    ? appliedDecision(cluster, accounts[0], result)
+    ? appliedDecision(cluster, accounts[0], result, isShared)
     : appliedPlainly(moment, accounts, result);
 }
 
