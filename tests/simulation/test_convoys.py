@@ -70,6 +70,28 @@ def test_nobody_gives_way_to_a_transfer_whose_commit_is_being_logged():
     assert list(bank.replica(4).waiting.waiters) == [(SESSION, 2)]
 
 
+def test_the_next_convoy_outlasts_a_slow_round_of_its_coordinator():
+    bank = bank_with(*[(1, 11)] * 3)
+    bank.hop()
+    bank.pay(1, 11), bank.pay(1, 11)
+    bank.stuck.update((1, 2, 3))
+    bank.hop(24)
+    bank.stuck.clear()
+    bank.hop(12)
+    assert statuses(bank) == [0] * 5
+
+
+def test_a_read_of_two_accounts_gets_between_the_convoys_of_distant_clusters():
+    bank = DistantBank()
+    for hop in range(6):
+        bank.pay(1, 11), bank.pay(1, 11)
+        bank.run(65)
+        bank.hop()
+        if hop == 2:
+            bank.read(4, 11, 12)
+    assert len(bank.read_results) == 1
+
+
 def test_no_convoy_forms_until_every_node_has_the_level():
     bank = bank_with((1, 11), (1, 12), level=CONVOY_LEVEL - 1)
     bank.hop(4)

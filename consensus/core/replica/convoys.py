@@ -46,11 +46,12 @@ class Convoys:
         self.unfunded: set[tuple[SessionId, int]] = set()
         """Queued transfers that are expected to abort. A vote is asked for only if one does get prepared."""
 
-    def hand_over(self, state: BankState, slot: Slot) -> list[AccountId]:
+    def hand_over(self, state: BankState, slot: Slot, being_read: set[AccountId]) -> list[AccountId]:
         """Free the accounts of the commits that are about to be proposed in ``slot``, and return them."""
         waiting, freed = self._waiting, []
         for tx in self._queue.commits():
-            if (prepared := state.cross.prepared.get(tx)) is not None and tx not in state.cross.bulks:
+            prepared = state.cross.prepared.get(tx)
+            if prepared and tx not in state.cross.bulks and being_read.isdisjoint(prepared.legs[::2]):
                 waiting.unlocking.update(dict.fromkeys(prepared.legs[::2], slot))
                 freed += [*prepared.legs[::2], *waiting.release_kept([tx])]
         return freed

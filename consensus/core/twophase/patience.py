@@ -14,7 +14,7 @@ from __future__ import annotations
 from consensus.core.context import Context
 from consensus.core.lock_queues import ItemWait, Waiter, Waiting
 from consensus.core.twophase.coordinator import Coordinator
-from consensus.core.twophase.participant import Participant
+from consensus.core.twophase.participant import Participant, PartWait
 from consensus.protocol.messages.txn import TxResolve
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 
@@ -31,6 +31,10 @@ class Patience:
 
     def may_wait_longer(self, waiter: Waiter) -> bool:
         """A request that holds nothing outlasts the convoy before it, even one whose participant is down."""
+        if isinstance(waiter.payload, PartWait) and self._ctx.has_convoys:
+            # After a hand-over, a prepare arrives before the commit that its coordinator is still logging.
+            is_young = abs(self._ctx.wall_us - waiter.payload.row.age_us) < self._ctx.patience_us
+            return is_young and self._participant.awaits_own_coordinator(waiter)
         if not isinstance(waiter.payload, ItemWait):
             return False
         if self._ctx.now_us - waiter.payload.arrived_us >= self._ctx.patience_us:
