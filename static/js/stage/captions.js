@@ -118,13 +118,14 @@ function appliedBulk({ story }, cluster, lock, result) {
 }
 
 function appliedLock(cluster, account, lock, { members, request }) {
-  if (!account) return `Cluster ${cluster} locks account ${list(lock.accounts ?? [])} and keeps an undo record.`;
+  if (!account || account.isShared)
+    return `Cluster ${cluster} locks account ${list(lock.accounts ?? [])} and keeps an undo record.`;
   const { id, balance, was } = account;
   const share = members && Math.abs(balance - was) > request?.amt ? " for several transfers" : "";
   return `Cluster ${cluster} locks account ${id}, ${balance < was ? "debits" : "credits"} it${share}, and keeps ${count(was)} in an undo record.`;
 }
 
-function appliedDecision(cluster, { id, balance, locked }, { outcome }, isShared) {
+function appliedDecision(cluster, { id, balance, locked, isShared }, { outcome }) {
   if (outcome === "committed" && (locked || isShared))
     return `Committed in cluster ${cluster}: A releases account ${id}${locked ? ", and the next transfer locks it at once" : ""}.`;
   if (outcome === "committed")
@@ -156,14 +157,12 @@ function applied(moment) {
   if (step) return filled(step.result, { cluster, accounts: accountsText(story.batch) });
   const [lock, result] = ["tx.lock", "tx.apply"].map((kind) => events.find(({ k, n }) => k === kind && n === head.n));
   if (story.request?.bulk && (lock || result)) return appliedBulk(moment, cluster, lock, result);
-  // A local transfer in the same slot may have changed the balance too.
-  const isShared = events.some(({ k, has }) => k === "paxos.applied" && has?.includes("transfer"));
-  if (lock) return appliedLock(cluster, !isShared && accounts[0], lock, story);
+  if (lock) return appliedLock(cluster, accounts[0], lock, story);
   const wasLocked = [...story.shown].some(
     ({ k, n, ts }) => k === "tx.lock" && clusterOf(moment, n) === cluster && ts <= head.ts,
   );
   return result && wasLocked && accounts[0]
-    ? appliedDecision(cluster, accounts[0], result, isShared)
+    ? appliedDecision(cluster, accounts[0], result)
     : appliedPlainly(moment, accounts, result);
 }
 

@@ -134,7 +134,7 @@ function accountOf({ id, balance }, cluster, { world, story, done }) {
   if (!newest) return { id, balance };
   const { at, slot, locked, was } = newest;
   const isOurs = story.slots[cluster.id].includes(slot) && was !== newest.balance;
-  const card = { id, at, slot, balance: newest.balance, locked, was: isOurs || locked ? was : undefined };
+  const card = { id, ...newest, was: isOurs || locked ? was : undefined };
   if (id === story.request?.from && happened.some(({ why }) => why === "insufficient_funds"))
     return { ...card, tone: "bad", name: `${id} has too little` };
   const isUndone =

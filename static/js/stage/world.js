@@ -230,6 +230,8 @@ function noteAccounts(node, event) {
     // While an account is locked, and when it commits, `was` is the balance in its undo record.
     const was = old?.locked && before === balance ? old.was : before;
     node.accounts[id] = { balance, was, locked: event.locked?.includes(id) ?? false, slot: event.s };
+    // A local transfer in the same slot may have changed the balance too.
+    if (event.has?.includes("transfer")) node.accounts[id].isShared = true;
   }
 }
 
