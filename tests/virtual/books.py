@@ -107,15 +107,21 @@ class Books(Recorder):
         return hashlib.sha256(msgspec.json.encode(self.events)).hexdigest()[:16]
 
     def check_history(self):
-        verdict = judge(history.collect(enumerate(self.events)))
         # The history lacks a bulk whose outcome was evicted, and so versions of its accounts lack a writer.
-        gaps = tuple(
-            f"account {account} went from version"
+        incomplete = {
+            account
             for payment in self.payments
             for row, status in zip(payment.rows, payment.statuses, strict=True)
             if status == UNKNOWN
             for account in row[:2]
-        )
+        }
+        collected = history.collect(enumerate(self.events))
+        for operation in collected.operations:
+            if operation.answer is None:  # it must not be taken for that writer because its amount fits
+                legs = [leg for leg in operation.invoke.legs if leg[0] not in incomplete]
+                operation.invoke = msgspec.structs.replace(operation.invoke, legs=legs)
+        verdict = judge(collected)
+        gaps = tuple(f"account {account} went from version" for account in incomplete)
         verdict.anomalies[:] = [each for each in verdict.anomalies if not each.text.startswith(gaps)]
         assert verdict.ok, "\n".join(line[:400] for line in verdict.text_lines()[:12])
 

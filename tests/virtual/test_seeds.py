@@ -23,6 +23,11 @@ def test_the_answers_explain_the_bank(seed):
     assert run_seed(seed).counters["transactions_committed"]
 
 
+@pytest.mark.long
+def test_an_unanswered_transfer_is_not_taken_for_an_evicted_bulk_of_the_same_amount():
+    assert run_seed(715320077).counters["transactions_committed"]
+
+
 def seeds_with(is_wanted):
     return (seed for seed in range(1, SEEDS_MAX + 1) if is_wanted(draw_plan(seed)))
 
