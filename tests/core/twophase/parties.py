@@ -117,7 +117,12 @@ class ParticipantHarness(Party):
 
     def apply_next_batch(self) -> list[Entry]:
         """Apply the next batch of queued entries, resume unblocked transactions, and return the entries."""
-        entries, _ = self.queue.next_batch(self.ctx.now_us)
+        return self.apply_batch(self.propose())
+
+    def propose(self) -> list[Entry]:
+        return self.queue.next_batch(self.ctx.now_us)[0]
+
+    def apply_batch(self, entries: list[Entry]) -> list[Entry]:
         freed_accounts: list[int] = []
         for result in apply(self.machine, *entries):
             if isinstance(result, PartPrepared):

@@ -411,3 +411,20 @@ def test_votes_carry_the_number_of_the_latest_audit() -> None:
     leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
     leader.apply_next_batch()
     assert [message.audit for _, message in leader.take_messages(TxVote)] == [6]
+
+
+@pytest.mark.parametrize("applied_count", [0, 1])
+def test_the_abort_of_an_attempt_does_not_hide_that_of_the_next(applied_count: int) -> None:
+    party = ParticipantHarness()
+    party.participant.on_decision(decision(1, commit=False, attempt_slot=5))
+    in_flight = [party.propose()]
+    party.receive_prepare(prepare_message(prepare_row(1, 11, 5, attempt_slot=6)))
+    in_flight.append(party.propose())
+    for entries in in_flight[:applied_count]:
+        party.apply_batch(entries)
+    party.participant.on_decision(decision(1, commit=False, attempt_slot=6))
+    for entries in in_flight[applied_count:]:
+        party.apply_batch(entries)
+    assert 11 in party.machine.state.cross.locks
+    party.apply_next_batch()
+    assert not party.machine.state.cross.locks
