@@ -173,6 +173,18 @@ def test_convoys_of_one_age_leave_their_deadlock_without_a_timeout(cycle):
     assert set(statuses(bank)) == {0}
 
 
+@pytest.mark.parametrize("order", [1, -1], ids=["older convoy", "younger convoy"])
+def test_a_leader_that_forms_no_convoys_yet_helps_to_end_their_deadlock(order):
+    bank = DistantBank()
+    for level, transfers in [(CONVOY_LEVEL, [(1, 11)] * 2), (CONVOY_LEVEL - 1, [(11, 1)])][::order]:
+        bank.level = level
+        for transfer in transfers:
+            bank.pay(*transfer)
+        bank.run(1)
+    bank.hop(12)
+    assert None not in statuses(bank)
+
+
 def test_a_deadlock_with_a_transaction_over_three_clusters_ends_without_a_timeout():
     bank = DistantBank()
     bank.pay(11, 21), bank.pay(12, 21)

@@ -61,6 +61,8 @@ class Patience:
         """Vote no for each prepare that waits behind an older, stuck transaction of this cluster."""
         self.stuck = set(filter(self._coordinator.is_open, self.stuck))
         for waiter in list(self._waiting.holding.values()):
+            if not (self._ctx.has_convoys or waiter.is_patient):
+                continue
             holders = self._participant.holder_ages(self._waiting.accounts_before(waiter))
             if any(holder.tx in self.stuck and holder < waiter.place for holder in holders):
                 self._waiting.withdraw(waiter)
