@@ -22,6 +22,8 @@ from consensus.protocol.messages.entries import Convoy, CrossItem, Member
 from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, Slot, TxId
 
 MEMBERS_MIN: Final = 2
+PREPARED_PER_WAITER_MAX: Final = 4
+"""With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
 _INT64_MIN: Final = -(1 << 63)
 
 
@@ -48,6 +50,8 @@ class Convoys:
 
     def hand_over(self, state: BankState, slot: Slot, being_read: set[AccountId]) -> list[AccountId]:
         """Free the accounts of the commits that are about to be proposed in ``slot``, and return them."""
+        if PREPARED_PER_WAITER_MAX * len(self._waiting.waiters) < len(state.cross.prepared):
+            return []
         waiting, freed = self._waiting, []
         for tx in self._queue.commits():
             prepared = state.cross.prepared.get(tx)
