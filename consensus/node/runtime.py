@@ -347,13 +347,15 @@ class Node:
         """Switch to the incarnation that ``node`` has reported, if it is newer than this node's.
 
         A learner stays a learner, since the data that it lost may include votes in the new incarnation. The
-        exception is a node that has received the command ``allow_formation``: the whole bank was empty.
+        exceptions are a node that has been given a backup for that incarnation, and one that has received the
+        command ``allow_formation``: the whole bank was empty.
 
         Until that command arrives, a node that waits for the bank to be formed accepts an incarnation only
         from members of its own cluster. The whole cluster may be new, and must then wait to be formed too.
         """
         if incarnation > self.incarnation and not self.faults.failed and not self._seeks_its_bank():
-            stays_learner = self.replica.acceptor.learner and not self.folder.may_begin()
+            has_never_voted = self.folder.may_begin() or self.folder.has_restored(incarnation)
+            stays_learner = self.replica.acceptor.learner and not has_never_voted
             if stays_learner and self.waits_for_formation and node not in self.replica.ctx.others:
                 return
             self.switch_incarnation(incarnation, stays_learner)

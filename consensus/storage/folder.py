@@ -207,6 +207,10 @@ class NodeFolder:
         uses_backup = restored_folder.exists() and not learner
         staging_folder = restored_folder if uses_backup else self.path / "incarnation.new"
         try:
+            # An empty node may find its bank in the middle of a restore. But an upload must not stay until
+            # it is for the very next incarnation, which an ordinary reset would begin.
+            is_joining = learner and not any(self._incarnation_numbers())
+            keeps_upload = is_joining and not self.has_restored(incarnation + 1)
             if not uses_backup and staging_folder.exists():
                 shutil.rmtree(staging_folder)  # left over from a crash during an earlier attempt
             promised = BALLOT_NONE if learner else self._first_ballot
@@ -220,7 +224,8 @@ class NodeFolder:
             files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)
             opened_incarnation = self._open(incarnation)
-            self._remove_restored_folders()
+            if not keeps_upload:
+                self._remove_restored_folders()
         except OSError as error:
             raise storage_error("creating an incarnation in", self.path, error) from error
         opened_incarnation.recovered.bootstrap = not learner
@@ -242,6 +247,10 @@ class NodeFolder:
             self.files.sync_folder(self.path)
         except OSError as error:
             raise storage_error("restoring into", self.path, error) from error
+
+    def has_restored(self, incarnation: int) -> bool:
+        """Whether a state waits for ``incarnation``. If so, this node cannot have voted in it yet."""
+        return self._restored_folder(incarnation).exists()
 
     def _restored_folder(self, incarnation: int) -> Path:
         return self.path / f"restored-{incarnation}"

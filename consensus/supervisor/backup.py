@@ -22,10 +22,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.operator import CALL_TIMEOUT_S
-from consensus.core.bank.origin import Ancestor
+from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
@@ -201,9 +203,19 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
                 f"the restore is not confirmed: {error}. The bank is either wholly restored or unchanged; "
                 "start every node and repeat the command"
             ) from error
+        await _confirm_origins(fleet, contents)
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
     return contents.metadata._replace(total=cut.total)
+
+
+async def _confirm_origins(fleet: AdminClient, contents: Contents) -> None:
+    """A node that has lost its upload begins with the initial balances, which the total would not show."""
+    for node, cluster in fleet.topology.cluster_by_node.items():
+        reply = await fleet.ask_one(node, "origin")  # early releases lack the command
+        origin = reply and reply["origin"]
+        if origin and msgspec.convert(origin, Origin) != contents.states[cluster.id].origin:
+            raise UnconfirmedError(f"node {node} has begun without the restored state; repeat the command")
 
 
 async def _common_incarnation(fleet: AdminClient) -> int:

@@ -10,6 +10,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.formation import form
 from consensus.node.health_file import readiness
+from consensus.node.runtime import Node
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.supervisor import backup, ports
 from tests.net.nodes import hello_frame, raw_connection, wait_for_close
@@ -123,6 +124,38 @@ async def test_after_losing_a_majority_a_bank_keeps_its_identity_with_any_backup
         await backup.restore(admin, path, print)
     await wait_for_balances(bank, 93, 107)
     assert await bank.identity() == identity
+
+
+@pytest.mark.parametrize("event", ["joins", "hears first", "loses its upload"])
+async def test_an_empty_node_in_the_middle_of_a_restore(bank, monkeypatch, event):
+    path = bank.data / "backup.zip"
+    await transfer(bank, 7)
+    async with AdminClient(bank.topology, SECRET) as admin:
+        await backup.save(admin, path, print)
+    await wipe(bank, 1, 2)
+    monkeypatch.setattr(Node, "_seeks_its_bank", lambda node: not node.incarnation)
+    bank.start(1, 2, bootstrap=False)
+    await bank.identity()
+    reset = AdminClient.reset
+
+    async def reset_after_the_event(admin, timeout_s, incarnation):
+        monkeypatch.undo()
+        for each in (bank.nodes[1], bank.nodes[2]):
+            if event == "loses its upload":
+                shutil.rmtree(each.folder.path / f"restored-{incarnation}")
+                each.node.switch_incarnation(incarnation, learner=False)
+            else:
+                each.node.peer_incarnation(3, 1 if event == "joins" else incarnation)
+            assert each.node.incarnation
+        await reset(admin, timeout_s, incarnation=incarnation)
+
+    monkeypatch.setattr(AdminClient, "reset", reset_after_the_event)
+    async with AdminClient(bank.topology, SECRET) as admin:
+        if event == "loses its upload":
+            with pytest.raises(backup.UnconfirmedError, match="node 1 has begun without"):
+                await backup.restore(admin, path, print)
+        await backup.restore(admin, path, print)
+    await wait_for_balances(bank, 93, 107)
 
 
 async def test_an_added_cluster_takes_the_identity_of_the_bank(other):

@@ -196,3 +196,13 @@ def test_incarnation_begins_with_the_state_restored_for_it(tmp_path: Path) -> No
         assert sorted(recovered.rows, key=repr) == sorted(expected_rows, key=repr)
         assert recovered.records == [SegmentHead(incarnation, FIRST_BALLOT, 0, False, {6: 1})]
         assert sorted(path.name for path in folder.path.iterdir()) == [f"incarnation-{incarnation}", "lock"]
+
+
+@pytest.mark.parametrize(("joined", "is_kept"), [(5, True), (6, False)])
+def test_an_empty_node_that_joins_keeps_its_upload_unless_a_reset_would_use_it(tmp_path, joined, is_kept):
+    start_and_close(tmp_path, bootstrap=False)
+    folder = open_folder(tmp_path)
+    folder.restore(7, [Row("meta", "slot", (1,))])
+    folder.files.close(folder.begin(joined, learner=True).journal.current.fd)
+    folder.close()
+    assert folder.has_restored(7) is is_kept
