@@ -29,7 +29,9 @@ The last job may take the write beyond this size, but not beyond ``format.COMMIT
 """
 SLOW_NS: Final = 5_000_000
 SLOW_FOR_NS: Final = 1_000_000_000
-"""After a slow write, all writes go to the writer's thread for this long."""
+"""Once writes take ``SLOW_NS`` on average, all of them go to the writer's thread for this long."""
+AVERAGED_WRITES: Final = 8
+"""On a busy machine, a single write often seems slow only because the process has waited for a core."""
 
 
 class Job(NamedTuple):
@@ -77,6 +79,7 @@ class Writer:
         self._last_job_position: Position = 0
         """The position of the last job. When ``synced`` reaches it, the writer's thread is idle."""
         self._slow_until_ns = 0
+        self._mean_write_ns = 0
         self._jobs: SimpleQueue[Job] = SimpleQueue()
         self._preparer: _SegmentPreparer | None = None
         self._thread = threading.Thread(target=self._run, name="journal", daemon=True)
@@ -88,7 +91,7 @@ class Writer:
         """Write a job after the earlier ones. After a failure, the job is dropped.
 
         With ``at_once``, the calling thread writes the job itself. But it queues the job as usual if the
-        writer's thread is busy, if the job starts a new segment, or if a recent write was slow.
+        writer's thread is busy, if the job starts a new segment, or if recent writes were slow.
 
         Returns:
             Whether the calling thread did the write. If so, :attr:`synced` or :attr:`failure` has changed.
@@ -134,7 +137,8 @@ class Writer:
         started_ns = time.monotonic_ns()
         self._files.write_durably(self._fd, data, self._offset)
         ended_ns = time.monotonic_ns()
-        if ended_ns - started_ns > SLOW_NS:
+        self._mean_write_ns += (ended_ns - started_ns - self._mean_write_ns) // AVERAGED_WRITES
+        if min(ended_ns - started_ns, self._mean_write_ns) > SLOW_NS:
             self._slow_until_ns = ended_ns + SLOW_FOR_NS
         self._offset += len(data)
         # Start to create the next segment once the current one is half full.

@@ -53,8 +53,9 @@ async def test_no_direct_write_while_the_writer_thread_is_busy(shelf: JournalHar
     await until(lambda: journal.synced == 3)
 
 
-async def test_no_direct_write_for_a_second_after_a_slow_write(
-    shelf: JournalHarness, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("write_ms", "count"), [(50, 1), (10, 6)])
+async def test_no_direct_write_for_a_second_after_slow_writes(
+    shelf: JournalHarness, monkeypatch: pytest.MonkeyPatch, write_ms: int, count: int
 ) -> None:
     now_ns = 0
     write_duration_ns = 0
@@ -66,16 +67,17 @@ async def test_no_direct_write_for_a_second_after_a_slow_write(
 
     monkeypatch.setattr(writer, "time", SimpleNamespace(monotonic_ns=clock))
     journal = shelf.open()
-    write_duration_ns = writer.SLOW_NS + 1
-    append_and_flush(journal, 1)
+    write_duration_ns = write_ms * 1_000_000
+    for number in range(1, count + 1):
+        append_and_flush(journal, number)
     write_duration_ns = 0
-    append_and_flush(journal, 2)
-    assert shelf.files.writers == [threading.get_ident()], "the second write is left to the writer thread"
-    await until(lambda: journal.synced == 2)
+    append_and_flush(journal, count + 1)
+    await until(lambda: journal.synced == count + 1)
     now_ns += writer.SLOW_FOR_NS
-    append_and_flush(journal, 3)
-    assert [thread_id == threading.get_ident() for thread_id in shelf.files.writers] == [True, False, True]
-    await until(lambda: journal.synced == 3)
+    append_and_flush(journal, count + 2)
+    were_direct = [thread_id == threading.get_ident() for thread_id in shelf.files.writers]
+    assert were_direct == [True] * count + [False, True]
+    await until(lambda: journal.synced == count + 2)
 
 
 async def test_failure_is_reported_once_and_stops_all_writes(shelf: JournalHarness) -> None:
