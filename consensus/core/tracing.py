@@ -261,6 +261,20 @@ class Tracer:
         if self._includes_every_slot():
             self._emit("paxos.chosen", s=watermark, b=list(ballot))
 
+    def awaits_slot_after(self, applied: Slot) -> bool:
+        return bool(self._slots) and max(self._slots) > applied
+
+    def ignores(self, slot: Slot, value: bytes) -> bool:
+        """Whether applying the slot can have no event. Only :meth:`count_outcomes` is then needed."""
+        return self.level <= 0 and slot not in self._slots and KEPT_PREFIX not in value
+
+    def count_outcomes(self, results: list[Result]) -> None:
+        for result in results:
+            if type(result) is Applied:
+                self.outcomes_applied += len(result.numbers)
+            elif type(result) is PartDecided:
+                self.outcomes_applied += len(result.acks)
+
     def before_apply(self, state: BankState, slot: Slot, batch: entries.Batch) -> dict[AccountId, int]:
         """The balances of the accounts that the slot's traced transactions name, for :meth:`applied`."""
         if state.cross.in_convoy:
@@ -300,6 +314,7 @@ class Tracer:
         before: dict[AccountId, int],
     ) -> None:
         """Emit the slot's event, if the slot or one of its transactions is traced, and then theirs."""
+        self.count_outcomes(results)
         tx_events: list[_TxEvent] = []
         for result in results:
             self._add_events(state, slot, result, tx_events)
@@ -315,7 +330,6 @@ class Tracer:
 
     def _add_events(self, state: BankState, slot: Slot, result: Result, events: list[_TxEvent]) -> None:
         if isinstance(result, Applied):
-            self.outcomes_applied += len(result.numbers)
             # The leader has flagged each slot with a sampled transaction.
             may_be_sampled = self._is_sampling and (self.all_aborts or slot in self._slots)
             if result.numbers and (may_be_sampled or result.session.startswith(KEPT_PREFIX)):
@@ -327,7 +341,6 @@ class Tracer:
             if votes := self.included_rows(result.votes):
                 events += _lock_events(state, [vote for vote in votes if not vote.status])
         elif isinstance(result, PartDecided):
-            self.outcomes_applied += len(result.acks)
             for row in self.included_rows(result.acks):
                 tx = TxId(row.session, row.number)
                 decision = state.cross.finished.get(tx)

@@ -21,10 +21,11 @@ from operator import itemgetter
 from typing import Any, Final, Protocol
 
 from consensus.core.replica.replica import Replica
-from consensus.core.step_io import CheckpointDone, Event, Input, InputGroup, Persisted, ReplyTo, Wake
+from consensus.core.step_io import CheckpointDone, Event, Input, InputGroup, Persisted, ReplyTo, Send, Wake
 from consensus.node.clock import read_us
+from consensus.node.thrift import Thrift
 from consensus.protocol.codec import encode
-from consensus.protocol.messages.paxos import Heartbeat, HeartbeatAck
+from consensus.protocol.messages.paxos import Accept, Heartbeat, HeartbeatAck
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, Position, Slot
 from consensus.storage.checkpoint import CheckpointWriter
@@ -34,6 +35,7 @@ from consensus.storage.folder import OpenedIncarnation
 from consensus.storage.journal import Journal
 
 STOP_TIMEOUT_S: Final = 5.0
+APPLY_GROUP_SLOTS: Final = 16
 _NEVER: Final = float("inf")
 _NO_DEADLINE_US: Final = 1 << 61
 """The *deadline* is the time of the replica's next timeout. A deadline later than this needs no timer."""
@@ -114,6 +116,8 @@ class Engine:
         )
         seed = int.from_bytes(os.urandom(8), "big")
         self.replica = Replica(me, topology, opened.recovered, seed, wall_offset_us())
+        self.replica.apply_group_slots = APPLY_GROUP_SLOTS
+        self._thrift = Thrift(self.replica, host.transmit)
         for data_loss in filter(None, (opened.loss, self.replica.damage)):
             _log.error("this node does not vote until it has caught up: %s", data_loss)
 
@@ -132,6 +136,11 @@ class Engine:
         inputs, self._queued_inputs = self._queued_inputs, []
         self._step_or_fail(InputGroup([*inputs, input]) if inputs else input)
 
+    def apply_deferred(self) -> None:
+        """Bring the replica's state up to its watermark, before someone looks at it."""
+        if self.replica.is_apply_deferred:
+            self.step(InputGroup([]))
+
     def _step_or_fail(self, input: Input) -> None:
         """Step the replica and execute its outputs. Report any exception to the host.
 
@@ -144,7 +153,7 @@ class Engine:
         except Exception:
             _log.critical("the replica failed on %.500r", input, exc_info=True)
             self._is_closed = True
-            self._gate.clear()
+            self.clear_gate()
             self._host.replica_failed()
 
     def _step_and_execute(self, input: Input) -> None:
@@ -158,17 +167,7 @@ class Engine:
                 append(journal_write.record, journal_write.slot)
             host.end_turn_soon()
         if outputs.sends:
-            synced_position = self.journal.synced
-            transmit = host.transmit
-            for send in outputs.sends:
-                to, message = send.to, send.message
-                data = encode(message)
-                if send.after > synced_position:
-                    self._gate.hold(send.after, to, data)
-                elif type(message) in _URGENT_TYPES:
-                    transmit(to, data, urgent=True, is_idle=send.is_idle)
-                else:
-                    transmit(to, data)
+            self._send(outputs.sends)
         if outputs.events:
             host.record(outputs.events)
         if outputs.replies:
@@ -182,6 +181,20 @@ class Engine:
             host.end_turn_soon()
         elif deadline_us < self._timer_due_us or self._timer_is_stale(deadline_us, now_us):
             self._arm_timer(deadline_us, now_us)
+
+    def _send(self, sends: list[Send]) -> None:
+        transmit, members = self._host.transmit, self.replica.ctx.others
+        for send in sends:
+            to, message = send.to, send.message
+            data = encode(message)
+            if send.after > self.journal.synced:
+                self._gate.hold(send.after, to, data)
+            elif type(message) is Accept:
+                self._thrift.send(to, message, data)
+            else:
+                if to and to[0] in members:
+                    self._thrift.release()
+                transmit(to, data, urgent=type(message) in _URGENT_TYPES, is_idle=send.is_idle)
 
     def _timer_is_stale(self, deadline_us: int, now_us: int) -> bool:
         """Whether the timer would fire soon although the replica has postponed its deadline.
@@ -218,7 +231,9 @@ class Engine:
             self._host.end_turn_soon()
 
     def clear_gate(self) -> None:
+        """Drop all messages that are held back."""
         self._gate.clear()
+        self._thrift.clear()
 
     def close(self) -> bool:
         """Stop the replica, sync the journal and join the writer threads. Blocks.
@@ -226,7 +241,7 @@ class Engine:
         Returns False if the disk did not finish in time.
         """
         self._is_closed = True
-        self._gate.clear()
+        self.clear_gate()
         if self._timer is not None:
             self._timer.cancel()
         checkpoints_stopped = self._checkpoints.stop(STOP_TIMEOUT_S)
@@ -250,7 +265,7 @@ class Engine:
     def _on_disk_failed(self, error: StorageError) -> None:
         if not self._is_closed:
             self._is_closed = True
-            self._gate.clear()
+            self.clear_gate()
             self._host.disk_failed(error)
 
     def _arm_timer(self, deadline_us: float, now_us: int) -> None:

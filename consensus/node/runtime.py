@@ -458,6 +458,7 @@ class Node:
     # --- input from operators --------------------------------------------------------
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
+        self.engine.apply_deferred()
         self._command_handler.execute(wire, messages)
 
     def operator_lost(self, wire: Wire) -> None:
@@ -466,6 +467,7 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         """The reply to the ``status`` command; docs/protocol/operator-commands.md lists its fields."""
+        self.engine.apply_deferred()
         trouble = self.membership.trouble
         return {
             **inspect.status(self.replica),

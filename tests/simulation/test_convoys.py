@@ -59,6 +59,14 @@ def test_those_who_wait_run_in_the_slot_of_the_commit_before_them():
     assert second.parts[1] == first.parts[1] + 1  # the participant's slots
 
 
+def test_nothing_is_handed_over_to_one_waiter_beside_five_prepared_transfers():
+    bank = bank_with(*[(payer, payer + 10, 1) for payer in range(1, 6)])
+    bank.hop()
+    bank.pay(6, 1, 5)
+    bank.hop(3)
+    assert bank.client.outcome(6).slot > bank.client.outcome(1).slot
+
+
 def test_nobody_gives_way_to_a_transfer_whose_commit_is_being_logged():
     bank = bank_with((1, 11))
     bank.hop()

@@ -1,0 +1,77 @@
+"""A busy leader sends each Accept at once only to a majority. The *spare* followers get several together.
+
+That saves them most of their wake-ups and syncs, and the leader as many messages. To Paxos, it is only a
+delay on the network. docs/protocol/paxos.md has the rules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from consensus.core.replica.replica import SMALL_VALUE_BYTES, Replica
+from consensus.node.clock import read_us
+from consensus.protocol.messages.paxos import Accept
+from consensus.protocol.types import NodeId
+
+Nodes = tuple[NodeId, ...]
+HEARTBEATS_MAX: Final = 0.6
+"""A spare follower must hear from the leader well before it would miss a heartbeat."""
+
+
+class Thrift:
+    """Call :meth:`release` before a message that must not overtake the Accepts, such as a Commit."""
+
+    def __init__(self, replica: Replica, transmit: Callable[[Nodes, bytes], None]) -> None:
+        self._replica = replica
+        self._transmit = transmit
+        timings = replica.topology.timings
+        self._delay_us = int(1000 * min(timings.commit_delay_ms, HEARTBEATS_MAX * timings.heartbeat_ms))
+        self._due_us = 0
+        """Until when Accepts may be held."""
+        self._last_slot = 0
+        self._accepted_by: set[NodeId] = set()
+        """Who has accepted that slot. Paxos adds to this set until the slot is applied."""
+        self._held: list[tuple[Nodes, bytes]] = []
+        self._timer: asyncio.TimerHandle | None = None
+
+    def send(self, to: Nodes, accept: Accept, data: bytes) -> None:
+        ctx, leader = self._replica.ctx, self._replica.leader
+        is_traced = ctx.trace.awaits_slot_after(accept.slot - 1)
+        prompt = () if is_traced else self._prompt_followers(accept)
+        proposal = leader.in_flight.get(accept.slot) if leader else None
+        self._last_slot, self._accepted_by = accept.slot, proposal.accepted_by if proposal else set()
+        if to == ctx.others and 0 < len(prompt) < len(to):
+            self._transmit(prompt, data)
+            self._held.append((tuple([node for node in to if node not in prompt]), data))
+            if self._timer is None:
+                delay_s = (self._due_us - ctx.now_us) / 1e6
+                self._timer = asyncio.get_running_loop().call_later(delay_s, self.release)
+        else:
+            self.release()
+            self._transmit(to, data)
+            # The Accept after a traced one announces that slot as chosen, so it is not held either.
+            self._due_us = 0 if is_traced else ctx.now_us + self._delay_us
+
+    def _prompt_followers(self, accept: Accept) -> Nodes:
+        """Those who have just chosen the previous slot with the leader; none if all must get ``accept``."""
+        ctx, accepted_by = self._replica.ctx, self._accepted_by
+        is_busy = accept.slot == self._last_slot + 1 and ctx.now_us < self._due_us
+        has_majority = ctx.me in accepted_by and len(accepted_by) >= ctx.majority
+        if not is_busy or not has_majority or len(accept.value) > SMALL_VALUE_BYTES:
+            return ()
+        return tuple([node for node in ctx.others if node in accepted_by][: ctx.majority - 1])
+
+    def release(self) -> None:
+        if self._held:
+            for to, data in self._held:
+                self._transmit(to, data)
+            self.clear()
+            self._due_us = read_us() + self._delay_us
+
+    def clear(self) -> None:
+        self._held.clear()
+        timer, self._timer = self._timer, None
+        if timer is not None:
+            timer.cancel()
