@@ -4,6 +4,9 @@ import asyncio
 
 import pytest
 
+from consensus.core.step_io import Requests
+from consensus.node.clock import read_us
+from consensus.protocol.messages.client import Level, Read, ReadItem
 from tests.virtual.bank import Setup, on_virtual_bank
 
 NEAR = {"clusters": 1, "near_s": 0.0002, "sync_s": 0.0002, "balance": 1_000}
@@ -58,8 +61,9 @@ async def test_a_status_and_a_read_see_the_slots_that_a_follower_had_put_off(ban
         count = await pay_until(client, lambda: put_off() > 3)
         assert followers(bank)[1].status()["lag"] == 0
         count += await pay_until(client, lambda: put_off() > 3)
-        balances = [await client.balance(2, level="eventual") for _ in range(2)]
-    assert max(balances) >= 1_000 + count - 1
+        read = Requests(0, [Read([ReadItem(1, (2,), Level.EVENTUAL)])])
+        (reply,) = followers(bank)[1].replica.step(read_us(), read).replies
+    assert reply.message.results[0].values == (count - 1, 1_000 + count - 1)
 
 
 @on_virtual_bank(Setup(**NEAR))

@@ -4,12 +4,16 @@ import os
 import re
 import subprocess
 import sys
+import time
 import traceback
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tests.mutations import users
+from tests.virtual.bank import Setup
+from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
 from tests.virtual.world import run_seed
 
@@ -23,9 +27,15 @@ def test_the_answers_explain_the_bank(seed):
     assert run_seed(seed).counters["transactions_committed"]
 
 
-@pytest.mark.long
 def test_an_unanswered_transfer_is_not_taken_for_an_evicted_bulk_of_the_same_amount():
-    assert run_seed(715320077).counters["transactions_committed"]
+    books = Books(Setup().topology())
+    books.new_payment([(1, 2, 5)]).result = SimpleNamespace(statuses=["unknown"])
+    books.saw("read", time.monotonic_ns(), {1: (1, 95), 2: (1, 105)})
+    books.new_single("after the read", [(1, -5), (2, 5)])
+    books.check_history()
+    books.payments.clear()
+    with pytest.raises(AssertionError):
+        books.check_history()
 
 
 def seeds_with(is_wanted):
