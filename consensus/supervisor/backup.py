@@ -195,6 +195,7 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
         report("The bank is reset to the restored state.")
         try:
             await fleet.reset(RESET_TIMEOUT_S + contents.metadata.accounts / 10_000, incarnation=incarnation)
+            await _confirm_origins(fleet, contents)
             cut = await take_cut(
                 fleet.topology, fleet.ask_one, nodes=lambda cluster: cluster.members, timeout_s=CUT_TIMEOUT_S
             )
@@ -203,7 +204,6 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
                 f"the restore is not confirmed: {error}. The bank is either wholly restored or unchanged; "
                 "start every node and repeat the command"
             ) from error
-        await _confirm_origins(fleet, contents)
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
     return contents.metadata._replace(total=cut.total)
@@ -211,11 +211,16 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
 
 async def _confirm_origins(fleet: AdminClient, contents: Contents) -> None:
     """A node that has lost its upload begins with the initial balances, which the total would not show."""
-    for node, cluster in fleet.topology.cluster_by_node.items():
-        reply = await fleet.ask_one(node, "origin")  # early releases lack the command
-        origin = reply and reply["origin"]
-        if origin and msgspec.convert(origin, Origin) != contents.states[cluster.id].origin:
-            raise UnconfirmedError(f"node {node} has begun without the restored state; repeat the command")
+    for cluster, state in contents.states.items():
+        for node in fleet.topology.cluster_by_id[cluster].members:
+            try:
+                origin = (await fleet.call(node, "origin", timeout_s=CUT_TIMEOUT_S))["origin"]
+            except OperatorError:  # early releases lack the command
+                continue
+            if origin and msgspec.convert(origin, Origin) != state.origin:
+                raise UnconfirmedError(
+                    f"node {node} has begun without the restored state; repeat the command before any payment"
+                )
 
 
 async def _common_incarnation(fleet: AdminClient) -> int:
