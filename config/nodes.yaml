@@ -52,7 +52,7 @@ timings:
   resend_ms: 50
   # While a log slot is undecided, the leader waits up to this long to fill the next batch.
   batch_delay_ms: 5
-  # After this time, an idle leader announces up to which slot the log is chosen.
+  # After this time, an idle leader announces up to which slot the log is chosen. A busy leader holds the Accepts of its spare followers for at most this long.
   commit_delay_ms: 15
   # How long a transaction waits for account locks before it aborts with lock_timeout.
   lock_wait_ms: 100

@@ -80,7 +80,10 @@ TIMINGS: Final = {
         1_000,
     ),
     "commit_delay_ms": Key(
-        "After this time, an idle leader announces up to which slot the log is chosen.", 0, 1_000
+        "After this time, an idle leader announces up to which slot the log is chosen. A busy leader holds "
+        "the Accepts of its spare followers for at most this long.",
+        0,
+        1_000,
     ),
     "lock_wait_ms": Key(
         "How long a transaction waits for account locks before it aborts with lock_timeout.", 1, 600_000
