@@ -17,6 +17,7 @@ from typing import Final
 
 from consensus.core.bank.audit import AuditReport
 from consensus.core.bank.state import BankState
+from consensus.core.lock_queues import Turn
 from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
@@ -519,9 +520,15 @@ class Checker(ReplyChecker):
 
 
 def _check_waiters(node: NodeId, replica: Replica) -> None:
-    """When a leader goes to sleep, each waiter is behind a lock, a claim or an older waiter."""
+    """When a leader goes to sleep, each waiter is behind a lock, a claim or an older waiter.
+
+    For a turn, a bulk in flight counts as a claim.
+    """
+    has_bulk_in_flight = replica.admission.bulks.proposed_slot > replica.applied
     locks, taken = replica.machine.state.cross.locks, set(replica.waiting.claims)
     for waiter in sorted(replica.waiting.waiters.values(), key=attrgetter("place")):
+        if has_bulk_in_flight and isinstance(waiter.payload, Turn):
+            taken.update(waiter.accounts)
         if taken.isdisjoint(waiter.accounts) and not any(account in locks for account in waiter.accounts):
             raise Violation("nobody waits in vain", f"n{node}: {waiter.tx} could have {waiter.accounts}")
         taken.update(waiter.accounts)

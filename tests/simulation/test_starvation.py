@@ -9,6 +9,7 @@ from consensus.core.step_io import Cut, Move
 from consensus.protocol.messages import bulk
 from consensus.protocol.messages.client import ReadRefused, Refusal, Status, Submit
 from consensus.protocol.messages.entries import Item
+from consensus.protocol.topology import Limits
 from consensus.simulation.invariants import Violation
 from tests.simulation.bank import SESSION
 from tests.simulation.distant import READER, DistantBank
@@ -93,6 +94,25 @@ def test_a_move_gets_its_account_at_the_second_attempt(busy, leader, account):
         busy.hop(5)
     busy.hop(2)
     assert account in busy.replica(7).machine.state.accounts
+
+
+def test_a_move_waits_for_the_bulk_in_flight_and_goes_before_the_next():
+    bank = DistantBank(Limits(window_slots=1))
+    bank.pay(1, 11)
+    bank.run(1)
+    bank.step(1, Move(b"a plan", 0, 3, (1,)))
+    bank.hop(4)
+    bank.request(1, packed(5, receivers=(11, 12)))
+    bank.wake(1)  # the bulk is proposed, and account 1 still looks free
+    bank.step(1, Move(b"a plan", 1, 3, (1,)))
+    bank.hop()
+    bank.stuck |= {2, 3}
+    bank.hop()  # its commit is proposed
+    bank.request(1, packed(6, (1,) + (2,) * 8, (13,) * 9, (1,) * 9))  # too few would meet the lock to wait
+    bank.wake(1)
+    bank.stuck.clear()
+    bank.hop(6)
+    assert bank.replica(7).machine.state.accounts[1].balance == 97
 
 
 def test_an_audit_waits_for_no_bulk(busy):
