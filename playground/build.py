@@ -19,9 +19,9 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from bankweb.light_command import load_site_without_data
+from consensus.course.mark.table import BYTES_MAX
 from consensus.project import shell_path
 from consensus.simulation.sandbox.exercises.exercise import Exercise
-from consensus.simulation.sandbox.exercises.table import BYTES_MAX
 from consensus.simulation.sandbox.play import play_json
 from playground import pages, runtime
 from playground.record import RECORDING

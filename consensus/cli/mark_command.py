@@ -15,11 +15,12 @@ from rich.progress import Progress
 
 from consensus.cli import command
 from consensus.cli.command import UsageError
-from consensus.simulation.sandbox.exercises import files, gradebook, marking
+from consensus.course.mark import gradebook, marking
+from consensus.course.mark.export import Choices, read_export
+from consensus.course.mark.results import Marks
+from consensus.course.mark.table import BYTES_MAX
+from consensus.simulation.sandbox.exercises import files
 from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
-from consensus.simulation.sandbox.exercises.export import Choices, read_export
-from consensus.simulation.sandbox.exercises.results import Marks
-from consensus.simulation.sandbox.exercises.table import BYTES_MAX
 from consensus.simulation.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
 from consensus.text_files import read_start

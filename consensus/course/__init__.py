@@ -1,1 +1,1 @@
-"""Runs the test sets of a distributed-systems course and fills in its report form."""
+"""The tools of a distributed-systems course: test sets, the report form, judges of programs, and marking."""

@@ -54,7 +54,7 @@ from consensus.simulation.sandbox.play import play_json
 def answer(request, on_progress=None):
     if on_progress is None:
         return play_json(request).decode()
-    from consensus.simulation.sandbox.exercises.page import mark_json
+    from consensus.course.mark.page import mark_json
     return mark_json(request, on_progress).decode()
 
 answer`);

@@ -26,7 +26,7 @@ def compiled(source: bytes, name: str) -> bytes:
 
 def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
-    import_module("consensus.simulation.sandbox.exercises.page")
+    import_module("consensus.course.mark.page")
     wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("", "-le", "-be")]
     for encoding in ("utf-8-sig", *wide, "cp1252", "cp437"):  # of an export, and of the names in an archive
         codecs.lookup(encoding)

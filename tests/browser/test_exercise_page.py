@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from consensus.simulation.sandbox.exercises.files import built_in, exercises
 from tests.browser.stage import choose, play_to_the_end, settled
 from tests.browser.test_sandbox import assert_is_accessible, node, opened
-from tests.simulation.test_marking import marks_of
+from tests.course.mark.test_marking import marks_of
 
 
 def copied_answer(page):

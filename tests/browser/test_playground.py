@@ -27,11 +27,11 @@ from consensus.simulation.sandbox.stories import one_value_stories, stories
 from tests.browser.accessibility import serious_violations
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
 from tests.browser.test_exercise_page import copied_answer, deliver
+from tests.course.mark.test_exports import OTHER, zip_of
+from tests.course.mark.test_marking import EXPORTS, NAME, RIGHT, TASK, WRONG, table_of
 from tests.programs import require_nodejs
 from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
-from tests.simulation.test_exports import OTHER, zip_of
-from tests.simulation.test_marking import EXPORTS, NAME, RIGHT, TASK, WRONG, table_of
 
 ROOT = Path(__file__).parents[2]
 PATH = "course/week-3/"

@@ -1,11 +1,5 @@
-"""Exercises: sandboxes with a goal, whose answers are links (docs/howto/exercises.md).
+"""Exercises: sandboxes with a goal, whose answers are links. :mod:`consensus.course.mark` marks them.
 
 * ``exercise``: the format, and what a teacher's exercise must satisfy.
 * ``files``: those of Learn, the puzzles, and a teacher's YAML.
-* ``links``: finds a link in what a student has handed in.
-* ``unpacking``, ``table``, ``headings``: from a course system's file to rows and columns.
-* ``people``, ``export``: whose each row is, and which of its cells are answers.
-* ``marking``, ``results``: each student's best attempts, and their points.
-* ``gradebook``: writes the points into the course system's own file.
-* ``page``: all that for the playground, as ``consensus.cli.mark_command`` does it for the shell.
 """

@@ -7,8 +7,8 @@ import unicodedata
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from consensus.simulation.sandbox.exercises import headings as meaning
-from consensus.simulation.sandbox.exercises.table import MAIL, Row, Table, one_line
+from consensus.course.mark import headings as meaning
+from consensus.course.mark.table import MAIL, Row, Table, one_line
 
 _NOBODY: Final = ("", "-", "n/a", "anonymous")
 _TIME: Final = re.compile(r"\d:\d\d")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from consensus.simulation.sandbox.exercises import gradebook
+from consensus.course.mark import gradebook
+from consensus.course.mark.export import Choices, read_export
+from consensus.course.mark.marking import Progress, mark
 from consensus.simulation.sandbox.exercises.exercise import Exercise
-from consensus.simulation.sandbox.exercises.export import Choices, read_export
-from consensus.simulation.sandbox.exercises.marking import Progress, mark
 from consensus.simulation.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
 

@@ -14,9 +14,9 @@ import openpyxl
 import pytest
 
 from consensus.cli import mark_command
-from consensus.simulation.sandbox.exercises.export import Choices, read_export
+from consensus.course.mark.export import Choices, read_export
+from consensus.course.mark.marking import mark
 from consensus.simulation.sandbox.exercises.files import built_in
-from consensus.simulation.sandbox.exercises.marking import mark
 from consensus.simulation.sandbox.one_value.world import World
 from consensus.simulation.sandbox.play import play
 from tests.simulation import synod

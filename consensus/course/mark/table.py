@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
-from consensus.simulation.sandbox.exercises import headings as meaning
-from consensus.simulation.sandbox.exercises.links import links_in
+from consensus.course.mark import headings as meaning
+from consensus.course.mark.links import links_in
 from consensus.simulation.sandbox.shape import RefusedError
 from consensus.spreadsheets import SEPARATORS, separator_of
 from consensus.text_files.tables import BAR, COLUMNS_MAX, QuoteError, numbered_rows, read_rows

@@ -7,11 +7,11 @@ import unicodedata
 from collections import Counter, defaultdict
 from typing import Final, NamedTuple
 
-from consensus.simulation.sandbox.exercises import headings as meaning
-from consensus.simulation.sandbox.exercises.export import Export
-from consensus.simulation.sandbox.exercises.people import Person, person_columns
-from consensus.simulation.sandbox.exercises.results import Entered, Marks, Unmatched
-from consensus.simulation.sandbox.exercises.table import Row, Table, check_size, one_line, read_table
+from consensus.course.mark import headings as meaning
+from consensus.course.mark.export import Export
+from consensus.course.mark.people import Person, person_columns
+from consensus.course.mark.results import Entered, Marks, Unmatched
+from consensus.course.mark.table import Row, Table, check_size, one_line, read_table
 from consensus.spreadsheets import decode_file, encoding_of
 
 _NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")

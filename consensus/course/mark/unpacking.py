@@ -9,7 +9,7 @@ from importlib.util import find_spec
 from os.path import commonprefix
 from typing import Final
 
-from consensus.simulation.sandbox.exercises.table import (
+from consensus.course.mark.table import (
     ROWS_MAX,
     Row,
     Table,

@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from consensus.simulation.sandbox.exercises import headings as meaning
-from consensus.simulation.sandbox.exercises.links import Link, links_in
-from consensus.simulation.sandbox.exercises.people import Person, doubts_about, person_columns, students_in
-from consensus.simulation.sandbox.exercises.table import Row, Table
-from consensus.simulation.sandbox.exercises.unpacking import table_in
+from consensus.course.mark import headings as meaning
+from consensus.course.mark.links import Link, links_in
+from consensus.course.mark.people import Person, doubts_about, person_columns, students_in
+from consensus.course.mark.table import Row, Table
+from consensus.course.mark.unpacking import table_in
 
 LINKS_MAX: Final = 50
 """Of one cell, only the last so many are played."""

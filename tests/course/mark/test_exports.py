@@ -10,13 +10,13 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from consensus.simulation.sandbox.exercises import gradebook
-from consensus.simulation.sandbox.exercises.export import Choices, read_export
+from consensus.course.mark import gradebook
+from consensus.course.mark.export import Choices, read_export
+from consensus.course.mark.marking import mark
 from consensus.simulation.sandbox.exercises.files import built_in
-from consensus.simulation.sandbox.exercises.marking import mark
 from consensus.simulation.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
-from tests.simulation.test_marking import EXERCISE, RIGHT, SANDBOX, TASK, WRONG, table_of
+from tests.course.mark.test_marking import EXERCISE, RIGHT, SANDBOX, TASK, WRONG, table_of
 
 SHEET = [EXERCISE, msgspec.structs.replace(built_in()["old-balance"], points=10)]
 IDLE = f"{SANDBOX}#exercise=old-balance&moves=pay+1+1-2+5"

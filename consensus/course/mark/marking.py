@@ -10,11 +10,11 @@ from typing import Final
 
 import msgspec
 
+from consensus.course.mark.export import Export, Submission
+from consensus.course.mark.links import Link
+from consensus.course.mark.results import Mark, Marks, Student, rounded
+from consensus.course.mark.table import one_line
 from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
-from consensus.simulation.sandbox.exercises.export import Export, Submission
-from consensus.simulation.sandbox.exercises.links import Link
-from consensus.simulation.sandbox.exercises.results import Mark, Marks, Student, rounded
-from consensus.simulation.sandbox.exercises.table import one_line
 from consensus.simulation.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attempt
 
 LOCAL_SANDBOX: Final = "http://127.0.0.1:8000/lab/step/"
