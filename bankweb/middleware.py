@@ -11,8 +11,10 @@ browser-only middlewares for REST requests with a token.
 
 from __future__ import annotations
 
+import gzip
 import secrets
 from collections.abc import Awaitable, Callable
+from functools import lru_cache
 from typing import Any, Final
 
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_async
@@ -30,7 +32,6 @@ from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.responders import StaticFile
 
 from bankweb.authorization import from_header
-from bankweb.packed_scripts import packed
 from bankweb.rest.body_limit import exceeded_limit, refusal
 
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
@@ -124,7 +125,7 @@ class Messages(Inline, MessageMiddleware):
 
 
 class StaticFiles(WhiteNoiseMiddleware):
-    """Serves static files through WhiteNoise, but reads each file in one piece, and packs scripts.
+    """Serves static files through WhiteNoise, but reads each file in one piece, and gzips scripts.
 
     WhiteNoise itself would return an iterator over the file, which Django would read in a thread.
     """
@@ -145,8 +146,8 @@ class StaticFiles(WhiteNoiseMiddleware):
             return await self.get_response(request)
         if not request.path_info.endswith(".js"):
             return _read_file(static_file, request.method, request.META)
-        if _wants_packed(request):
-            response = _packed_script(request, _read_file(static_file, "GET", {}))
+        if _wants_gzip(request):
+            response = _gzipped_script(request, _read_file(static_file, "GET", {}))
         else:
             response = _read_file(static_file, request.method, request.META)
         patch_vary_headers(response, ("Accept-Encoding",))
@@ -165,16 +166,21 @@ def _read_file(static_file: StaticFile, method: str | None, headers: dict[str, A
     return response
 
 
-def _wants_packed(request: HttpRequest) -> bool:
-    """A range is one of the plain file. So a client that resumes a packed script gets all of it again."""
+def _wants_gzip(request: HttpRequest) -> bool:
+    """A range is one of the plain file. So a client that resumes a gzipped script gets all of it again."""
     wants_plain_range = "HTTP_RANGE" in request.META and "HTTP_IF_RANGE" not in request.META
     accepts_gzip = re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", ""))
     return request.method in ("GET", "HEAD") and bool(accepts_gzip) and not wants_plain_range
 
 
-def _packed_script(request: HttpRequest, response: HttpResponse) -> HttpResponse:
-    """Pack the whole file in ``response``. Its bytes are then different ones, so it gets another ETag."""
-    content = packed(response.content, is_ours=request.path_info.startswith(f"{settings.STATIC_URL}js/"))
+@lru_cache(maxsize=512)
+def _compress(source: bytes) -> bytes:
+    return gzip.compress(source, 9, mtime=0)
+
+
+def _gzipped_script(request: HttpRequest, response: HttpResponse) -> HttpResponse:
+    """Compress the whole file in ``response``. Its bytes are then different ones, so it gets another ETag."""
+    content = _compress(response.content)
     response.content = b"" if request.method == "HEAD" else content
     response["Content-Encoding"] = "gzip"
     response["Content-Length"] = len(content)

@@ -1,7 +1,4 @@
-"""Arranges the OpenAPI document for ``api_docs.html`` and ``api_route.html``.
-
-The ready-made browsers of such documents would take the page over its budget of script.
-"""
+"""Arranges the OpenAPI document for ``api_docs.html`` and ``api_route.html``."""
 
 from __future__ import annotations
 

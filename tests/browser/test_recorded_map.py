@@ -31,7 +31,6 @@ EVENTS = (
     {"k": "mig.flip", **MIGRATION_BATCH, "epochs": [1, 1]},
     {"k": "map.epoch", "n": 4, "cl": 2, "inc": 1, "epoch": 1, "accounts": [7, 8], "epochs": [1, 1]},
 )
-"""The budget of a page. A recording with its map has more script than any other."""
 
 
 def write_recording(file: Path) -> Path:

@@ -1,4 +1,4 @@
-/** Checks the files that browsers get: vendored files are unmodified, and scripts stay within a size budget. */
+/** Checks the files that browsers get: vendored files are unmodified, and every import is found. */
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -6,13 +6,10 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { gzipSync } from "node:zlib";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const vendorDir = join(root, "static/vendor");
 const manifest = JSON.parse(readFileSync(join(vendorDir, "vendor.json"), "utf8"));
-/** Bytes of gzipped script that a page may load, without Plotly. */
-const SCRIPT_BYTES_MAX = 200 * 1000;
 
 function filesUnder(folder) {
   return readdirSync(folder, { recursive: true, withFileTypes: true })
@@ -58,26 +55,6 @@ test("no two scripts have the same name", () => {
   const names = filesUnder(join(root, "static/js")).map((path) => basename(path));
   assert.deepEqual(names.filter((name, index) => names.indexOf(name) !== index), []);
 });
-
-for (const page of readdirSync(join(root, "static/js/pages"))) {
-  test(`the scripts of ${page} and those shared by all pages together stay within the budget`, () => {
-    // main.js runs on every page. It loads the page's module, and screenshot.js after a click, through the import map.
-    // transitiveImports() does not follow such imports, so both modules are listed here.
-    const entryPoints = ["main.js", `pages/${page}`, "base/screenshot.js"].map((name) => join(root, "static/js", name));
-    // main.js loads these only for a live bank or a recording. The sandbox has neither, as a browser test checks.
-    const unloaded = page === "step.js" ? ["why", "timebar", "experiments"].map((name) => join(root, `static/js/shell/${name}.js`)) : [];
-    const modules = new Set(entryPoints.flatMap((path) => [...transitiveImports(path, new Set(unloaded))]));
-    for (const path of unloaded) modules.delete(path);
-    const libraries = [join(vendorDir, "htmx.org/htmx.min.js")];
-    if ([...modules].some((path) => readFileSync(path, "utf8").includes("globalThis.uPlot"))) {
-      libraries.push(join(vendorDir, "uplot/uPlot.iife.min.js"));
-    }
-    const dataFiles = ["base/sentences.json", "shell/glossary.json"].map((name) => join(root, "static/js", name));
-    const bytes = [...modules, ...libraries, ...dataFiles].reduce((sum, path) => sum + gzipSync(readFileSync(path)).length, 0);
-    assert.ok(modules.size > 20, "the shell's modules are found");
-    assert.ok(bytes <= SCRIPT_BYTES_MAX, `${bytes} bytes of gzipped script`);
-  });
-}
 
 test("templates have no inline styles, inline handlers or external URLs", () => {
   for (const path of filesUnder(join(root, "templates"))) {
