@@ -1,4 +1,4 @@
-"""Personal API tokens, built on django-rest-knox.
+"""Personal API tokens, which django-rest-knox makes.
 
 A token grants the role of its owner until it expires. The database stores only the token's digest, so the
 site can show the token only once, when it is created.
@@ -9,38 +9,44 @@ from __future__ import annotations
 import datetime
 from typing import Any, Final
 
+from django.contrib.auth.models import User
+from django.db import connection
 from django.utils import timezone
-from knox.auth import TokenAuthentication
 from knox.crypto import hash_token
-from rest_framework.exceptions import AuthenticationFailed
 
 from bankweb import store
 from bankweb.authorization import is_personal
 from bankweb.identity.models import PersonalToken
-from bankweb.identity.roles import Person, read_person
+from bankweb.identity.roles import Person, Role, role_in
 
 DAYS_MAX: Final = 365
 TOKENS_MAX: Final = 50
 
+# Raw SQL: this runs for every request with a token, and the ORM would take longer than the request itself.
+_HOLDER: Final = """
+    SELECT auth_user.*, auth_group.name AS group_name
+    FROM identity_personaltoken
+    JOIN auth_user ON auth_user.id = identity_personaltoken.user_id
+    LEFT JOIN auth_user_groups ON auth_user_groups.user_id = auth_user.id
+    LEFT JOIN auth_group ON auth_group.id = auth_user_groups.group_id
+    WHERE digest = %s AND (expiry IS NULL OR expiry > %s)
+"""
+
 
 async def holder_of(token: str) -> Person | None:
-    """The owner of ``token``; None if the token is not valid or its owner has no role."""
-    return await store.read(_read_holder, token) if is_personal(token) else None
+    """The owner of ``token``; None if the token is not valid or its owner has no role.
 
-
-def _read_holder(token: str) -> Person | None:
-    try:
-        user, _ = TokenAuthentication().authenticate_credentials(token.encode())
-    except AuthenticationFailed:
-        return None
-    return read_person(user)
+    Nothing is cached, so a token that is revoked ends at once, in every process of the site.
+    """
+    return await store.read(holder_of_digest, digest_of(token)) if is_personal(token) else None
 
 
 def holder_of_digest(digest: str) -> Person | None:
     """Like :func:`holder_of`, but takes the token's digest (:func:`digest_of`). It reads the database."""
-    query = PersonalToken.objects.filter(digest=digest, expiry__gt=timezone.now()).select_related("user")
-    row = query.first()
-    return read_person(row.user) if row else None
+    now = connection.ops.adapt_datetimefield_value(timezone.now())
+    rows = list(User.objects.raw(_HOLDER, (digest, now)))  # the user, once for each of their groups
+    role = role_in(rows[0], [row.group_name for row in rows]) if rows else Role.NOBODY
+    return Person(rows[0], role) if role else None
 
 
 def digest_of(token: str) -> str:
@@ -53,6 +59,7 @@ def valid_tokens_of(user: Any) -> list[PersonalToken]:
 
 
 def make(user: Any, name: str, days: int) -> str:
+    PersonalToken.objects.filter(user=user, expiry__lte=timezone.now()).delete()
     _, token = PersonalToken.objects.create(user, expiry=datetime.timedelta(days=days), name=name)
     return str(token)
 

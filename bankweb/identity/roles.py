@@ -14,6 +14,7 @@ is open to admins only.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
@@ -85,11 +86,15 @@ def refusal(person: Person, needed: Role) -> str:
 
 def role_of(user: Any) -> Role:
     """The role of a Django user; reads the database unless the user is a superuser."""
+    return role_in(user, user.groups.values_list("name", flat=True))
+
+
+def role_in(user: Any, group_names: Container[str]) -> Role:
+    """The role of a user who belongs to these groups."""
     if not user.is_active:
         return Role.NOBODY
     if user.is_superuser:
         return Role.ADMIN
-    group_names = set(user.groups.values_list("name", flat=True))
     for role in (Role.OPERATOR, Role.VIEWER):
         if role.name.lower() in group_names:
             return role

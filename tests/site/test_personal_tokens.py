@@ -66,10 +66,12 @@ async def test_token_stops_working_when_it_expires_or_its_user_is_deactivated(si
     await create_user(site, "ann", "viewer")
     browser, _ = await sign_in_with_password(site, "ann")
     first_token, second_token = await create_token(browser), await create_token(browser)
-    token_key = first_token[:15]  # the database stores this prefix to look the token up
+    token_key = first_token[:15]  # the database stores this prefix
     await PersonalToken.objects.filter(token_key=token_key).aupdate(expiry=timezone.now())
     assert (await site.get("/api/nodes/", token=first_token)).status == 401
     assert (await site.get("/api/nodes/", token=second_token)).status == 200
+    await create_token(browser)
+    assert await PersonalToken.objects.acount() == 2, "a new token removes the expired ones"
     await User.objects.filter(username="ann").aupdate(is_active=False)
     assert (await site.get("/api/nodes/", token=second_token)).status == 401
 
