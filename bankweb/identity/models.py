@@ -9,7 +9,7 @@ from knox.models import AbstractAuthToken
 class Action(models.Model):
     at = models.DateTimeField(db_index=True)
     actor = models.CharField(max_length=150)
-    command = models.CharField(max_length=64)
+    command = models.CharField(max_length=64, db_index=True)
     arguments = models.JSONField(default=dict)
     result = models.CharField(max_length=300)
 

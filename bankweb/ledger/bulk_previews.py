@@ -13,7 +13,7 @@ from bankweb.ledger.bulk_files import MAY_BE_PAID
 from bankweb.ledger.bulk_statuses import NOT_RUN
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.gateway import gateway
-from bankweb.ledger.models import Bulk
+from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
@@ -124,7 +124,7 @@ async def repeats(draft: Bulk, transfers: Transfers) -> list[Repeat]:
 async def _candidates(draft: Bulk) -> list[Bulk]:
     rows = {row.id: row for row in await bulks.newest(Q(body_hash=draft.body_hash), SAME_MAX)}
     room = COMPARED_TRANSFERS_MAX
-    for which in (bulks.UNFINISHED, ~Q(name=""), Q(name="")):  # so that programs do not crowd out uploads
+    for which in (UNFINISHED, ~Q(name=""), Q(name="")):  # so that programs do not crowd out uploads
         for row in await bulks.newest(which & ~Q(body_hash=draft.body_hash), COMPARED_MAX):
             if row.id not in rows and row.size <= room:
                 rows[row.id] = row

@@ -14,7 +14,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.ledger import bulk_files, bulk_statuses, bulks, keys, requests, schemas
 from bankweb.ledger.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.bulks import Transfers
-from bankweb.ledger.models import Bulk
+from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.ledger.transactions import KEY
 from bankweb.ledger.undone import RESTORED
 from bankweb.rest.bodies import checked
@@ -109,7 +109,7 @@ class BulkTransfers(BankView):
     @documented("List the unfinished bulk requests", schemas.BulkPage, params=(CURSOR, LIMIT), errors=(503,))
     async def get(self, request: HttpRequest) -> HttpResponse:
         """All users' requests that are `running` or `incomplete`, newest first, until they are dropped."""
-        query, which = read_query(request, CURSOR, LIMIT), bulks.UNFINISHED
+        query, which = read_query(request, CURSOR, LIMIT), UNFINISHED
         if query["cursor"] is not None:
             which &= Q(created__lte=_EPOCH + _MICROSECOND * min(max(query["cursor"], 0), _CURSOR_MAX))
         rows = await bulks.newest(which, query["limit"] + 1)

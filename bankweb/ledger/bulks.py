@@ -32,7 +32,8 @@ from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, undone
 from bankweb.ledger.bulk_statuses import INTERRUPTED, OUTLIVED, may_rest_have_run, progress_of, saved_codes
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.keys import Key
-from bankweb.ledger.models import Bulk, BulkChanges, BulkTransfers
+from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkTransfers
+from bankweb.ledger.records import delete_first
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
@@ -42,7 +43,8 @@ from consensus.client.results import IN_DOUBT, BulkResult
 
 UPLOAD_DAYS: Final = 90
 """How long an upload is stored, so that the same file is recognized."""
-UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True) | ~Q(reason=""))
+EXPIRED_PER_REQUEST: Final = 4
+"""How many expired requests a new one deletes. Each may have megabytes, and payments wait meanwhile."""
 
 _runners = Jobs("bulk request")
 _settlers = Jobs("settling the bulk request")
@@ -339,7 +341,7 @@ async def describe(row: Bulk) -> dict[str, Any]:
 
 def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
     """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner."""
-    _delete_expired()
+    _delete_expired(EXPIRED_PER_REQUEST * len(attempts))
     rows = []
     for (wanted, columns, file), token, actor in attempts:
         row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
@@ -364,10 +366,10 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
     return rows
 
 
-def _delete_expired() -> None:
+def _delete_expired(portion: int) -> None:
     old = Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
     is_recent_upload = ~Q(name="") & Q(is_draft=False, updated__gte=now() - datetime.timedelta(UPLOAD_DAYS))
-    old.exclude(UNFINISHED | is_recent_upload).only("id").delete()
+    delete_first(portion, old.exclude(UNFINISHED | is_recent_upload).order_by("updated"))
 
 
 def _log_action(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from django.db import models
+from django.db.models import Q
+
+UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True) | ~Q(reason=""))
+"""Selects the bulk requests that are running or have work left."""
 
 
 class Kept(models.Model):
@@ -24,6 +30,9 @@ class Kept(models.Model):
     steps = models.BinaryField(null=True)
     """Its trace events as a zlib-compressed JSON list; null until they are stored."""
     incarnation = models.BigIntegerField(null=True)
+
+    class Meta:
+        indexes = (models.Index(fields=("outcome", "id"), name="kept_outcome"),)
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"
@@ -50,6 +59,9 @@ class Batch(models.Model):
     is_keyed = models.BooleanField()
     created = models.DateTimeField(db_index=True)
     incarnation = models.BigIntegerField(null=True)
+
+    class Meta:
+        indexes = (models.Index(fields=("id",), condition=Q(is_keyed=False), name="batch_unkeyed"),)
 
     def __str__(self) -> str:
         return f"batch {self.pk}"
@@ -137,6 +149,7 @@ class Bulk(models.Model):
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("owner", "key"), name="bulk_owner_key"),)
+        indexes = (models.Index(fields=("created",), condition=UNFINISHED, name="bulk_unfinished"),)
 
     def __str__(self) -> str:
         return f"bulk {self.id}"

@@ -18,6 +18,7 @@ from bankweb.ledger import bulks, clips, history, keys, sending
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
 from bankweb.ledger.history import look_up
+from bankweb.ledger.models import UNFINISHED
 from bankweb.observatory import recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
@@ -89,8 +90,8 @@ async def render_transactions(
         context = {"transactions": (await history.page({}, "")).rows, "filters": FilterForm({}), **context}
     defaults = {"bulk_form": BulkForm(), "kept_max": history.kept_max()}
     listed = {
-        "unfinished_bulks": await bulks.newest(bulks.UNFINISHED, UNFINISHED_LISTED),
-        "bulks": await bulks.newest(~bulks.UNFINISHED, BULKS_LISTED),
+        "unfinished_bulks": await bulks.newest(UNFINISHED, UNFINISHED_LISTED),
+        "bulks": await bulks.newest(~UNFINISHED, BULKS_LISTED),
     }
     context = {**defaults, **context, **listed}
     return render(request, "transactions.html", context, status=status)

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from django.conf import settings
 from django.db import connection
+from django.db.models import QuerySet
 
 from bankweb.ledger.gateway import Legs, gateway, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, Span
@@ -21,7 +22,8 @@ from consensus.protocol.types import TxId
 
 IDS_PER_QUERY_MAX: Final = 500
 """Maximum number of ids in one query, since databases limit the number of parameters."""
-PRUNE_EVERY: Final = 500
+PRUNE_EVERY: Final = 250
+BATCHES_PER_PRUNE: Final = 10
 
 Spans = list[list[Any]]
 """Transaction ids in the order of the request, written as ranges ("spans") of consecutive numbers.
@@ -215,11 +217,12 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim]:
         (attempt.actor, attempt.key, attempt.body_hash, tx_ids, now, attempt.incarnation or None)
         for attempt, tx_ids in zip(attempts, encoded_tx_ids, strict=True)
     ]
-    keys = sorted({attempt.key for attempt in attempts})
-    placeholders = ", ".join(["%s"] * len(keys))
+    actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
+    # The index begins with the actor. Without that condition, the database would read every key.
+    which = f"actor IN ({', '.join(['%s'] * len(actors))}) AND key IN ({', '.join(['%s'] * len(keys))})"
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_CLAIM, rows)
-        cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE key IN ({placeholders})", keys)
+        cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys])
         row_by_actor_and_key = {
             (actor, key): (row_id, tx_ids) for row_id, actor, key, tx_ids in cursor.fetchall()
         }
@@ -358,7 +361,7 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
             Claim.objects.filter(pk=batch.claim.id, key=batch.claim.key).update(batch=batch_id)
         if batch.singles:
             store_transactions(batch.singles)
-    _prune_if_due(PRUNE_EVERY)
+    _prune_if_due(PRUNE_EVERY, len(ended))
     return [None] * len(ended)
 
 
@@ -369,23 +372,35 @@ def _stored_batch_id(batch: BatchEnded) -> int | None:
     return Span.objects.filter(session=session, first=first).values_list("batch", flat=True).first()
 
 
+def delete_first(count: int, rows: QuerySet[Any]) -> None:
+    # Two queries, because PostgreSQL may read the whole table to join it with a subquery.
+    if pks := list(rows.values_list("pk", flat=True)[:count]):
+        rows.model.objects.filter(pk__in=pks).only("pk").delete()
+
+
 _rows_since_prune = 0
 
 
-def _prune_if_due(written_row_count: int) -> None:
-    """Count the written rows. After every ``PRUNE_EVERY`` of them, delete expired and surplus rows."""
+def _prune_if_due(written_row_count: int, written_batch_count: int = 0) -> None:
+    """Count the written rows. After every ``PRUNE_EVERY`` of them, delete expired and surplus rows.
+
+    Payments wait while this runs, and the keys of a whole day may expire during a pause. So it deletes only a
+    portion, which is larger than what was written, so that a backlog shrinks.
+    """
     global _rows_since_prune  # noqa: PLW0603  (only the writer thread runs this)
     _rows_since_prune += written_row_count
     if _rows_since_prune < PRUNE_EVERY:
         return
+    key_portion, batch_portion = 2 * _rows_since_prune, BATCHES_PER_PRUNE + written_batch_count
     _rows_since_prune = 0
     # Idempotency-Keys and their batches expire by age. Other batches and transactions are limited in number.
     cutoff = _now() - datetime.timedelta(hours=settings.KEY_HOURS)
-    Claim.objects.filter(created__lt=cutoff).delete()
-    Batch.objects.filter(is_keyed=True, created__lt=cutoff).delete()
-    unkeyed_batch_pks = Batch.objects.filter(is_keyed=False).order_by("-pk").values_list("pk", flat=True)
-    surplus_batch_pks = list(unkeyed_batch_pks[settings.KEPT_BATCHES_MAX :])
-    Batch.objects.filter(pk__in=surplus_batch_pks).delete()
+    expired_claims = Claim.objects.filter(created__lt=cutoff).order_by("created")
+    delete_first(key_portion, expired_claims)
+    expired_batches = Batch.objects.filter(is_keyed=True, created__lt=cutoff).order_by("created")
+    surplus_batches = Batch.objects.filter(is_keyed=False).order_by("-pk")[settings.KEPT_BATCHES_MAX :]
+    delete_first(batch_portion, expired_batches)
+    delete_first(batch_portion, surplus_batches)
     newest_pk = Kept.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
     last_obsolete_pk = newest_pk - settings.KEPT_TRANSACTIONS_MAX
     Kept.objects.filter(pk__lte=last_obsolete_pk).delete()
@@ -460,8 +475,9 @@ def unresolved_rows(limit: int) -> Sequence[Kept]:
 
 
 def _span_of(tx_id: TxId) -> Span | None:
-    spans = Span.objects.filter(session=tx_id.session.hex(), first__lte=tx_id.number, last__gte=tx_id.number)
-    return spans.select_related("batch").first()
+    earlier_spans = Span.objects.filter(session=tx_id.session.hex(), first__lte=tx_id.number)
+    span = earlier_spans.select_related("batch").order_by("-first").first()
+    return span if span is not None and tx_id.number <= span.last else None
 
 
 def payer_in_batch(tx_id: TxId) -> int:
