@@ -5,17 +5,22 @@ makes it store every kind of data. It then stops the bank and packs the data fol
 also contains ``answers.json``, the responses of the REST API about that data, and ``backup.zip``.
 
 Each ``tests/data/release-*.tar.xz`` was recorded in this way. Release 0.1 had no backups, lessons or stored
-test-set runs, and bulks came with 0.3. Names, clips and the progress of ``transfer_many`` came with 0.4.
+test-set runs, and bulks came with 0.3. Names, clips and the progress of ``transfer_many`` came with 0.4,
+and convoys with 0.6. One convoy is in the saved recording. Another is still prepared in the backup, and when
+the bank stops.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 import tarfile
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -24,8 +29,10 @@ import requests
 sys.path.insert(0, str(Path.cwd()))
 
 from consensus.benchmark.communities import Traffic
-from consensus.client import connect
+from consensus.client import AbortedError, connect
+from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
 from tests.process.served import ROOT, RunningBank, runbank, until
 from tests.process.test_redistribution import send_community_transfers
 
@@ -127,9 +134,59 @@ def create_data(bank: RunningBank) -> list[str]:
     bank.rest("POST", f"testsets/{run['id']}/next/")
     until(lambda: bank.rest("GET", f"testsets/{run['id']}/")[1]["sets_over"], "the test set has run")
     bank.rest("POST", f"testsets/{run['id']}/release/")
-    status, body = bank.rest("POST", "recordings/", {})
-    assert status in (200, 201), body
     return tx_ids
+
+
+def hub_and_partners(bank: RunningBank) -> tuple[int, list[int]]:
+    """An account of cluster 1, and five of cluster 2."""
+    accounts = fetch_all_rows(bank, "accounts")
+    first, second = ([row["id"] for row in accounts if row["cluster"] == cluster] for cluster in (1, 2))
+    return first[-1], second[-5:]
+
+
+async def send_convoy(data_dir: Path, hub: int, partners: list[int]) -> list[str]:
+    """Transfers that arrive together, and so form a convoy. Returns their ids."""
+    async with connect(os.fspath(data_dir)) as client:
+        await client.balances([hub, *partners])  # the client learns where they have moved
+        results = await asyncio.gather(*(client.submit([hub, -1, to, 1], keep=True) for to in partners))
+    return [str(result.id) for result in results]
+
+
+async def leave_convoy_prepared(data_dir: Path, hub: int, partners: list[int]) -> list[str]:
+    """Hold a convoy's vote back, until a backup and the coordinators' checkpoints have the convoy."""
+    topology = topology_file.load(data_dir / "nodes.yaml")
+    secret = (data_dir / "secret").read_text(encoding="utf-8").strip()
+    async with connect(os.fspath(data_dir)) as client, AdminClient(topology, secret) as admin:
+        await client.ready()
+        await _cut_votes(admin, topology)
+        ids = [client.new_tx_id() for _ in partners]
+        paying = asyncio.gather(
+            *(client.submit([hub, -2, to, 2], tx_id=id) for id, to in zip(ids, partners, strict=True))
+        )
+        participant = topology.clusters[1].members[0]
+        while not (await admin.call(participant, "locks"))["locks"]:  # noqa: ASYNC110  (another process)
+            await asyncio.sleep(0.05)
+        first, last = [account for account in range(1, ACCOUNTS) if await admin.owner(account) == 1][:2]
+        for _ in range(2 * topology.limits.checkpoint_slots):
+            with suppress(AbortedError):  # it fills a slot, and changes no account
+                await client.transfer(first, last, 100_000)
+        backup = [sys.executable, "manage.py", "backup", data_dir / "backup.zip", "--bank", data_dir]
+        await asyncio.to_thread(subprocess.run, backup, cwd=ROOT, check=True)
+        assert not paying.done()
+        paying.cancel()
+        with suppress(asyncio.CancelledError):
+            await paying
+    return [str(id) for id in ids]
+
+
+async def _cut_votes(admin: AdminClient, topology: Topology) -> None:
+    for coordinator in topology.clusters[0].members:
+        await admin.ask(topology.clusters[1].members, "link", to=coordinator, cut=True)
+
+
+def fetch_convoy(bank: RunningBank, recording_id: str, members: list[str]) -> dict[str, Any]:
+    """The members of a convoy, with their steps in a recording."""
+    return {tx: bank.rest("GET", f"recordings/{recording_id}/transactions/{tx}")[1] for tx in members}
 
 
 def send_bulk(bank: RunningBank) -> dict[str, Any]:
@@ -171,6 +228,14 @@ def transfer_many(data_dir: Path, progress: str | None = None) -> dict[str, Any]
     return {"progress": progress or result.progress.hex(), "statuses": result.statuses}
 
 
+def _has_recorded_convoy(bank: RunningBank, members: list[str]) -> bool:
+    live = next(row["id"] for row in fetch_all_rows(bank, "recordings") if not row["saved"])
+    return all(
+        len({step["n"] for step in member.get("steps", ()) if step["k"] == "tx.apply"}) == 6
+        for member in fetch_convoy(bank, live, members).values()
+    )
+
+
 def _experiments_are_done(bank: RunningBank) -> bool:
     """Whether all benchmarks and verification runs (``verdicts``) have finished."""
     return all(
@@ -188,15 +253,24 @@ def main(archive: Path) -> None:
         # Keep the journal segments small, and checkpoint often enough that the archive has a checkpoint.
         topology_yaml = topology_yaml.replace("segment_bytes: 8388608", "segment_bytes: 262144")
         topology_yaml = topology_yaml.replace("checkpoint_slots: 10000", "checkpoint_slots: 40")
+        # A convoy whose vote is held back must stay prepared.
+        topology_yaml = topology_yaml.replace("twopc_ms: 500", "twopc_ms: 120000")
+        topology_yaml = re.sub(r"client_deadline_ms: \d+", "client_deadline_ms: 180000", topology_yaml)
         config_path = Path(temp_dir) / "nodes.yaml"
         config_path.write_text(topology_yaml, encoding="utf-8")
         with runbank(data_dir, "--config", str(config_path)) as bank:
             tx_ids = create_data(bank)
+            hub, partners = hub_and_partners(bank)
+            members = asyncio.run(send_convoy(data_dir, hub, partners))
+            until(lambda: _has_recorded_convoy(bank, members), "the convoy is recorded")
+            status, body = bank.rest("POST", "recordings/", {})
+            assert status in (200, 201), body
             responses = {"bulk": send_bulk(bank), "many": transfer_many(data_dir)}
             responses |= fetch_names_and_clip(bank, send_by_hand(bank, data_dir))
             responses |= fetch_rest_answers(bank, tx_ids)
-            backup = [sys.executable, "manage.py", "backup", data_dir / "backup.zip", "--bank", data_dir]
-            subprocess.run(backup, cwd=ROOT, check=True)
+            responses["convoy"] = fetch_convoy(bank, responses["recording"], members)
+            prepared = asyncio.run(leave_convoy_prepared(data_dir, hub, partners))
+            responses["prepared"] = {"hub": hub, "partners": partners, "amount": 2, "ids": prepared}
         environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
         command = [
             sys.executable,

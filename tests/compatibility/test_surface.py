@@ -109,6 +109,12 @@ def test_released_exercise_files_are_still_read_and_solved():
     assert [(each.name, each.homework) for each in exercises] == [("unfinished", True), ("in-doubt", False)]
 
 
+@pytest.mark.long
+def test_released_exercise_files_with_events_and_points_are_still_read_and_solved():
+    (exercise,) = exercises_in(RELEASED / "0.6" / "exercises.yaml")
+    assert (exercise.one, exercise.points) == ("3p2", 2.5)
+
+
 # The remaining tests use made-up lines to check that the comparisons detect breaking changes.
 
 

@@ -7,7 +7,16 @@ import pytest
 
 from tests.process.served import ROOT
 
-COMMITS = {"0.1": "18038bd", "0.2": "826920b7", "0.3": "8198d5c4", "0.4": "66c66e5a", "0.5": "49d8b9f9"}
+COMMITS = {
+    "0.1": "18038bd",
+    "0.2": "826920b7",
+    "0.3": "8198d5c4",
+    "0.4": "66c66e5a",
+    "0.5": "49d8b9f9",
+    "0.6": "806258e0",
+}
+LEVELS = {"0.1": 1, "0.2": 2, "0.3": 3, "0.4": 3, "0.5": 4, "0.6": 6}
+"""The feature level of each release."""
 
 
 def unpack_release(commit, parent):

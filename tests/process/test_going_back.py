@@ -14,7 +14,7 @@ from consensus.storage import checkpoint, label
 from consensus.storage.files import Files
 from consensus.supervisor import backup
 from consensus.supervisor.launcher import LocalBank
-from tests.process.releases import COMMITS, node_command, unpack_release
+from tests.process.releases import COMMITS, LEVELS, node_command, unpack_release
 from tests.process.served import ROOT
 from tests.process.small_bank import small_topology
 from tests.storage.test_label import contents
@@ -51,7 +51,8 @@ async def pay(bank):
 
 @pytest.mark.parametrize("release", ["0.4", "0.5"])
 async def test_going_back_works_during_an_upgrade_and_changes_nothing_after_it(tmp_path, release):
-    releases = {name: unpack_release(commit, tmp_path) for name, commit in COMMITS.items()}
+    lower = [name for name in COMMITS if LEVELS[name] < FEATURE_LEVEL]
+    releases = {name: unpack_release(COMMITS[name], tmp_path) for name in lower}
     old = releases[release]
     checkouts = dict.fromkeys(NODES, old)
     async with bank_of(checkouts, tmp_path) as bank:
@@ -86,6 +87,20 @@ async def test_going_back_works_during_an_upgrade_and_changes_nothing_after_it(t
     async with bank_of(checkouts, tmp_path) as bank:
         await wait_for_all(bank, lambda status: votes(status) and status["bank"] == identity)
         assert await pay(bank) == balance - 20
+
+
+async def test_a_bank_of_0_6_keeps_its_identity_while_nodes_go_forward_and_back(tmp_path):
+    old = unpack_release(COMMITS["0.6"], tmp_path)
+    checkouts = dict.fromkeys(NODES, old)
+    async with bank_of(checkouts, tmp_path) as bank:
+        balance = await pay(bank)
+        identity = (await wait_for_all(bank, lambda status: status["bank"]))[1]["bank"]
+        for node, checkout in [(1, ROOT), (2, ROOT), (1, old), (2, old), (3, ROOT), (2, ROOT), (1, ROOT)]:
+            checkouts[node] = checkout
+            bank.restart(node)
+            await wait_for_all(bank, lambda status: votes(status) and status["bank"] == identity)
+            balance -= 20
+            assert await pay(bank) == balance
 
 
 async def test_a_bank_of_0_5_that_0_4_has_made_learners_shows_its_balances_and_is_restored(tmp_path):

@@ -1,4 +1,4 @@
-"""A bank of release 0.5 is upgraded node by node, while many clients trade with one account."""
+"""A bank of an earlier release is upgraded node by node, while many clients trade with one account."""
 
 import asyncio
 from random import Random
@@ -29,9 +29,17 @@ async def convoys_of(bank):
     return sum(status["counters"].get("convoys", 0) for status in (await bank.statuses()).values())
 
 
+async def wait_for_more_convoys(bank, recorder, count):
+    goal = await convoys_of(bank) + count
+    async with asyncio.timeout(SETTLE_S):
+        while await convoys_of(bank) < goal:
+            await recorder.read([HUB])
+
+
 @pytest.mark.deep
-async def test_convoys_begin_once_the_last_node_is_upgraded(tmp_path):
-    released, upgraded, stop = unpack_release(COMMITS["0.5"], tmp_path), set(), asyncio.Event()
+@pytest.mark.parametrize(("release", "has_convoys"), [("0.5", False), ("0.6", True)])
+async def test_convoys_run_whenever_all_nodes_know_them(tmp_path, release, has_convoys):
+    released, upgraded, stop = unpack_release(COMMITS[release], tmp_path), set(), asyncio.Event()
     command = node_command(lambda node: ROOT if node in upgraded else released)
     async with (
         LocalBank(small_topology(3, 3, len(ACCOUNTS), BALANCE), tmp_path / "bank", command=command) as bank,
@@ -43,13 +51,14 @@ async def test_convoys_begin_once_the_last_node_is_upgraded(tmp_path):
                 load.create_task(trade(recorder, Random(seed), stop))
             for node in (1, 4, 7, 2, 3, 5, 6, 8, 9):
                 await asyncio.sleep(0.5)
-                assert await convoys_of(bank) == 0
+                if has_convoys:
+                    await wait_for_more_convoys(bank, recorder, 10)
+                else:
+                    assert await convoys_of(bank) == 0
                 upgraded.add(node)
                 bank.restart(node)
                 await bank.wait_ready()
-            async with asyncio.timeout(SETTLE_S):
-                while await convoys_of(bank) < 100:
-                    await recorder.read([HUB])
+            await wait_for_more_convoys(bank, recorder, 100)
             stop.set()
         assert all([await recorder.read([account]) for account in ACCOUNTS])
         for cluster in bank.topology.clusters:

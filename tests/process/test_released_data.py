@@ -14,9 +14,11 @@ from typing import Any
 
 import pytest
 
+from consensus.client import connect
 from tests.compatibility.record_bank import (
     PASSWORD,
     STORED_COLLECTIONS,
+    fetch_convoy,
     fetch_names_and_clip,
     fetch_rest_answers,
     send_bulk,
@@ -54,8 +56,25 @@ def renew_keys(data_dir: Path, has_bulk: bool) -> None:
             database.execute("UPDATE ledger_bulk SET updated = datetime('now')")
 
 
+def await_commit(data_dir: Path, convoy: dict[str, Any]) -> None:
+    with connect(os.fspath(data_dir)) as client:
+        for tx in convoy["ids"]:
+            until(
+                lambda tx=tx: client.resolve(tx, payer=convoy["hub"]).outcome == "committed", f"{tx} commits"
+            )
+        client.balances(convoy["partners"])  # waits for their locks
+
+
+def add_payments(accounts: list[dict[str, Any]], convoy: dict[str, Any]) -> None:
+    rows = {row["id"]: row for row in accounts}
+    for partner in convoy["partners"]:
+        for account, delta in ((convoy["hub"], -convoy["amount"]), (partner, convoy["amount"])):
+            rows[account]["balance"] += delta
+            rows[account]["version"] += 1
+
+
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5"])
+@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / "tests" / "data" / f"release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -65,6 +84,9 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
     renew_keys(data_dir, has_bulk="bulk" in before)
     with runbank(data_dir) as bank:
         until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "each cluster has a leader")
+        if prepared := before.pop("prepared", None):
+            await_commit(data_dir, prepared)
+            add_payments(before["accounts"], prepared)
         transfer = {"sender": 1, "receiver": 2, "amount": 5}
         status, replayed_result = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": "key-0"})
         assert status == 200 and replayed_result["id"] in before["transactions"], replayed_result
@@ -72,6 +94,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if "many" in before:
             repeated["many"] = transfer_many(data_dir, before["many"]["progress"])
             repeated |= fetch_names_and_clip(bank, before["by hand"])
+        if "convoy" in before:
+            repeated["convoy"] = fetch_convoy(bank, before["recording"], list(before["convoy"]))
         after = repeated | fetch_rest_answers(bank, list(before["transactions"]), before["recording"])
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert (status, audit["total"]) == (200, audit["expected"])
@@ -79,6 +103,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             assert bank.rest("POST", "transactions/", transfer)[1]["outcome"] == "committed"
             restore = [sys.executable, "manage.py", "restore", data_dir / "backup.zip", "--bank", data_dir]
             subprocess.run(restore, cwd=ROOT, check=True)
+            if prepared:
+                await_commit(data_dir, prepared)
             balances = {row["id"]: row["balance"] for row in bank.rest("GET", "audit/")[1]["accounts"]}
             assert balances == {row["id"]: row["balance"] for row in before["accounts"]}
         if "many" in before:

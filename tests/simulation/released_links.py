@@ -2,7 +2,7 @@
 
 A teacher's captions hang on beat numbers, so a link must keep its beats in every later release. To record a
 release, run ``python -m tests.simulation.released_links OLD... > NEW`` in a checkout of it. It writes the
-links of the stories, the exercises and some random runs of One value, unless an earlier record has them.
+links of the stories, the exercises and some random runs, unless an earlier record has them.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ from consensus.simulation.sandbox.one_value.play import SIZES, steps
 from consensus.simulation.sandbox.one_value.rules import RULES
 from consensus.simulation.sandbox.play import Request, Run
 from consensus.simulation.sandbox.stories import one_value_stories, stories
+from consensus.simulation.sandbox.variants import VARIANTS
 from consensus.simulation.stepping.rules import switched_off
 from tests.simulation.one_value.runs import random_move
+from tests.simulation.sandbox_moves import random_recovery
 
 
 def state_of(bank):
@@ -53,36 +55,45 @@ def digest(state):
     return f"{crc32(repr(state).encode()) % 4096:03x}"
 
 
-def beats_of(bank, rule, moves, count=None):
-    """Three hexadecimal digits for each beat. In One value, ``bank`` is the number of nodes."""
-    if bank.isdigit():
+def beats_of(bank, switches, moves, count=None):
+    """Three hexadecimal digits for each beat. In One value, ``bank`` is a size such as 5 or 3p2."""
+    rule = ",".join(name for name in switches.split(",") if name not in VARIANTS)
+    variant = ",".join(name for name in switches.split(",") if name in VARIANTS)
+    if bank.replace("p", "").isdigit():
         played = steps(bank, moves.split(","), rule, ahead=300)
         return [digest(one_value_state_of(step.world)) for step in islice(played, count)]
     with switched_off(rule):
-        run = Run(Request(bank, tuple(moves.split(",")), rule))
+        run = Run(Request(bank, tuple(moves.split(",")), rule, variant=variant))
         return [digest(state_of(run.bank)) for _ in islice(run.beats(), count)]
 
 
-def random_one_value_link(seed):
+def random_one_value_link(seed, proposers=""):
     rng = Random(seed)
-    size, rule, moves = rng.choice(SIZES), rng.choice(list(RULES)) if seed % 2 else "", []
+    size, rule, moves = rng.choice(SIZES) + proposers, rng.choice(list(RULES)) if seed % 2 else "", []
     for _ in range(14):
         *_, last = steps(size, moves, rule)
         moves.append(random_move(rng, last.world))
     return size, rule, ",".join(moves)
 
 
+def random_variant_link(seed, variant):
+    request = random_recovery(seed, variant)
+    return request.bank, variant, ",".join(request.moves)
+
+
 def read(path):
-    """Each line has a bank, the rule that is off, moves and beats."""
+    """Each line has a bank, the rules that are off and the variants that are on, moves and beats."""
     return [tuple(line.split("\t")) for line in Path(path).read_text(encoding="utf-8").splitlines()]
 
 
 if __name__ == "__main__":
-    links = [(story.bank, story.rule, ",".join(story.moves)) for story in stories()]
+    links = [(story.bank, story.rule or story.variant, ",".join(story.moves)) for story in stories()]
     links += [(story.one, story.rule, ",".join(story.moves)) for story in one_value_stories()]
     for each in built_in().values():
         links.append((each.one or each.bank, each.rule, ",".join([*each.start, *each.solution])))
     links += map(random_one_value_link, range(60))
+    links += [random_one_value_link(seed, f"p{seed % 3 + 1}") for seed in range(60, 90)]
+    links += [random_variant_link(seed, on) for on in (*VARIANTS, ",".join(VARIANTS)) for seed in range(8)]
     recorded = {line[:3] for path in sys.argv[1:] for line in read(path)}
     for link in dict.fromkeys(links):
         if link not in recorded:
