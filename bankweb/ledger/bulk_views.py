@@ -67,7 +67,7 @@ class BulkTransfers(BankView):
         },
         params=(_REQUIRED_KEY,),
         errors=(409, 422, 503),
-        more={202: schemas.BulkResult},
+        statuses=(200, 202),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Each transfer commits or aborts by itself, exactly once. Much faster than a batch.

@@ -146,6 +146,14 @@ class Transaction(Body, kw_only=True):
     ) = UNSET
 
 
+class Side(Body):
+    """What a transaction did in one cluster."""
+
+    cluster: Annotated[int, about("0 stands for the accounts whose cluster is not stored.")]
+    position: Position | None
+    accounts: Annotated[list[list[int]], about("Pairs [account, balance after the transaction].")]
+
+
 class KeptTransaction(Transaction):
     legs: Annotated[list[Leg], about("Pairs [account, delta]; empty if they are not stored.")]
     sender: int | None
@@ -164,6 +172,7 @@ class KeptTransaction(Transaction):
     ]
     url: Annotated[str, about("Its page.")]
     text: Annotated[str, about("What happened to it, in one sentence.")]
+    sides: list[Side]
 
 
 class StepCluster(Body):

@@ -29,7 +29,7 @@ from bankweb.ledger.records import (
 )
 from bankweb.ledger.resolver import outcome_resolver
 from bankweb.ledger.unstored import unstored
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Extra, Problem
 from consensus.client.results import NO_MAJORITY, REFUSED, UNKNOWN, TxResult
 from consensus.trace.words import in_words
 
@@ -128,7 +128,7 @@ async def _conclude(
 
 def _refusal_problem(result: TxResult) -> Problem:
     reason = result.reason or "unavailable"
-    extra = {"reason": reason, "id": str(result.id)}
+    extra: Extra = {"reason": reason, "id": str(result.id)}
     if reason == "overloaded":
         return Problem(
             "overloaded", "the bank has too much to do; nothing was done, send it again", extra=extra

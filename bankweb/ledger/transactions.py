@@ -47,7 +47,7 @@ class Transactions(BankView):
         body=schemas.TRANSACTION,
         params=(KEY,),
         errors=(409, 422, 503),
-        more={202: schemas.Transaction},
+        statuses=(200, 202),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Moves money and answers when it is done.

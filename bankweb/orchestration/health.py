@@ -88,8 +88,9 @@ class Ready(BankView):
         if any(trouble.stops_site for trouble in disk_troubles):
             failures.append("the disk of the site is full")
         if failures:
-            extra = {"clusters": clusters, "disks": disk_texts}
-            raise Problem("unavailable", "; ".join(failures), extra=extra)
+            raise Problem(
+                "unavailable", "; ".join(failures), extra={"clusters": clusters, "disks": disk_texts}
+            )
         return answer({"status": "ready", "clusters": clusters, "disks": disk_texts})
 
 

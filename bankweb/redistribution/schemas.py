@@ -344,6 +344,8 @@ class MoveReason(Body):
 
     account: int
     name: str | None
+    source: int = field(name="from")
+    target: int = field(name="to")
     place: Annotated[int, about("Position of the move in the plan, starting at 1.")]
     of: int  # the number of moves in the plan
     saved: Annotated[int, about("Transactions of the window that no longer cross clusters.")]

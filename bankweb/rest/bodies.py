@@ -1,7 +1,7 @@
 """REST bodies as msgspec structs, which define validation, JSON encoding and the OpenAPI schema.
 
 Each app has its structs in ``schemas.py``. :func:`read_body` reads and checks a request body.
-:func:`bankweb.rest.views.answer` encodes a response. :func:`bankweb.rest.schema.documented` describes both.
+A view returns the struct of its response. :func:`bankweb.rest.schema.documented` describes both.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import datetime
 import re
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, Generic, TypeVar
 
 import msgspec
 from django.http import HttpRequest
@@ -34,6 +34,10 @@ _ERROR_PATH_PART: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
 """Matches one part of that path: a member name or a list index."""
 
 
+def about(text: str) -> Meta:
+    return Meta(description=text)
+
+
 class Body(Struct, kw_only=True):
     """A JSON object in a response. Later releases may add members."""
 
@@ -48,6 +52,24 @@ class Body(Struct, kw_only=True):
 
 class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
     """A JSON object in a request. Unknown members are refused."""
+
+
+Item_co = TypeVar("Item_co", bound=Body, covariant=True)
+
+
+class Page(Body, Generic[Item_co]):
+    """The base of a page of results (see :mod:`bankweb.rest.cursors`)."""
+
+    results: list[Item_co]
+    next: Annotated[str | None, about("Address of the next page; null at the end.")]
+
+
+class Answer(Struct, Generic[Item_co], frozen=True):
+    """A response that needs a status or headers, or whose ``body`` has already been encoded as JSON."""
+
+    body: Item_co | bytes
+    status: int = 200
+    headers: dict[str, str] = {}
 
 
 class OneOf:
@@ -70,10 +92,6 @@ class OneOf:
                 if first_field in value:
                     return checked(value, kind, where)
         return checked(value, self.kinds[0], where)
-
-
-def about(text: str) -> Meta:
-    return Meta(description=text)
 
 
 def example(value: Any) -> Meta:

@@ -24,13 +24,31 @@ LIMIT: Final = Param(
 )
 
 
-def page_body(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
-    """The body of a page. ``cursor`` is the start of the next page, or None on the last page."""
+def next_url(request: HttpRequest, cursor: int | None) -> str | None:
+    """The member ``next`` of a page. ``cursor`` is the start of the next page, or None on the last page."""
     if cursor is None:
-        return {"results": results, "next": None}
+        return None
     query = request.GET.copy()
     query["cursor"] = str(cursor)
-    return {"results": results, "next": f"{request.path}?{query.urlencode()}"}
+    return f"{request.path}?{query.urlencode()}"
+
+
+async def newest_rows(
+    request: HttpRequest, fetch_newest: Callable[[int, int | None], Awaitable[Sequence[Row]]]
+) -> tuple[Sequence[Row], str | None]:
+    """The rows of the page that ``cursor`` and ``limit`` select, newest first, and the next page's address.
+
+    ``fetch_newest`` is called with a count and the cursor. It returns up to that many rows whose primary keys
+    are below the cursor.
+    """
+    query = read_query(request, CURSOR, LIMIT)
+    limit = query["limit"]
+    rows = await fetch_newest(limit + 1, query["cursor"])  # an extra row reveals a next page
+    return rows[:limit], next_url(request, rows[limit - 1].pk if len(rows) > limit else None)
+
+
+def page_body(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
+    return {"results": results, "next": next_url(request, cursor)}
 
 
 async def newest_page(
@@ -38,15 +56,5 @@ async def newest_page(
     fetch_newest: Callable[[int, int | None], Awaitable[Sequence[Row]]],
     to_document: Callable[[Row], dict[str, Any]],
 ) -> dict[str, Any]:
-    """One page of rows, newest first. The query parameters ``cursor`` and ``limit`` select the page.
-
-    Args:
-        fetch_newest: called with a count and the cursor. It returns up to that many rows whose primary keys
-            are below the cursor.
-        to_document: converts a row to its REST body.
-    """
-    query = read_query(request, CURSOR, LIMIT)
-    limit = query["limit"]
-    rows = await fetch_newest(limit + 1, query["cursor"])  # an extra row reveals a next page
-    next_cursor = rows[limit - 1].pk if len(rows) > limit else None
-    return page_body(request, [to_document(row) for row in rows[:limit]], next_cursor)
+    rows, next_page = await newest_rows(request, fetch_newest)
+    return {"results": [to_document(row) for row in rows], "next": next_page}

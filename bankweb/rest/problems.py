@@ -8,12 +8,13 @@ header, or a part of the body such as ``items[3].sender``.
 from __future__ import annotations
 
 import logging
-from typing import Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple, TypedDict
 
 import msgspec
 from django.core.exceptions import BadRequest, PermissionDenied, SuspiciousOperation
 from django.db import Error as DatabaseError
 from django.http import Http404, HttpResponse
+from msgspec import UNSET, Meta, UnsetType
 from rest_framework import exceptions
 
 from bankweb.database_errors import describe_database_error
@@ -54,6 +55,50 @@ KINDS: Final[dict[str, Kind]] = {
 }
 
 
+class Extra(TypedDict, total=False):
+    """The members of a :class:`ProblemDocument` that only some problems have."""
+
+    reason: str
+    id: str
+    redistribution: str
+    line: int
+    column: int
+    replay: str
+    columns: list[str]
+    found: dict[str, str]
+    clusters: list[dict[str, int]]
+    disks: list[str]
+
+
+class ProblemDocument(msgspec.Struct):
+    """An RFC 9457 problem document."""
+
+    type: Annotated[str, Meta(description="Address of the explanation of this error on the help page.")]
+    code: Annotated[
+        str, Meta(description="Machine-readable error code.", extra_json_schema={"enum": sorted(KINDS)})
+    ]
+    title: Annotated[str, Meta(description="The meaning of the code.")]
+    status: int
+    detail: Annotated[str, Meta(description="What went wrong in this request, and how to fix it.")]
+    field: Annotated[str | UnsetType, Meta(description="The field that has the error.")] = UNSET
+    reason: Annotated[str | UnsetType, Meta(description="Why the bank refused.")] = UNSET
+    id: Annotated[
+        str | UnsetType, Meta(description="The transaction, bulk request or run that it concerns.")
+    ] = UNSET
+    redistribution: Annotated[str | UnsetType, Meta(description="The one that is in the way.")] = UNSET
+    line: Annotated[int | UnsetType, Meta(description="The line of the file that has the error.")] = UNSET
+    column: Annotated[int | UnsetType, Meta(description="The character in that line, from 1.")] = UNSET
+    replay: Annotated[str | UnsetType, Meta(description="The stored file whose columns are unclear.")] = UNSET
+    columns: Annotated[list[str] | UnsetType, Meta(description="The headings of that file.")] = UNSET
+    found: Annotated[
+        dict[str, str] | UnsetType, Meta(description="The heading that was recognized for each field.")
+    ] = UNSET
+    clusters: Annotated[
+        list[dict[str, int]] | UnsetType, Meta(description="As in `Readiness`, if the bank is not ready.")
+    ] = UNSET
+    disks: Annotated[list[str] | UnsetType, Meta(description="As in `Readiness`.")] = UNSET
+
+
 def encodable(text: str) -> str:
     """Escape the bytes of a path that is not UTF-8, which no page or JSON document could hold."""
     return text.encode(errors="backslashreplace").decode()
@@ -76,30 +121,29 @@ class Problem(Exception):
         detail: str,
         field: str = "",
         headers: dict[str, str] | None = None,
-        extra: dict[str, Any] | None = None,
+        extra: Extra | None = None,
     ) -> None:
         super().__init__(detail)
         self.code = code
         self.detail = encodable(detail)
         self.field = field
         self.headers = headers or {}
-        self.extra = extra or {}
+        self.extra: Extra = extra or {}
 
     @property
     def status(self) -> int:
         return KINDS[self.code].status
 
-    def document(self) -> dict[str, Any]:
-        body = {
-            "type": f"/help/#problem-{self.code}",
-            "code": self.code,
-            "title": KINDS[self.code].title,
-            "status": self.status,
-            "detail": self.detail,
-        }
-        if self.field:
-            body["field"] = self.field
-        return body | self.extra
+    def document(self) -> ProblemDocument:
+        return ProblemDocument(
+            type=f"/help/#problem-{self.code}",
+            code=self.code,
+            title=KINDS[self.code].title,
+            status=self.status,
+            detail=self.detail,
+            field=self.field or UNSET,
+            **self.extra,
+        )
 
 
 class Unanswered(Problem):

@@ -4,36 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar
+from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 from drf_spectacular.extensions import OpenApiSerializerExtension
 from drf_spectacular.openapi import AutoSchema
 from drf_spectacular.utils import OpenApiParameter, OpenApiResponse, extend_schema
-from msgspec import UNSET, UnsetType
 
-from bankweb.rest.bodies import BY_NAME, Body, OneOf, about
+from bankweb.rest.bodies import BY_NAME, Answer, Body, OneOf
 from bankweb.rest.fields import Param
-from bankweb.rest.problems import CONTENT_TYPE, KINDS
+from bankweb.rest.problems import CONTENT_TYPE, KINDS, ProblemDocument
 
 Direction: TypeAlias = Literal["request", "response"]
 View = TypeVar("View", bound=Callable[..., Any])
-
-
-class ProblemDocument(Body):
-    """An RFC 9457 problem document."""
-
-    type: Annotated[str, about("Address of the explanation of this error on the help page.")]
-    code: Annotated[
-        str,
-        msgspec.Meta(description="Machine-readable error code.", extra_json_schema={"enum": sorted(KINDS)}),
-    ]
-    title: Annotated[str, about("The meaning of the code.")]
-    status: int
-    detail: Annotated[str, about("What went wrong in this request, and how to fix it.")]
-    field: Annotated[str, about("The field that has the error.")] | UnsetType = UNSET
-    reason: Annotated[str, about("Why the bank refused.")] | UnsetType = UNSET
-    id: Annotated[str, about("The transaction, bulk request or run that it concerns.")] | UnsetType = UNSET
 
 
 # Statuses that every endpoint can return: a malformed query or header, no token, no permission.
@@ -52,7 +35,7 @@ class BankSchema(AutoSchema):
 
 
 class _BodyExtension(OpenApiSerializerExtension):
-    target_class = Body
+    target_class = msgspec.Struct
     match_subclasses = True
 
     def get_name(self, auto_schema: AutoSchema, direction: Direction) -> str:
@@ -107,34 +90,44 @@ ACCOUNT: Final = "x-account"
 """A schema key that marks an integer as an account number. ``ledger.schemas.finish`` adds the upper bound."""
 
 
+def _returned_struct(handler: Callable[..., Any]) -> type[Body]:
+    returned = get_type_hints(handler)["return"]
+    (struct,) = get_args(returned) if get_origin(returned) is Answer else (returned,)
+    if not issubclass(struct, Body):
+        raise TypeError(f"{handler.__qualname__} must return a Body, or an Answer with one")
+    return struct
+
+
 def documented(
     summary: str,
-    ok: Any,
+    ok: Any = None,
     *,
     body: Any = None,
     params: Sequence[Param | OpenApiParameter] = (),
     errors: Sequence[int] = (),
-    more: dict[int, Any] | None = None,
+    statuses: Sequence[int] = (200,),
 ) -> Callable[[View], View]:
     """Describe a handler for the schema, and for :class:`BankView`, which refuses what is not described.
 
     Args:
         summary: one sentence; the handler's docstring has the details.
-        ok: the struct of the 200 response, or a dict in the format of ``extend_schema(responses=…)``.
+        ok: for a handler that sends a file, a dict in the format of ``extend_schema(responses=…)``. Otherwise
+            the response is the struct that the handler returns, so that mypy checks what is declared.
         body: the struct of the request body; None if the request has no body.
         params: query parameters and headers.
         errors: the error statuses that the handler can return, in addition to 400, 401 and 403. With 503,
             which says that nothing was done, a handler that changes something can also return 504.
-        more: other non-error responses, by status.
+        statuses: the statuses with which that struct is sent.
     """
     error_statuses = {*_COMMON_ERRORS, *errors}
     if body is not None:
         error_statuses |= {413, 415}  # too large, wrong content type
-    ok_responses = ok if isinstance(ok, dict) else {200: ok}
     parameters = [param.documented() if isinstance(param, Param) else param for param in params]
 
     def decorate(handler: View) -> View:
-        responses: dict[Any, Any] = {**ok_responses, **(more or {})}
+        responses: dict[Any, Any] = (
+            dict(ok) if isinstance(ok, dict) else dict.fromkeys(statuses, ok or _returned_struct(handler))
+        )
         may_be_unconfirmed = 503 in errors and handler.__name__ != "get"
         for status in sorted(error_statuses | ({504} if may_be_unconfirmed else set())):
             titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)

@@ -10,6 +10,7 @@ from adrf.views import APIView
 from django.http import HttpRequest, HttpResponse
 from django.utils.http import content_disposition_header
 
+from bankweb.rest.bodies import Answer, Body
 from bankweb.rest.fields import read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, from_exception, to_response
@@ -18,7 +19,10 @@ _encoder = msgspec.json.Encoder()
 
 
 class BankView(APIView):
-    """A view whose handlers are coroutines that take the request and return the result of :func:`answer`.
+    """A view whose handlers are coroutines that take the request.
+
+    A handler returns the struct that its signature names, or an :class:`Answer` with that struct. One that
+    sends a file returns an ``HttpResponse``.
 
     Unlike ``adrf.views.APIView``, this class uses no threads. It converts every error to an RFC 9457 problem
     document.
@@ -47,10 +51,19 @@ class BankView(APIView):
                 read_query(request)
             if request.method not in ("GET", "HEAD") and not getattr(handler, "has_body", True):
                 require_empty_body(request, read_bytes(request))
-            response: HttpResponse = await handler(request, *args, **kwargs)
+            response = _encoded(await handler(request, *args, **kwargs))
         except Exception as error:
             response = to_response(from_exception(error))
         return response
+
+
+def _encoded(result: Body | Answer[Body] | HttpResponse) -> HttpResponse:
+    if isinstance(result, Body):
+        result = Answer(result)
+    if not isinstance(result, Answer):
+        return result
+    content = result.body if isinstance(result.body, bytes) else _encoder.encode(result.body)
+    return HttpResponse(content, "application/json", result.status, headers=result.headers)
 
 
 def answer(body: Any, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:

@@ -9,13 +9,13 @@ import asyncio
 import sys
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from django.conf import settings
 
 from bankweb.orchestration.bank import topology
-from bankweb.rest.problems import Problem, invalid
+from bankweb.rest.problems import Extra, Problem, invalid
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
@@ -138,7 +138,7 @@ async def read_sets(data: bytes) -> list[TestSet]:
     try:
         sets = await parse_in_background(data)
     except FaultError as error:
-        position: dict[str, Any] = {"line": error.line, "column": error.column}
+        position: Extra = {"line": error.line, "column": error.column}
         raise Problem("invalid", f"content: {error}", "content", extra=position) from error
     if not sets:
         raise invalid("content", "the file contains no test set")

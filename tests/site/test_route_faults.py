@@ -331,6 +331,7 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
 
     async def make_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         figures = {"cross_shard_pct": 66.0, "load_imbalance_pct": 1.0, "account_imbalance_pct": 0.0}
+        figures["window"] = 3
         plan = {"status": "planned", "reason": "", "id": "d", "moves": [[1, 1, 2, 1, 0, 1, 1]], "table": []}
         return {**plan, "method": "flat", "before": figures, "predicted": dict(figures)}, []
 
