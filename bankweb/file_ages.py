@@ -1,4 +1,4 @@
-"""Orders files by age, also after the wall clock was set back."""
+"""Orders files by age, also after the wall clock was set back, and finds those beyond a bound."""
 
 from __future__ import annotations
 
@@ -27,3 +27,14 @@ def newest_first(paths: Iterable[Path], written_at: Callable[[Path], float] = _m
             times[path] = written_at(path)
     present_s = time.time() + SKEW_S
     return sorted(times, key=lambda path: (times[path] <= present_s, times[path]), reverse=True)
+
+
+def surplus(paths: Iterable[Path], count_max: int, bytes_max: int) -> list[Path]:
+    """The oldest files, without which the others stay within both bounds. The newest is never among them."""
+    files, total_bytes = newest_first(paths), 0
+    for index, path in enumerate(files):
+        with contextlib.suppress(FileNotFoundError):
+            total_bytes += path.stat().st_size
+        if index and (index >= count_max or total_bytes > bytes_max):
+            return files[index:]
+    return []

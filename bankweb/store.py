@@ -18,6 +18,7 @@ from functools import cache
 from typing import Any, Final, TypeVar
 
 from django.db import Error, InterfaceError, OperationalError, connection, transaction
+from django.db.models import QuerySet
 
 from bankweb.database_errors import describe_database_error
 
@@ -239,6 +240,13 @@ def _run_query(query: Callable[..., Result], *args: Any) -> Result:
     except Error:
         connection.close_if_unusable_or_obsolete()
         raise
+
+
+def keep_newest(rows: QuerySet[Any], count: int) -> None:
+    """Delete all of ``rows`` but the ``count`` with the highest ids."""
+    newest_surplus_pk = rows.order_by("-pk").values_list("pk", flat=True)[count:].first()
+    if newest_surplus_pk is not None:
+        rows.filter(pk__lte=newest_surplus_pk).only("pk").delete()
 
 
 def _close_connection() -> None:

@@ -12,7 +12,8 @@ from django.shortcuts import redirect, render
 from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from bankweb.benchmarks import api
+from bankweb import store
+from bankweb.benchmarks import api, replays
 from bankweb.benchmarks.forms import BenchmarkForm
 from bankweb.benchmarks.models import Benchmark, records
 from bankweb.benchmarks.plan import preview_run
@@ -88,6 +89,8 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         form = BenchmarkForm(request.POST, request.FILES)
         await asyncio.to_thread(form.is_valid)  # in a thread, because validation reads the uploaded file
         file = await _uploaded_file(request, form)
+        if request.FILES:
+            await store.read(replays.prune)
         plan = file.plan(form.filled_in_values) if file else preview_run(form.filled_in_values)
         is_in_epochs = bool(form.filled_in_values.get("epochs"))  # then no speed was chosen for the user
         must_show_plan = (file.needs_preview and not is_in_epochs) if file else form.has_changed_preset

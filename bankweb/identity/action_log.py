@@ -13,16 +13,19 @@ from functools import partial
 from typing import Any, Final
 
 from django.conf import settings
+from django.db.models import Q
 from django.http import HttpRequest
 
 from bankweb.identity.models import Action
-from bankweb.store import Handler, writer
+from bankweb.store import Handler, keep_newest, writer
 
 _log = logging.getLogger(__name__)
 
 WAIT_S: Final = 1.0
 """How long an HTTP response waits for a write to the log. A slower write continues in the background."""
 _PRUNE_EVERY_ROWS = 1_000
+_ROUTINE: Final = Q(command__in=("batch", "bulk")) | Q(actor="automatic")
+"""What programs and the automatic trigger log all day. It has its own bound, so that it displaces nothing."""
 _RESULT_CHARS_MAX = Action._meta.get_field("result").max_length
 
 _lost_count = 0
@@ -120,5 +123,6 @@ def _insert_rows(rows: list[Action]) -> list[None]:
     last_id = Action.objects.order_by("-id").values_list("id", flat=True).first() or 0
     # Delete old entries each time the ids pass a multiple of _PRUNE_EVERY_ROWS.
     if last_id // _PRUNE_EVERY_ROWS != (last_id - len(rows)) // _PRUNE_EVERY_ROWS:
-        Action.objects.filter(id__lte=last_id - settings.AUDIT_ROWS_MAX).delete()
+        keep_newest(Action.objects.filter(_ROUTINE), settings.AUDIT_ROWS_MAX)
+        keep_newest(Action.objects.exclude(_ROUTINE), settings.AUDIT_ROWS_MAX)
     return [None] * len(rows)

@@ -14,10 +14,15 @@ from typing import Any, Final
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
+from django.contrib.admin.models import LogEntry
 from django.contrib.auth import aget_user, alogin, alogout, get_user, get_user_model
+from django.contrib.sessions.models import Session
 from django.http import HttpRequest
+from django.utils import timezone
 
+from bankweb import store
 from bankweb.identity import action_log, passwords, personal_tokens
+from bankweb.identity.models import PersonalToken
 from bankweb.identity.roles import Person, Role, person_of, read_person
 from bankweb.identity.tokens import digest, is_bank_token
 
@@ -85,9 +90,17 @@ async def sign_in_by_password(request: HttpRequest, name: str, password: str) ->
 
 
 async def _open_session(request: HttpRequest, user: Any, opened_with: str) -> None:
+    await sync_to_async(_delete_expired)()
     await alogin(request, user, backend=settings.AUTHENTICATION_BACKENDS[0])
     await request.session.aset(OPENED_WITH, opened_with)
     await action_log.record(user.username, "sign-in", {}, "ok")
+
+
+def _delete_expired() -> None:
+    """Bound the tables that only somebody who has signed in can add to."""
+    Session.objects.filter(expire_date__lt=timezone.now()).delete()
+    PersonalToken.objects.filter(expiry__lt=timezone.now()).delete()
+    store.keep_newest(LogEntry.objects.all(), settings.AUDIT_ROWS_MAX)
 
 
 async def bank_token_user_row() -> Any:

@@ -29,7 +29,6 @@ from bankweb.lab.schemas import ScenarioRequest, VerdictRequest
 from bankweb.lab.service import PRIVATE, shell_line
 from bankweb.lab.service import lab as service
 from bankweb.lab.shelf import shelf
-from bankweb.observatory import recordings
 from bankweb.observatory.context import place_of
 from bankweb.rest.bodies import checked
 from bankweb.rest.body_limit import shows_refusal
@@ -131,7 +130,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
         "failures_left": max(0, failure_count - FAILURES_MAX),
         "verified": sorted((run_json["result"] or {}).get("unavailable_ms", {}).items()),
         "panel": scenario_panel(row, visitor(request)) if kind == SCENARIO else None,
-        "recorded": bool(run_json["recording"]) and recordings.find(run_json["recording"]) is not None,
+        "recorded": row.is_playable,
         "snippets": {
             "shell": shell_line(row),
             "curl": post_snippets(request, route, _body_to_repeat_run(kind, parameters))["curl"],

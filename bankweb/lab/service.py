@@ -39,6 +39,8 @@ CLICK_TIMEOUT_S: Final = 300
 RECORDING_PREFIX: Final = "scenario-"
 RECORDINGS_MAX: Final = 20
 """The number of scenario recordings to keep; the oldest are deleted."""
+SIMULATION_PREFIX: Final = "sim-"
+SIMULATION_RECORDINGS_MAX: Final = 100
 FAULTS_SHOWN_MAX: Final = 600
 FAILED_SEEDS_SHOWN_MAX: Final = 100
 
@@ -92,6 +94,8 @@ class Lab(Processes[Verdict]):
         return Experiment(SCENARIO_EXPERIMENT, row.name, reverse("verdict", args=[row.pk]))
 
     def on_start(self, row: Verdict) -> None:
+        for path in _run_folder().glob("[0-9]*.*"):  # the files of earlier runs
+            path.unlink(missing_ok=True)
         if runs_on_live_bank(row):
             row.recording = live_feed().run  # the id of the site's current recording
 
@@ -168,13 +172,14 @@ class Lab(Processes[Verdict]):
             result["file"] = row.parameters["name"]
         # Only a scenario on a private bank and a simulation of a single seed write a recording file.
         if row.kind == SCENARIO and not runs_on_live_bank(row):
-            await asyncio.to_thread(recordings.trim_saved, RECORDING_PREFIX, RECORDINGS_MAX)
-        elif not _is_single_seed(row):
+            prefix, kept_max, name = RECORDING_PREFIX, RECORDINGS_MAX, row.name
+        elif _is_single_seed(row):
+            prefix, kept_max, name = SIMULATION_PREFIX, SIMULATION_RECORDINGS_MAX, ""
+        else:
             return ""
         path = recording_path(row)
-        recording_name = row.name if row.kind == SCENARIO else ""
         try:
-            row.recording = await asyncio.to_thread(lambda: recordings.add(path.open("rb"), recording_name))
+            row.recording = await asyncio.to_thread(recordings.add_of_job, path, prefix, kept_max, name)
         except (OSError, TraceError, recordings.FullError) as error:
             return f"the run is over, but its recording could not be stored: {error}"
         finally:
@@ -300,8 +305,12 @@ def shell_line(row: Verdict) -> str:
     return f"{command} --schedule schedule.json" if "schedule" in row.parameters else command
 
 
+def _run_folder() -> Path:
+    return Path(settings.BANK_DATA) / "lab"
+
+
 def _run_file(row: Verdict, suffix: str) -> Path:
-    folder = Path(settings.BANK_DATA) / "lab"
+    folder = _run_folder()
     folder.mkdir(parents=True, exist_ok=True)
     return folder / f"{row.pk}.{suffix}"
 

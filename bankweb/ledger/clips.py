@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 from django.conf import settings
 
-from bankweb.file_ages import newest_first
+from bankweb.file_ages import newest_first, surplus
 from bankweb.ledger import steps
 from bankweb.observatory import recordings
 from bankweb.store import StoreError
@@ -46,17 +46,7 @@ def path_of(tx: str) -> Path:
 
 def newest() -> list[str]:
     """The ids of the transfers that have a clip, newest first."""
-    return [path.name.removesuffix(SUFFIX) for path, _ in _files()]
-
-
-def _files() -> list[tuple[Path, int]]:
-    found = []
-    for path in newest_first(_folder().glob(f"*{SUFFIX}")):
-        try:
-            found.append((path, path.stat().st_size))
-        except FileNotFoundError:  # another clip has just displaced it
-            continue
-    return found
+    return [path.name.removesuffix(SUFFIX) for path in newest_first(_folder().glob(f"*{SUFFIX}"))]
 
 
 async def keep(tx: str, recording_id: str) -> None:
@@ -88,8 +78,5 @@ def cut(tx: str, recording_path: Path, first_us: int, last_us: int) -> None:
         temporary_path.replace(path_of(tx))
     finally:
         temporary_path.unlink(missing_ok=True)
-    total_bytes = 0
-    for count, (path, size) in enumerate(_files(), 1):
-        total_bytes += size
-        if count > CLIPS_MAX or total_bytes > BYTES_MAX:
-            path.unlink(missing_ok=True)
+    for path in surplus(_folder().glob(f"*{SUFFIX}"), CLIPS_MAX, BYTES_MAX):
+        path.unlink(missing_ok=True)

@@ -51,7 +51,7 @@ from typing import Any, Final
 
 import msgspec
 
-from bankweb.observatory import bank_identity, checks, recordings
+from bankweb.observatory import bank_identity, checks
 from bankweb.observatory.backpressure import Backpressure
 from bankweb.observatory.browser import FRAMES_AHEAD_MAX as FRAMES_AHEAD_MAX
 from bankweb.observatory.browser import QUEUE_FRAMES_MAX as QUEUE_FRAMES_MAX
@@ -115,7 +115,6 @@ class LiveFeed(Listener):
         self._last_frame_at = 0.0
 
     async def record(self) -> None:
-        await asyncio.to_thread(recordings.trim_runs)
         self._fold()
         self._start_recording()
 

@@ -65,6 +65,7 @@ def _list_rows() -> list[dict[str, Any]]:
         rows.append(
             {
                 **row,
+                "is_of_job": recordings.is_of_job(row["id"]),
                 "begun": _to_datetime(row["start"]),
                 "length": str(timedelta(seconds=length_s)).removeprefix("0:"),
                 "clusters": label.clusters,

@@ -1,10 +1,12 @@
 """Lists, reads, exports, saves and deletes the recordings of trace events on disk.
 
-Recordings are stored in ``recordings/`` in the bank's data folder. There are two kinds:
+Recordings are stored in ``recordings/`` in the bank's data folder. There are three kinds:
 
 * An automatic recording covers one run of the site (:class:`AlwaysOn`). It is a subfolder
   of segment files, in which new segments replace the oldest (:mod:`consensus.trace.recorder`).
-* A saved or uploaded recording is one file, ``<id>.ndjson.gz``.
+* A saved or uploaded recording is one file, ``<id>.ndjson.gz``. Only a person deletes it.
+* The recording of a job (a simulation, a scenario or a test set) is such a file too, with an id that begins
+  with :data:`JOB_PREFIX`. Newer recordings of the same kind of job displace it.
 
 The functions here block on file I/O, so views call them in a thread.
 """
@@ -19,6 +21,7 @@ import re
 import secrets
 import shutil
 import threading
+import time
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from pathlib import Path
@@ -27,7 +30,7 @@ from typing import IO, Any, Final
 import msgspec
 from django.conf import settings
 
-from bankweb.file_ages import newest_first
+from bankweb.file_ages import newest_first, surplus
 from bankweb.observatory import labels
 from consensus.trace import blocks, checking, index_file, transactions
 from consensus.trace import fold as folding
@@ -40,9 +43,17 @@ _log = logging.getLogger(__name__)
 
 RUNS_MAX: Final = 4
 """The number of automatic recordings that are kept from earlier runs of the site. Each has a size limit."""
-SAVED_MAX: Final = 100
+SAVED_MAX: Final = 200
 SAVED_BYTES_MAX: Final = 1 << 30
-"""Limits on the number and the total size of the saved and uploaded recordings."""
+"""Limits on the number and the total size of the saved and uploaded recordings.
+
+Up to 100 of them may be recordings of jobs from before release 0.7, which look like uploads.
+"""
+JOB_PREFIX: Final = "job_"
+JOB_BYTES_MAX: Final = 256 << 20
+"""Limit on the total size of the recordings of one kind of job."""
+ABANDONED_S: Final = 3_600.0
+"""A temporary file that nobody has written to for this long was left by a site that was killed."""
 SPAN_CACHE_MAX: Final = 256
 STEPS_MAX: Final = 500
 """Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
@@ -72,9 +83,14 @@ def folder() -> Path:
 
 
 def trim_runs() -> None:
+    """Delete the automatic recordings beyond :data:`RUNS_MAX`, and abandoned temporary files."""
     run_folders = [path for path in folder().glob("live-*") if path.is_dir()]
     for path in newest_first(run_folders, _last_write_time)[RUNS_MAX:]:
-        shutil.rmtree(path)
+        shutil.rmtree(path, ignore_errors=True)  # two recordings may begin at once
+    for path in folder().glob("*.part"):
+        with contextlib.suppress(FileNotFoundError):
+            if time.time() - path.stat().st_mtime > ABANDONED_S:
+                path.unlink()
 
 
 def find(name: str) -> Path | None:
@@ -290,7 +306,8 @@ def save(name: str) -> Path:
     path = find(name)
     if path is None:
         raise TraceError(f"there is no recording {name}")
-    return _store(Recording(path).header, _json_lines(path))
+    copy = _store(Recording(path).header, _json_lines(path))
+    return _named(copy, labels.read(path).name) if is_of_job(name) else copy
 
 
 def upload(file: IO[bytes]) -> Path:
@@ -300,57 +317,83 @@ def upload(file: IO[bytes]) -> Path:
         FullError: there is no room for another saved recording.
         TraceError: the file does not follow trace schema v1; the message names the line and the field.
     """
+    return _store(*_checked(file))
+
+
+def _checked(file: IO[bytes]) -> tuple[dict[str, Any], Iterator[bytes]]:
+    """The header, and all lines. Each line is checked as it is read."""
     decoded_lines = checking.validate_recording(file)
     header = next(decoded_lines)
-    return _store(header, (_encode(line) + b"\n" for line in chain((header,), decoded_lines)))
+    return header, (_encode(line) + b"\n" for line in chain((header,), decoded_lines))
 
 
 def add(file: IO[bytes], name: str = "") -> str:
-    """:func:`upload` a recording that the site has made, close ``file``, and return the recording's id."""
+    """:func:`upload` a recording that a person has asked for, close ``file``, and return its id."""
     with file:
-        path = upload(file)
-    if name:
-        labels.rename(path, name)
+        return id_of(_named(upload(file), name))
+
+
+def add_of_job(source: Path, prefix: str, kept_max: int, name: str = "") -> str:
+    """Store the recording of a job, and return its id.
+
+    ``prefix`` stands for the kind of job, of which only the newest ``kept_max`` recordings stay.
+
+    Raises:
+        FullError: it is larger than any recording may be.
+        TraceError: as for :func:`upload`.
+    """
+    too_large = FullError(f"it takes more than {SAVED_BYTES_MAX >> 20} MiB")
+    with source.open("rb") as file:
+        header, lines = _checked(file)
+        stem = JOB_PREFIX + prefix + _stem_of(header).removeprefix(prefix)
+        path = _named(_write(stem, lines, SAVED_BYTES_MAX, too_large), name)
+    for old_path in surplus(folder().glob(f"{JOB_PREFIX}{prefix}*{SEGMENT_SUFFIX}"), kept_max, JOB_BYTES_MAX):
+        _delete_files(old_path)
     return id_of(path)
 
 
+def is_of_job(recording_id: str) -> bool:
+    return recording_id.startswith(JOB_PREFIX)
+
+
+def _named(path: Path, name: str) -> Path:
+    if name:
+        labels.rename(path, name)
+    return path
+
+
+def _stem_of(header: dict[str, Any]) -> str:
+    """The start of an id. It has no underscore, so no upload can pass for the recording of a job."""
+    return re.sub(r"[^A-Za-z0-9.-]", "-", header["run"]).strip("-.")[:60] or "run"
+
+
 def _store(header: dict[str, Any], lines: Iterable[bytes]) -> Path:
-    """Write a saved recording to a temporary file, and rename it once it is complete."""
-    folder().mkdir(parents=True, exist_ok=True)
-    saved_files = list(folder().glob(f"*{SEGMENT_SUFFIX}"))
+    saved_files = [path for path in folder().glob(f"*{SEGMENT_SUFFIX}") if not is_of_job(path.name)]
     free_bytes = SAVED_BYTES_MAX - sum(path.stat().st_size for path in saved_files)
+    no_room = FullError(
+        f"{len(saved_files)} recordings are saved, and there is no room for this one; delete some first"
+    )
     if len(saved_files) >= SAVED_MAX or free_bytes <= 0:
-        raise _no_room_error(saved_files)
-    id_prefix = re.sub(r"[^A-Za-z0-9._-]", "-", header["run"]).strip("-._")[:60] or "run"
-    path = folder() / f"{id_prefix}-{secrets.token_hex(3)}{SEGMENT_SUFFIX}"
+        raise no_room
+    return _write(_stem_of(header), lines, free_bytes, no_room)
+
+
+def _write(stem: str, lines: Iterable[bytes], free_bytes: int, no_room: FullError) -> Path:
+    """Write a recording to a temporary file, and rename it once it is complete."""
+    folder().mkdir(parents=True, exist_ok=True)
+    path = folder() / f"{stem[:70]}-{secrets.token_hex(3)}{SEGMENT_SUFFIX}"
     temporary_path = path.with_suffix(".part")
     try:
         with temporary_path.open("xb") as file:
             for _ in blocks.write_gzip_members(lines, file):  # writes one line per iteration
                 if file.tell() > free_bytes:
-                    raise _no_room_error(saved_files)
+                    raise no_room
         if temporary_path.stat().st_size > free_bytes:
-            raise _no_room_error(saved_files)
+            raise no_room
         temporary_path.rename(path)
     finally:
         temporary_path.unlink(missing_ok=True)
     return path
-
-
-def trim_saved(prefix: str, keep: int) -> None:
-    """Delete the oldest saved recordings whose id starts with ``prefix``, to make room for a new one.
-
-    Including the new one, there will be at most ``keep``.
-    """
-    saved_files = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
-    for path in newest_first(saved_files)[keep - 1 :]:
-        _delete_files(path)
-
-
-def _no_room_error(saved_files: list[Path]) -> FullError:
-    return FullError(
-        f"{len(saved_files)} recordings are saved, and there is no room for this one; delete some first"
-    )
 
 
 def remove(name: str) -> bool:
@@ -362,7 +405,7 @@ def remove(name: str) -> bool:
 
 
 def _delete_files(path: Path) -> None:
-    path.unlink()
+    path.unlink(missing_ok=True)
     # The label and the index are deleted last. Otherwise, a thread that is still reading the recording could
     # create them again.
     labels.forget(path)
@@ -422,6 +465,7 @@ class AlwaysOn:
 
     def _write_loop(self) -> None:
         try:
+            trim_runs()
             recorder = Recorder(folder() / self.run, self._header)
             if self._first_keyframe is not None:
                 recorder.resync(self._first_keyframe)  # writes a keyframe

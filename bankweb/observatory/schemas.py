@@ -33,7 +33,7 @@ class Recording(Body):
     ]
     run: Annotated[str, about("The id of the recorded run, from the header of the recording.")]
     src: Annotated[str, allowed_values(SOURCES)]
-    saved: Annotated[bool, about("True if it is kept until a user deletes it.")]
+    saved: Annotated[bool, about("False for the automatic recordings, which a user cannot delete.")]
     seed: int
     start: int
     end: int

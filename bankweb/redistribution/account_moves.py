@@ -23,7 +23,7 @@ from bankweb.redistribution.traffic import NEVER, gatherer, loads
 from consensus.protocol.types import AccountId
 
 PLANS_MAX: Final = 50
-"""How many of the newest plans are searched for an account."""
+"""How many of the newest plans are searched for an account: so many of people, and so many of the trigger."""
 UNNAMED_ACTORS: Final = ("", "local")
 PHASE_LABELS: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
 """Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
@@ -47,10 +47,10 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     * ``text``: the reason for the move.
     * ``url``: the page with the full explanation.
     """
-    queryset = _started_since_reset()
-    redistributions = await store.read(
-        lambda: list(queryset.defer("events", "series", "picture")[:PLANS_MAX])
-    )
+    started = _started_since_reset().defer("events", "series", "picture")
+    by_people, by_trigger = started.exclude(records.AUTOMATIC), started.filter(records.AUTOMATIC)
+    redistributions = await store.read(lambda: [*by_people[:PLANS_MAX], *by_trigger[:PLANS_MAX]])
+    redistributions.sort(key=lambda row: row.pk, reverse=True)
     moves: list[dict[str, Any]] = []
     for redistribution in redistributions:
         if len(moves) == limit:
@@ -128,7 +128,7 @@ def _reason_text(
 async def describe_placement(account: AccountId) -> str:
     """Say which cluster an account is in, and which clusters it trades with.
 
-    This is for an account that no stored plan has moved. A scenario or a command may still have moved it.
+    This is for an account for which :func:`moves_of` finds nothing. It may have moved all the same.
 
     Raises:
         Problem: the bank has no such account (404).
@@ -143,8 +143,8 @@ async def describe_placement(account: AccountId) -> str:
         how_often = "once" if times_moved == 1 else f"{times_moved:,} times"
         initial_cluster, initial_count, current_count = await cross_cluster_counts(account)
         opening = (
-            f"Account {account} has moved {how_often}, by a scenario or a command;"
-            f" those plans are not stored. It began in cluster {initial_cluster}."
+            f"Account {account} has moved {how_often}. The site lists only its own recent plans, and not"
+            f" those of scenarios and commands. It began in cluster {initial_cluster}."
         )
         savings = _savings_text(initial_count, current_count)
     sentences = [opening]

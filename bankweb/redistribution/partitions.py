@@ -56,9 +56,7 @@ class Partitions(Processes[Partition]):
         is_graph = name.lower().removesuffix(".gz").endswith((".graph", ".metis"))
         stored_name = secrets.token_hex(8) + (".graph" if is_graph else ".hgr")
         await asyncio.to_thread(_store_file, stored_name, data)
-        row = await self._check_and_queue(name, {**parameters, **graph_sizes, "file": stored_name}, actor)
-        await _remove_orphan_files()
-        return row
+        return await self._check_and_queue(name, {**parameters, **graph_sizes, "file": stored_name}, actor)
 
     async def again(self, row: Partition, parameters: dict[str, int], actor: str) -> Partition:
         """Queue a job that partitions the same file as ``row``, with new ``parameters``.
@@ -71,6 +69,7 @@ class Partitions(Processes[Partition]):
         return await self._check_and_queue(row.name, {**row.parameters, **parameters}, actor)
 
     async def _check_and_queue(self, name: str, parameters: dict[str, Any], actor: str) -> Partition:
+        await _remove_orphan_files()
         if parameters["parts"] > parameters["vertices"]:
             detail = f"parts: {parameters['vertices']} vertices cannot fill {parameters['parts']} parts"
             raise Problem("invalid", detail, "parts")

@@ -7,16 +7,14 @@ import zlib
 from typing import Any, Final
 
 import msgspec
+from django.db.models import Q
 
 from bankweb import store
 from bankweb.decisions import write_and_confirm
 from bankweb.redistribution.models import Part, Redistribution, Reset, Trigger
-from bankweb.runs.records import Records
+from bankweb.runs.records import FINISHED, Quota, Records
 from consensus.protocol.types import AccountId
 from consensus.redistribution import mover
-
-KEPT_MAX: Final = 200
-"""Maximum number of stored redistributions; the oldest finished ones are deleted first."""
 
 # The statuses of a redistribution.
 PLANNING: Final = "planning"
@@ -30,7 +28,20 @@ FAILED: Final = "failed"
 
 LARGE_FIELDS: Final = ("plan", "events", "series", "picture")
 
-_rows: Final = Records(Redistribution, "redistribution", KEPT_MAX, deferred=LARGE_FIELDS, key="key")
+AUTOMATIC: Final = Q(origin="automatic")
+_HAS_MOVED: Final = FINISHED & Q(moved__gt=0)
+_IS_UNAPPLIED: Final = Q(status=PLANNED)
+_CAME_TO_NOTHING: Final = FINISHED & Q(moved=0)
+QUOTAS: Final = (
+    Quota(~AUTOMATIC & _HAS_MOVED, 200),
+    Quota(~AUTOMATIC & _IS_UNAPPLIED, 100),
+    Quota(~AUTOMATIC & _CAME_TO_NOTHING, 50),
+    Quota(AUTOMATIC & _HAS_MOVED, 200),
+    Quota(AUTOMATIC & (_IS_UNAPPLIED | _CAME_TO_NOTHING), 50),
+)
+KEPT_MAX: Final = sum(quota.kept_max for quota in QUOTAS)
+
+_rows: Final = Records(Redistribution, "redistribution", QUOTAS, deferred=LARGE_FIELDS, key="key")
 add, find, newest = _rows.add, _rows.find, _rows.newest
 _encode = msgspec.json.Encoder().encode
 
@@ -104,7 +115,7 @@ def _update_unless_ended(changes: list[tuple[int, dict[str, Any]]]) -> list[None
 
 
 async def newest_automatic() -> Redistribution | None:
-    query = Redistribution.objects.filter(origin="automatic").order_by("-id")
+    query = Redistribution.objects.filter(AUTOMATIC).order_by("-id")
     return await store.read(lambda: query.defer(*LARGE_FIELDS).first())
 
 

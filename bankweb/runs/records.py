@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from django.db import models
 from django.http import Http404
@@ -69,12 +69,22 @@ class Run(models.Model):
 Row = TypeVar("Row", bound=models.Model)
 
 
+class Quota(NamedTuple):
+    """Of the ``rows`` that match, the newest ``kept_max`` stay. Other rows never displace them."""
+
+    rows: models.Q
+    kept_max: int
+
+
+FINISHED: Final = models.Q(ended__isnull=False)
+
+
 class Records(Generic[Row]):
     """Stores the runs of one model, which has the fields ``created``, ``ended``, ``actor`` and ``status``.
 
     Args:
         noun: what error messages call a run of this model.
-        kept_max: the maximum number of stored runs; the oldest finished ones are deleted first.
+        kept_max: how many finished runs stay, or a quota for each sort of run. The oldest are deleted.
         deferred: large fields that :meth:`newest` does not load.
         figures: single values that :meth:`newest` loads from inside the deferred fields. It maps an
             attribute name to an ORM lookup, such as ``{"tps": "result__throughput_tps"}``.
@@ -85,7 +95,7 @@ class Records(Generic[Row]):
         self,
         model: type[Row],
         noun: str,
-        kept_max: int,
+        kept_max: int | Sequence[Quota],
         *,
         deferred: Sequence[str] = (),
         figures: Mapping[str, str] | None = None,
@@ -96,7 +106,7 @@ class Records(Generic[Row]):
         self._figures = {name: models.F(path) for name, path in (figures or {}).items()}
         self._manager: Any = model._default_manager
         self._noun = noun
-        self._kept_max = kept_max
+        self._quotas = [Quota(FINISHED, kept_max)] if isinstance(kept_max, int) else kept_max
 
     async def add(self, row: Row, *logged: tuple[store.Handler, Any]) -> None:
         """Insert a row and set its id.
@@ -121,8 +131,8 @@ class Records(Generic[Row]):
             for write_log, entry in log_entries:
                 entry.arguments = {"id": row.pk, **entry.arguments}
                 write_log([entry])
-        finished_ids = self._manager.filter(ended__isnull=False).order_by("-id").values_list("id", flat=True)
-        self._manager.filter(id__in=list(finished_ids[self._kept_max :])).delete()
+        for rows, kept_max in self._quotas:
+            store.keep_newest(self._manager.filter(rows), kept_max)
         return [None] * len(items)
 
     async def change(self, row: Row, **values: Any) -> None:

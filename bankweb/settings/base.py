@@ -63,8 +63,8 @@ BANK_ACTOR = "local"
 
 BODY_BYTES_MAX = 4 << 20
 """The size limit of a request body. A larger body is refused with 413."""
-UPLOAD_BYTES_MAX = 96 << 20
-"""The size limit of an upload, which is spooled to disk. A compressed recording can be as large as 64 MiB."""
+UPLOAD_BYTES_MAX = 192 << 20
+"""The size limit of an upload, which is spooled to disk. A full automatic recording has 160 MiB."""
 UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
 """The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
 KEY_HOURS = 24

@@ -71,7 +71,9 @@ class PrivateBank:
                 report = await SetRunner(topology, secret, on_progress=on_progress, traces=True).run(test_set)
             title = await asyncio.to_thread(title_of, test_set, Sizes.of(topology))
             try:
-                recording = await asyncio.to_thread(_keep_recording, path, title)
+                recording = await asyncio.to_thread(
+                    recordings.add_of_job, path, RECORDING_PREFIX, RECORDINGS_MAX, title
+                )
             except (OSError, TraceError, recordings.FullError) as error:
                 report.notes.append(f"its recording could not be stored: {error}")
                 return report
@@ -79,11 +81,6 @@ class PrivateBank:
 
     async def close(self) -> None:
         await self._exit_stack.aclose()
-
-
-def _keep_recording(path: Path, name: str) -> str:
-    recordings.trim_saved(RECORDING_PREFIX, RECORDINGS_MAX)
-    return recordings.add(path.open("rb"), name)
 
 
 async def open_bank(topology: Topology) -> PrivateBank:

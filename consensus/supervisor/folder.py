@@ -22,7 +22,7 @@ from consensus.protocol.types import NodeId
 from consensus.storage.files import Files
 
 LOG_BYTES_MAX: Final = 16 << 20
-"""A log above this size is rotated when its process starts. Only one old log is kept."""
+"""A log above this size is rotated. Only one old log is kept."""
 _PID_BYTES_MAX: Final = 32
 
 

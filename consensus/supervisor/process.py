@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import logging
 import os
+import shutil
 import signal
 import subprocess
 import time
@@ -22,6 +23,7 @@ _log = logging.getLogger(__name__)
 
 TAIL_BYTES: Final = 4_096
 EXIT_REASON_LINES: Final = 50
+LOG_CHECK_S: Final = 10.0
 _POLL_S: Final = 0.1
 _KILL_WAIT_S: Final = 10.0
 PROGRESS_CPU_MIN_S: Final = 0.1
@@ -40,8 +42,6 @@ class Process(Protocol):
 
 class Child:
     """A process that can be restarted.
-
-    Only :meth:`wait` and :meth:`stop` are coroutines; the other methods are synchronous.
 
     The kernel kills the process when the thread that started it exits, so call :meth:`spawn` on the main
     thread.
@@ -106,12 +106,33 @@ class Child:
         self._log_error = ""
         try:
             self.log_path.parent.mkdir(exist_ok=True)
-            if self.log_path.exists() and self.log_path.stat().st_size > LOG_BYTES_MAX:
-                self.log_path.replace(self.log_path.with_suffix(".log.1"))
+            if self._is_log_too_long():
+                self.log_path.replace(self._old_log_path())
             return self.log_path.open("ab")
         except OSError as error:
             self._log_error = f"no log: {error}"
             return Path(os.devnull).open("ab")
+
+    def _is_log_too_long(self) -> bool:
+        return self.log_path.exists() and self.log_path.stat().st_size > LOG_BYTES_MAX
+
+    def _old_log_path(self) -> Path:
+        return self.log_path.with_suffix(".log.1")
+
+    async def keep_log_short(self) -> None:
+        """Rotate the log while the process runs, until cancelled.
+
+        The process keeps the file open, so it is copied and emptied. A line written in between is lost.
+        """
+        while True:
+            await asyncio.sleep(LOG_CHECK_S)
+            try:
+                if self._is_log_too_long():
+                    await asyncio.to_thread(shutil.copyfile, self.log_path, self._old_log_path())
+                    os.truncate(self.log_path, 0)
+                    self._log_start_offset = 0
+            except OSError as error:
+                _log.warning("%s cannot be rotated: %s", self.log_path, error)
 
     def signal(self, number: signal.Signals) -> None:
         if self._process is not None:

@@ -278,6 +278,7 @@ class Supervisor:
         self._background_tasks.append(
             asyncio.create_task(process.watch(), name=f"watch {process.child.name}")
         )
+        self._background_tasks.append(asyncio.create_task(process.child.keep_log_short()))
 
     def _spawn_site(self) -> None:
         if self._site is None:

@@ -45,7 +45,7 @@ RARE_MAX: Final = 64
 """A kind of event is *rare* in a block if the block has at most this many events of that kind."""
 DIGEST_BYTES_MAX: Final = 1 << 15
 """Maximum total size of the rare events that a block's summary (:class:`Digest`) holds."""
-SEGMENTS_MAX: Final = 700
+SEGMENTS_MAX: Final = 1_750
 """Maximum number of segments whose digests are cached.
 
 That is slightly more than the site keeps on disk (five full rings).

@@ -20,7 +20,7 @@ from consensus.trace.recorder import KEYFRAME_EVENTS
 from consensus.trace.schema import Header, mismatch, problems
 from consensus.trace.schema_state import Keyframe
 
-PLAIN_BYTES_MAX: Final = 1 << 30
+PLAIN_BYTES_MAX: Final = 2 << 30
 """Maximum uncompressed size of a recording. It exceeds the largest recording that the site writes."""
 LINE_BYTES_MAX: Final = 1 << 20
 NODES_MAX: Final = 180

@@ -84,7 +84,7 @@ def test_a_body_over_the_limit_is_refused_before_it_is_sent(
     address: Address, expect_headers: tuple[str, ...]
 ) -> None:
     length_header = f"Content-Length: {300 * MIB}"
-    for path, limit_bytes in (("/api/transactions/", 4 * MIB), ("/api/recordings/", 96 * MIB)):
+    for path, limit_bytes in (("/api/transactions/", 4 * MIB), ("/api/recordings/", 192 * MIB)):
         with closing(send_head(address, path, TOKEN_HEADER, length_header, *expect_headers)) as client:
             status, body = read_refusal(client)
             assert (status, str(limit_bytes).encode() in body) == (413, True)

@@ -136,6 +136,27 @@ async def test_violation_is_a_verdict_and_does_not_fail_the_run(site: Site) -> N
     assert run["result"]["told"][:5] == ["simulate", "--seeds", "13..15", "--steps", "5000"]
 
 
+async def test_simulations_leave_only_their_newest_recordings_and_room_to_save(
+    site: Site, settings: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings.BANK_DATA = tmp_path
+    monkeypatch.setattr("bankweb.observatory.recordings.SAVED_MAX", 1)
+    monkeypatch.setattr("bankweb.lab.service.SIMULATION_RECORDINGS_MAX", 1)
+    left_by_a_cancelled_run = tmp_path / "lab" / "0.ndjson.gz"
+    left_by_a_cancelled_run.parent.mkdir()
+    left_by_a_cancelled_run.touch()
+    runs = []
+    for seed in (1, 2):
+        answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": seed})
+        runs.append(await wait_for_run(site, answer.json["id"]))
+    assert [run["status"] for run in runs] == ["done", "done"]
+    assert [row["id"] for row in (await site.get("/api/recordings/")).json["results"]] == [
+        runs[1]["recording"]
+    ]
+    assert (await site.post("/api/recordings/", {"id": runs[1]["recording"]})).status == 200
+    assert not left_by_a_cancelled_run.exists()
+
+
 async def test_run_fails_if_its_recording_is_missing(site: Site) -> None:
     """The fake command writes no recording for seed 13."""
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 13})

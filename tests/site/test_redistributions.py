@@ -504,7 +504,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert "Account 14 has not moved. It lives in cluster 1" in account_page
     gatherer().placement.update(14, 2, 1)
     account_page = (await site.get("/redistributions/?account=14", token=None)).text
-    assert "Account 14 has moved once, by a scenario or a command" in account_page
+    assert "Account 14 has moved once. The site lists only its own recent plans" in account_page
     assert "It began in cluster 1." in account_page and "It lives in cluster 2" in account_page
     page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=11", token=None)).text
     assert "Why account 11 moved" in page

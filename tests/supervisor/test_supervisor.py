@@ -90,6 +90,21 @@ async def test_node_that_dies_unexpectedly_is_restarted(make_bank: MakeBank) -> 
     )
 
 
+async def test_log_is_rotated_while_its_process_runs(
+    make_bank: MakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("consensus.supervisor.process.LOG_CHECK_S", 0.01)
+    monkeypatch.setattr("consensus.supervisor.process.LOG_BYTES_MAX", 10_000)
+    async with supervise(make_bank()) as supervisor:
+        child = supervisor.processes[2].child
+        with child.log_path.open("ab", buffering=0) as log:  # as the process has it open
+            log.write(b"old\n" * 5_000)
+            await until(lambda: child.log_path.stat().st_size < 10_000, "the log is emptied")
+            log.write(b"new\n")
+        assert child.tail(1) == "new"
+        assert child.log_path.with_suffix(".log.1").read_text().count("old\n") == 5_000
+
+
 async def test_node_killed_on_request_stays_down_until_restarted(make_bank: MakeBank) -> None:
     async with supervise(make_bank()) as supervisor:
         response = await send_request(supervisor, "kill", 3)
