@@ -32,7 +32,10 @@ class Kept(models.Model):
     incarnation = models.BigIntegerField(null=True)
 
     class Meta:
-        indexes = (models.Index(fields=("outcome", "id"), name="kept_outcome"),)
+        indexes = (
+            models.Index(fields=("outcome", "id"), name="kept_outcome"),
+            models.Index(fields=("source", "id"), name="kept_source"),
+        )
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"
@@ -46,6 +49,7 @@ class KeptLeg(models.Model):
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("account", "kept"), name="leg_account_kept"),)
+        indexes = (models.Index(fields=("kept",), name="leg_kept"),)
 
     def __str__(self) -> str:
         return f"{self.account} in {self.kept_id}"

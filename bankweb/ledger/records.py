@@ -391,25 +391,28 @@ def _prune_if_due(written_row_count: int, written_batch_count: int = 0) -> None:
     _rows_since_prune += written_row_count
     if _rows_since_prune < PRUNE_EVERY:
         return
-    key_portion, batch_portion = 2 * _rows_since_prune, BATCHES_PER_PRUNE + written_batch_count
+    row_portion, batch_portion = 2 * _rows_since_prune, BATCHES_PER_PRUNE + written_batch_count
     _rows_since_prune = 0
     # Idempotency-Keys and their batches expire by age. Other batches and transactions are limited in number.
     cutoff = _now() - datetime.timedelta(hours=settings.KEY_HOURS)
     expired_claims = Claim.objects.filter(created__lt=cutoff).order_by("created")
-    delete_first(key_portion, expired_claims)
+    delete_first(row_portion, expired_claims)
     expired_batches = Batch.objects.filter(is_keyed=True, created__lt=cutoff).order_by("created")
     surplus_batches = Batch.objects.filter(is_keyed=False).order_by("-pk")[settings.KEPT_BATCHES_MAX :]
     delete_first(batch_portion, expired_batches)
     delete_first(batch_portion, surplus_batches)
-    newest_pk = Kept.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
-    last_obsolete_pk = newest_pk - settings.KEPT_TRANSACTIONS_MAX
-    Kept.objects.filter(pk__lte=last_obsolete_pk).delete()
-    # Legs are stored in the order of their transactions, so every leg before the first leg of a remaining
-    # transaction is obsolete.
-    remaining_legs = KeptLeg.objects.filter(kept__gt=last_obsolete_pk)
-    first_leg_pk = remaining_legs.order_by("pk").values_list("pk", flat=True).first()
-    if first_leg_pk is not None:
-        KeptLeg.objects.filter(pk__lt=first_leg_pk).delete()
+    _delete_surplus_transactions(row_portion)
+
+
+def _delete_surplus_transactions(portion: int) -> None:
+    """Transfers that were sent by hand have their own bound, so that programs do not displace them."""
+    pks, kept_max = Kept.objects.values_list("pk", flat=True), settings.KEPT_TRANSACTIONS_MAX
+    newest_pk = pks.order_by("-pk").first() or 0
+    of_programs = pks.filter(source__in=("rest", "batch"), pk__lte=newest_pk - kept_max)
+    by_hand = pks.filter(source="form").order_by("-pk")[kept_max:]
+    if surplus := [*of_programs[:portion], *by_hand[:portion]]:
+        KeptLeg.objects.filter(kept__in=surplus).delete()
+        Kept.objects.filter(pk__in=surplus).delete()
 
 
 # --- reading -------------------------------------------------------------------------------------

@@ -69,7 +69,7 @@ UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
 """The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
 KEY_HOURS = 24
 KEPT_TRANSACTIONS_MAX = 20_000
-"""Maximum number of stored single transactions, from forms or REST. The oldest are deleted first."""
+"""Maximum number of stored single transactions, for forms and for REST each. The oldest are deleted first."""
 KEPT_BATCHES_MAX = 200
 """Maximum number of stored batches that had no Idempotency-Key."""
 AUDIT_ROWS_MAX = 100_000

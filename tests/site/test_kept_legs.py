@@ -7,6 +7,7 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.db import connection
+from msgspec.structs import replace
 
 from bankweb.ledger import account_order, records
 from bankweb.ledger.records import Ended
@@ -59,3 +60,21 @@ async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings
     assert [row.tx for row in rows] == [
         transaction.tx for transaction in reversed(transactions[-100:]) if 3 in transaction.legs[::2]
     ]
+
+
+async def test_programs_do_not_displace_transfers_sent_by_hand(
+    site: Site, settings: Any, monkeypatch
+) -> None:
+    from bankweb.ledger.models import Kept, KeptLeg
+
+    settings.KEPT_TRANSACTIONS_MAX = 2
+    monkeypatch.setattr(records, "PRUNE_EVERY", 1)
+    sources = ["form", "rest", "form", "form", "batch", "rest", "rest", "rest"]
+    sent = [
+        replace(_committed_transaction(n, 1, -1, 2, 1), source=source) for n, source in enumerate(sources)
+    ]
+    for transaction in sent:
+        await sync_to_async(records.store_transactions)([transaction])
+    rows = await sync_to_async(account_order.stored_entries)(1)
+    assert [row.tx for row in rows] == [sent[n].tx for n in (7, 6, 3, 2)]
+    assert (await Kept.objects.acount(), await KeptLeg.objects.acount()) == (4, 8)
