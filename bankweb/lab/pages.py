@@ -78,7 +78,8 @@ async def _runs(page: str) -> dict[str, Any]:
     kinds = (SCENARIO,) if page == "scenarios" else (SIMULATION, VERIFY)
     rows = [api.summary(row) for row in newest if row.kind in kinds]
     unfinished = any(row["status"] not in FINISHED_STATUSES for row in rows)
-    return {"rows": rows, "unfinished": unfinished, "rows_page": page}
+    playable = await asyncio.to_thread(lambda: {row.pk for row in newest if row.is_playable})
+    return {"rows": rows, "unfinished": unfinished, "playable": playable, "rows_page": page}
 
 
 async def _verify_page(

@@ -155,6 +155,8 @@ async def test_simulations_leave_only_their_newest_recordings_and_room_to_save(
     ]
     assert (await site.post("/api/recordings/", {"id": runs[1]["recording"]})).status == 200
     assert not left_by_a_cancelled_run.exists()
+    page = (await site.get("/lab/verify/", headers={"hx-request": "true"})).text
+    assert [f"?recording={run['recording']}" in page for run in runs] == [False, True]
 
 
 async def test_run_fails_if_its_recording_is_missing(site: Site) -> None:
