@@ -246,3 +246,66 @@ def test_empty_cells_count_for_the_limit(monkeypatch):
     monkeypatch.setattr(workbooks, "CELLS_MAX", 100)
     with pytest.raises(TableError, match="100 cells"):
         transfers(edited(workbook(ROWS), b"</sheetData>", b"<row><c/></row>" * 60 + b"</sheetData>"))
+
+
+def with_notes(first, second, last, numbers="23,63,5"):
+    return f"note,from,to,amount\n{first},11,31,2\n{second},12,32,3\n{last},{numbers}\n"
+
+
+DATES, NAMES = ("2027-01-03", "2027-01-04"), ("Ann", "Bob")
+
+
+@pytest.mark.parametrize(
+    ("data", "line"),
+    [
+        *((with_notes(*DATES, last), 4) for last in ("Total", "Nodes", "", "-", "92780", "".join(DATES))),
+        *((with_notes(*NAMES, last), 4) for last in ("TOTAL:", "Summe März", "Итого", "合計", "", "AnnBob")),
+        (with_notes("", "", "Jimlar"), 4),
+        (with_notes("INV-1", "INV-2", "Jimlar"), 4),
+        (with_notes(*NAMES, "Grand total", "11,2,5"), 4),
+        (with_notes(*DATES, "Total", "17,18,5"), 4),
+        (with_notes(*NAMES, "Subtotal") + "Cy,13,33,1\n", 4),
+        ("date,from,to,amount\n2027-01-03,11,31,2\nTotal,11,31,2\n", 3),
+        ("name,from,to,amount\nTotal,23,63,5\nAnn,11,31,2\nBob,12,32,3\n", 2),
+        (workbook([HEADER, [11, 31, 2], [12, 32, 3], [], [23, 63, 5, "Total"]]), 5),
+    ],
+    ids=lambda data: "workbook" if isinstance(data, bytes) else None,
+)
+def test_row_of_totals_is_refused(data, line):
+    with pytest.raises(TableError, match="totals") as refusal:
+        transfers(data)
+    assert refusal.value.line == line
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        with_notes(*DATES, "2027-01-05"),
+        with_notes(*NAMES, "Cy"),
+        with_notes("rent", "food", "flat 3"),
+        with_notes("rent", "", ""),
+        with_notes("total of May", "total of June", "total of July"),
+        with_notes("rent", "food", "total", "23,63,6"),
+        with_notes("rent", "food", "total", "13,33,5"),
+        with_notes("rent", "food", "total loss of a bike", "11,31,5"),
+        with_notes(*DATES, "", "13,33,5"),
+        "from,to,amount\n11,31,2\n12,32,3\n23,63,5\n",
+        "from,to,amount,memo\n1,2,5,rent\n1,2,5,\n1,2,10,gift\n",
+        "from,to,amount,memo\n1,2,5,\n1,2,5,again\n1,2,10,\n",
+    ],
+)
+def test_row_that_only_resembles_a_total_is_paid(text):
+    assert len(transfers(text)) == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("<html><table><tr><td>1</td><td>2</td><td>3</td></tr></table>", "web page"),
+        ('<?xml version="1.0"?>\n<Workbook/>', "XML"),
+        ('[\n {"from": 1, "to": 2, "amount": 3}]', "JSON"),
+    ],
+)
+def test_another_format_is_refused_as_what_it_is(text, name):
+    with pytest.raises(TableError, match=f"^is .*{name}"):
+        transfers(text)

@@ -22,6 +22,12 @@ ROW_SEPARATORS_MAX: Final = 1_000_000
 """They are counted before a row is split, so those inside quotes count too."""
 
 _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
+_NO_TABLES: Final = {
+    "a web page": re.compile(r"\s*<(?:!doctype html|html|head|meta|body|table)\b", re.IGNORECASE),
+    "XML": re.compile(r"\s*<\?xml\b"),
+    "JSON": re.compile(r'\s*(?:\[\s*){0,2}\{\s*"'),
+}
+"""How they begin. Programs export such files beside CSV, and often name them ``.xls``."""
 
 
 class QuoteError(ValueError):
@@ -34,6 +40,13 @@ class QuoteError(ValueError):
         cause = "never closed" if is_open else "not closed at the end of a cell"
         super().__init__(f"the quote in line {line} is {cause}")
         self.line, self.is_open = line, is_open
+
+
+def check_is_table(text: str) -> None:
+    """Raises ``NoTextError`` if the text is plainly in another format than CSV."""
+    for name, start in _NO_TABLES.items():
+        if start.match(text):
+            raise NoTextError(f"is {name}; export the table as CSV")
 
 
 def dialect_of(text: str) -> tuple[str, int]:

@@ -23,6 +23,7 @@ from consensus.text_files.headers import COMMON_NAMES, GUESSED_NAMES, HEADER_LIN
 from consensus.text_files.numbers import CHARS_MAX, Numbers
 from consensus.text_files.rows import RowError, quote_cell
 from consensus.text_files.sheet_view import PLAIN, View
+from consensus.text_files.totals import row_of_totals
 from consensus.text_files.workbooks import Row
 
 WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
@@ -120,6 +121,10 @@ def read(data: bytes, rows_max: int) -> TransferTable:
     if first > 1:
         remarks.append(_title_remark(rows[: first - 1]))
     senders, receivers, amounts = _parse_columns(body, places)
+    total = row_of_totals([row.cells for row in body], (senders, receivers, amounts), places)
+    if total is not None:
+        cause = "is a row of totals: it sums the other rows, and looks unlike them"
+        raise TableError(f"{cause}; delete it, or pay it separately if it is a transfer", body[total].number)
     if view is not None:
         if first:
             _refuse_hidden_rival(rows[first - 1], places, view)
@@ -169,6 +174,7 @@ def _text_rows(file: io.BytesIO) -> tuple[Iterator[Row], str]:
         raise NoTextError(f"unpacks to more than {TEXT_CHARS_MAX:,} characters")
     if text.count("\n") > LINES_MAX:
         raise NoTextError(f"has more than {LINES_MAX:,} lines")
+    tables.check_is_table(text)
     text = repair_legacy_encoding(text)
     separator, offset = tables.dialect_of(text)
     rows = tables.numbered_rows(text[offset:], separator, lines_before=bool(offset))

@@ -1,0 +1,88 @@
+"""Finds a row of totals among transfers. A spreadsheet also sums the accounts, so such a row could be paid.
+
+Numbers may be sums by chance, and a memo may say "total". A row counts only if it sums the others and also
+looks unlike them.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Collection, Iterator, Sequence
+from itertools import accumulate, takewhile, zip_longest
+from typing import Final, Literal
+
+_LABEL: Final = re.compile(
+    r"\b(?:(?:sub-?|grand ?|zwischen|gesamt|end|del)?(?:total(?:s|e|i|es|t)?|sum(?:s|a|ma|me|men)?)"
+    r"|all|overall|totaux|(?:sub|eind)?totaal|som|soma|somm[ae]|(?:ins)?gesamt\w*|ergebnis|i alt|samtals"
+    r"|yhteensä|kokku|kopā|viso|razem|ogółem|celkem|celkom|součet|súčet|spolu|összesen|összeg|végösszeg"
+    r"|ukupno|skupaj|toplam|jumlah|tổng|σύνολο|άθροισμα|итого?|всего|сумма|разом|всього|усього|общо|укупно"
+    r"|(?:ال)?(?:مجموع|إجمالي)|جمع)\b"
+    r"|סה.?כ|कुल|योग|মোট|รวม|[合总總小][计計]|[总總]和|汇总|集計|합계|총계|소계|[σ∑](?!\w)"
+)
+"""Needed only in a column of other words, such as names. Among dates or numbers, any word stands out."""
+_NUMBER: Final = re.compile(r"[+-]?\d[\d\s']*(?:[.,]\d{3})*(?:[.,]\d+)?")
+_Kind = Literal["empty", "words", "code", "number", "date"]
+
+
+def row_of_totals(
+    rows: Sequence[Sequence[str]], columns: Sequence[Sequence[int]], places: Collection[int]
+) -> int | None:
+    """Its index. The ``columns`` are senders, receivers and amounts, from these ``places`` of the rows."""
+    *accounts, amounts = columns
+    for index, others in _sums_among(amounts):
+        table = zip_longest(rows[index], *rows[others], fillvalue="")
+        cells = [[*map(str.strip, column)] for place, column in enumerate(table) if place not in places]
+        if _is_total(cells, [(column[index], column[others]) for column in accounts]):
+            return index
+    return None
+
+
+def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
+    """Each amount that is the sum of all above it, and the first if it is the sum of all below it.
+
+    There are few, since each doubles the sum. An amount below 1 refuses the file anyway.
+    """
+    sums = accumulate(takewhile(lambda amount: amount > 0, amounts))
+    for index, (total, amount) in enumerate(zip(sums, amounts[1:], strict=False), 1):
+        if amount == total:
+            yield index, slice(index)
+    if len(amounts) > 2 and amounts[0] == sum(amounts[1:]):
+        yield 0, slice(1, None)
+
+
+def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]]) -> bool:
+    """For a row whose amount is a sum. Each list of ``cells`` is a column, with that row's cell first.
+
+    The more of its numbers come from the other rows, the smaller the difference that gives the row away.
+    """
+    sums_accounts = all(own == sum(others) and len(others) > 1 for own, others in accounts)
+    has_no_new_account = all(own in (sum(others), len(others), *others) for own, others in accounts)
+    for own, *others in cells:
+        kind, kinds = _kind_of(own), set(map(_kind_of, set(others)))
+        has_label = bool(_LABEL.search(_plain(own))) and not any(map(_LABEL.search, map(_plain, set(others))))
+        is_label = has_label and bool(_LABEL.fullmatch(_plain(own)))
+        lacks_figure = kind in ("empty", "words") and kinds <= {"number", "date"}
+        is_unlike = kind not in kinds and not (kind == "code" and "words" in kinds)
+        is_joined = own == "".join(others) and own not in others  # how pandas sums text
+        if (
+            (sums_accounts and (has_label or is_unlike or is_joined))
+            or (has_no_new_account and (is_label or lacks_figure))
+            or (has_label and lacks_figure)
+        ):
+            return True
+    return False
+
+
+def _plain(cell: str) -> str:
+    return unicodedata.normalize("NFKC", cell).lower().strip(" :*=")
+
+
+def _kind_of(cell: str) -> _Kind:
+    if not any(map(str.isalnum, cell)):
+        return "empty"
+    if not any(map(str.isdecimal, cell)):
+        return "words"
+    if any(map(str.isalpha, cell)):
+        return "code"
+    return "number" if _NUMBER.fullmatch(cell) else "date"
