@@ -5,11 +5,14 @@ from __future__ import annotations
 import csv
 import re
 from collections.abc import Iterable
+from itertools import starmap
 from typing import Final
 
 FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 """Spreadsheets treat a cell that starts with one of these characters as a formula."""
 _FULL_WIDTH_PREFIXES: Final = tuple("＝＋－＠")
+_BEFORE_FORMULA: Final = re.compile(r"""[,;\t\r\n](?=(?:[^\S\t\r\n]|")*+[-=+@＝＋－＠])""")
+"""Inside a text, a character at which a spreadsheet may begin a new cell, which would be a formula."""
 _NUMBER: Final = re.compile(r"[+-]?[$€£¥]?\d[\d.,'’ \xa0\u202f]*(?:[eE][+-]?\d+)?[$€£¥%]?")
 
 
@@ -32,14 +35,20 @@ def csv_text(
     With ``has_numbers_as_text``, as for the cells of an uploaded table, a text such as "-40.50" is a number.
     """
 
-    def escaped(cell: object) -> object:
-        if not isinstance(cell, str) or not _looks_like_formula(cell):
+    def escaped(place: int, cell: object) -> object:
+        if not isinstance(cell, str) or (has_numbers_as_text and _NUMBER.fullmatch(cell.strip())):
             return cell
-        return cell if has_numbers_as_text and _NUMBER.fullmatch(cell.strip()) else f"'{cell}"
+        # A spreadsheet that expects another separator splits there, and sees only a line's first quotes.
+        text = _BEFORE_FORMULA.sub(lambda end: end[0] if is_quoted(end[0], place) else f"{end[0]}'", cell)
+        return f"'{text}" if _looks_like_formula(cell) else text
+
+    def is_quoted(end: str, place: int) -> bool:
+        return end == separator or (place == 0 and end in "\r\n")
 
     # The writer quotes a cell for a carriage return only if its own line end has one.
     writer = csv.writer(_Echo(), delimiter=separator, lineterminator="\r\n")
-    return "".join(writer.writerow(map(escaped, row)).removesuffix("\r\n") + line_end for row in rows)
+    lines = (writer.writerow(starmap(escaped, enumerate(row))) for row in rows)
+    return "".join(line.removesuffix("\r\n") + line_end for line in lines)
 
 
 def _looks_like_formula(cell: str) -> bool:

@@ -21,6 +21,7 @@ def test_text_that_looks_like_a_formula_is_escaped(text: str) -> None:
         "timeline": {"bin_ms": 100, "succeeded": []},
     }
     rows = list(csv.reader(io.StringIO(csvfile.text(result))))
-    assert ["parameter", "mix", f"'{text}"] in rows
-    assert ["aborted", f"'{text}", "2"] in rows
+    escaped = "'" + text.replace("\t", "\t'")
+    assert ["parameter", "mix", escaped] in rows
+    assert ["aborted", escaped, "2"] in rows
     assert ["parameter", "seed", "-1"] in rows, "a negative number is not escaped"

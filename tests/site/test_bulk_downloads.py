@@ -2,6 +2,7 @@
 
 import csv
 import io
+import re
 
 import pytest
 
@@ -34,7 +35,8 @@ def test_text_is_escaped_once_and_the_download_pays_the_same():
     first = download(text.getvalue().encode())
     header, *written = cells(first.decode("utf-8-sig"))
     assert header == ["'@from", "to", "amount", "'=memo", "status"]
-    assert [row[:4] for row in written] == [[*row[:3], f"'{row[3]}"] for row in plain]
+    escaped = [[*row[:3], "'" + re.sub("[\t\n]", r"\g<0>'", row[3])] for row in plain]
+    assert [row[:4] for row in written] == escaped
     assert transfers_of(first) == [(4, 9, 25)] * len(FORMULAS)
     assert download(first) == first
 
