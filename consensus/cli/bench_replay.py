@@ -24,6 +24,7 @@ from consensus.protocol.topology import Topology
 from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, repair_legacy_encoding
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.text_files import DECOMPRESSION_ERRORS, read_start
+from consensus.text_files.rows import quote_cell
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -214,6 +215,9 @@ def describe_reading(trace: Trace) -> list[str]:
         lines.append("  no column of times: the transfers are sent in the file's order, at full speed")
     if trace.clock:  # the name of a separate column with the time of day
         lines.append(f"  times of day: {trace.clock}")
+    if trace.ignored_zone:
+        zone = quote_cell(trace.ignored_zone)
+        lines.append(f"  the times in {zone} are read as written: a change of the clocks is not noticed")
     if trace.reversed:  # payer and payee were swapped, as for cash deposits
         lines.append(
             f"  paid in: {trace.reversed:,} transfers, which go from the second account to the first"

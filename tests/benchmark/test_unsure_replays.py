@@ -6,6 +6,7 @@ import pytest
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
+from consensus.cli.bench_replay import describe_reading
 
 RENT = "rent from January to February"
 
@@ -107,8 +108,29 @@ def test_unknown_zone_is_refused_if_it_matters(replay):
     with pytest.raises(LoadError, match="time-zones: 'IST=India'"):
         replay(*lines, time_zones="IST=India")
     assert replay(*timed("31 Mar 2024 17:30:07 IST", "31 Mar 2024 17:30:00 IST")).transfers == 2
-    with pytest.raises(LoadError, match="--time-zones"):
-        replay(*timed("31 Mar 2024 01:00 Europe/Berlin", "31 Mar 2024 03:00 Europe/Berlin"))
+    with pytest.raises(LoadError, match=r"ET.*--time-zones"):
+        replay(*timed("31 Mar 2024 01:00 Europe/Berlin", "31 Mar 2024 03:00 ET"))
+
+
+@pytest.mark.parametrize(
+    "later",
+    ["31 Mar 2024 03:00:05 Europe/Berlin", "2024-03-30 21:00:05 America/New_York", "2024-03-31 01:00:05"],
+)
+def test_zone_of_a_region_follows_its_clocks(replay, later):
+    read = replay(*timed("31 Mar 2024 01:59:58 Europe/Berlin", later))
+    assert (read.length_s, read.ignored_zone) == (pytest.approx(7, abs=1), "")
+
+
+@pytest.mark.parametrize(
+    ("lines", "zone"),
+    [
+        (timed("Jan 1, 2024 13:45:00 ET", "Jan 1, 2024 13:45:07 ET"), "ET"),
+        (["payer,payee,date,time", *(f"a,b,2024-01-01,13:45:0{s} Europe/Berlin" for s in "07")], "BERLIN"),
+    ],
+)
+def test_only_zone_of_a_file_is_ignored_with_a_notice(replay, lines, zone):
+    read = replay(*lines)
+    assert read.length_s == pytest.approx(7, abs=1) and zone in "".join(describe_reading(read))
 
 
 def test_impossible_date_does_not_become_another(replay):

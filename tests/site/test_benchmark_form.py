@@ -242,6 +242,12 @@ async def test_ycsb_workload_is_previewed_and_then_run(site: Site) -> None:
     assert (row["parameters"], row["name"]) == ({**WORKLOAD_PARAMETERS, "clients": 7}, "workloada")
 
 
+async def test_preview_names_a_zone_that_it_ignores(site: Site) -> None:
+    await site.sign_in()
+    preview = await post_form_with_file(site, b"time,from,to\n2024-01-01 13:45 ET,a,b\n", "a.csv", look="1")
+    assert "times in ET" in preview.text
+
+
 async def test_ycsb_workload_runs_without_a_preview(site: Site) -> None:
     await site.sign_in()
     response = await post_form_with_file(site, WORKLOAD.encode(), preset="default", shown_for="default")

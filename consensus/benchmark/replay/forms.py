@@ -169,7 +169,7 @@ class ForeignFormatParser:
         self._counts_zeros = counts_zeros
         self._table = table
         self._number_parser = numbers
-        self._time_parser = times
+        self.times = times
         self._name_parser = Names()
         self.accounts = Accounts()
         self.names = Spellings()
@@ -248,9 +248,9 @@ class ForeignFormatParser:
                 np.arange(self._rows_so_far - block.rows, self._rows_so_far, dtype=np.float64)
                 * UNTIMED_STEP_S
             )
-        at_s = seconds(block, block.column(self._table.columns["time"]), self._time_parser)
+        at_s = seconds(block, block.column(self._table.columns["time"]), self.times)
         if self._table.clock is not None:  # a separate column has the time of day
-            at_s = at_s + times_of_day(block, block.column(self._table.clock), self._time_parser)
+            at_s = at_s + times_of_day(block, block.column(self._table.clock), self.times)
         return at_s
 
     def _reverse_deposits(self, block: Block, rows: IntArray, records: NDArray[Any]) -> None:
@@ -290,7 +290,7 @@ class ForeignFormatParser:
             NO_AMOUNT: f"{amount} is not a number",
             NEGATIVE: f"the amount {amount} is negative",
             ZERO: f"the amount {amount} is zero",
-            NO_TIME: f"the time {time_text} is {self._time_parser.problem_description}",
+            NO_TIME: f"the time {time_text} is {self.times.problem_description}",
             NO_PAYER: f"{payer} is not a valid payer",
             NO_PAYEE: f"{payee} is not a valid payee",
             SELF_TRANSFER: f"{payer} pays itself",

@@ -59,7 +59,11 @@ class Times:
         self.form = form
         self.unit_s = SECONDS_PER_UNIT.get(form, 0.0)  # 0 if the column holds dates
         self.numbers = numbers
-        self._zones = Zones(zones)
+        self._zones, self._zones_of_clock = Zones(zones), Zones(zones)
+
+    @property
+    def ignored_zone(self) -> str:
+        return self._zones.ignored or self._zones_of_clock.ignored
 
     @property
     def problem_description(self) -> str:
@@ -69,16 +73,15 @@ class Times:
         """Parse a time as seconds from a fixed moment; NaN if the cell has no time."""
         if not self.unit_s:
             text, zone = split_zone(cell)
-            return self._in_utc(_parse_date(text, self.form), zone)
+            local_s = _parse_date(text, self.form)
+            return local_s if math.isnan(local_s) else local_s - self._zones.offset_s(zone, local_s)
         number = self.numbers.value(cell)
         return math.nan if number is None else float(number) * self.unit_s
 
     def read_time_of_day(self, cell: str) -> float:
         text, zone = split_zone(cell)
-        return self._in_utc(parse_time_of_day(text), zone)
-
-    def _in_utc(self, local_s: float, zone: str) -> float:
-        return local_s if math.isnan(local_s) else local_s - self._zones.offset_s(zone)
+        local_s = parse_time_of_day(text)
+        return local_s if math.isnan(local_s) else local_s - self._zones_of_clock.offset_s(zone)
 
 
 def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:

@@ -105,6 +105,7 @@ class Trace(msgspec.Struct, frozen=True):
         lowest: the lowest account in the transfers, as ``highest`` is the highest.
         busiest_payer: the name of the account that pays most often, and ``busiest_payments`` how often.
         may_be_dates: the seconds of a file in the project's own format may be a spreadsheet's dates.
+        ignored_zone: the zone of all times, if they were read as written, without its changes of the clocks.
     """
 
     path: str
@@ -130,6 +131,7 @@ class Trace(msgspec.Struct, frozen=True):
     busiest_payer: str = ""
     busiest_payments: int = 0
     may_be_dates: bool = False
+    ignored_zone: str = ""
 
 
 def prepare(
@@ -371,6 +373,7 @@ def _finish_trace(
         busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),
         busiest_payments=busiest_payments,
         may_be_dates=plan.may_be_dates,
+        ignored_zone=plan.parser.times.ignored_zone if isinstance(plan.parser, ForeignFormatParser) else "",
     )
 
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
+from functools import cache
 from typing import Final
+from zoneinfo import ZoneInfo, available_timezones
 
 from consensus.benchmark.generator import LoadError
 from consensus.text_files.rows import RowError, quote_cell
@@ -36,11 +39,15 @@ def split_zone(cell: str) -> tuple[str, str]:
 
 
 class Zones:
-    """The zones of one file. ``given`` is ``--time-zones``, such as ``IST=+05:30,BST=+1``."""
+    """The zones of one file. ``given`` is ``--time-zones``, such as ``IST=+05:30,BST=+1``.
+
+    A replay uses only the differences of times, so a file's only zone need not be known.
+    """
 
     def __init__(self, given: str = "") -> None:
-        self._offsets_s = {name: hours * 3_600 for name, hours in _HOURS.items()}
+        self._offsets_s: dict[str, int | None] = {name: hours * 3_600 for name, hours in _HOURS.items()}
         self._first: str | None = None
+        self._unknown = ""
         for part in filter(str.strip, given.split(",")):
             name, _, offset = map(str.strip, part.upper().partition("="))
             offset_s = _parse_offset(offset)
@@ -48,27 +55,40 @@ class Zones:
                 raise LoadError(f"time-zones: {part!r:.80} is not a name with an offset, such as IST=+05:30")
             self._offsets_s[name] = offset_s
 
-    def offset_s(self, zone: str) -> int:
-        """A replay uses only the differences of times, so a file's only zone need not be known."""
+    @property
+    def ignored(self) -> str:
+        """The file's only zone, if its clocks may have changed and we do not know when."""
+        return "" if _FIXED_ZONE.fullmatch(self._unknown) else self._unknown
+
+    def offset_s(self, zone: str, local_s: float | None = None) -> int:
+        """``local_s`` is what the zone's clocks show, in seconds since 1970, if the date is known."""
+        offset_s = self._known_offset_s(zone, local_s)
         if self._first is None:
             self._first = zone
-        if zone == self._first and _FIXED_ZONE.fullmatch(zone):
-            return self._offsets_s.get(zone, 0)
-        self._learn(self._first)
-        self._learn(zone)
-        return self._offsets_s[zone]
-
-    def _learn(self, zone: str) -> None:
-        if zone in self._offsets_s:
-            return
-        offset_s = _parse_offset(zone)
         if offset_s is None:
+            self._unknown = self._unknown or zone
+        if self._unknown and zone != self._first:
             raise RowError(
-                f"comparing its times needs the offset of the zone {quote_cell(zone)}; "
+                f"comparing its times needs the offset of the zone {quote_cell(self._unknown)}; "
                 "give it with --time-zones NAME=+HH:MM",
                 is_fatal=True,
             )
-        self._offsets_s[zone] = offset_s
+        return offset_s or 0
+
+    def _known_offset_s(self, zone: str, local_s: float | None) -> int | None:
+        if zone not in self._offsets_s:
+            self._offsets_s[zone] = _parse_offset(zone)
+        if self._offsets_s[zone] is not None or local_s is None or zone not in _regions():
+            return self._offsets_s[zone]
+        # Of an hour that the clocks show twice, this takes the first.
+        local = datetime.fromtimestamp(local_s, UTC).replace(tzinfo=ZoneInfo(_regions()[zone]))
+        return round(local_s - local.timestamp())
+
+
+@cache
+def _regions() -> dict[str, str]:
+    """The names like Europe/Berlin that this machine knows, by their form in capitals."""
+    return {name.upper(): name for name in available_timezones() if "/" in name}
 
 
 def _parse_offset(text: str) -> int | None:
