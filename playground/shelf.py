@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -9,14 +10,16 @@ from typing import Any, Final
 import msgspec
 from django.utils.text import slugify
 
-from consensus.simulation.sandbox.exercises.files import entries_in, exercises_in, is_exercise
+from consensus.simulation.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
 from consensus.simulation.sandbox.play import Request, play
 from consensus.simulation.sandbox.stories import Story
+from consensus.text_files import read_start
 from playground.tools import BuildError, node
 
 EMPTY_BANK: Final = Request().bank
 OWN_CHAPTER: Final = "own"
 COURSE_CHAPTER: Final = "course"
+_YAML_START: Final = re.compile(rb"^(?:\xef\xbb\xbf)?[-\s\[{]{0,20}(?:name|title): ", re.MULTILINE)
 _SETUP: Final = ("bank", "one", "rule")
 _STORY_SETUP: Final = (*_SETUP, "variant")
 _LINKED: Final = (*_STORY_SETUP, "title", "about", "moves", "captions", "questions")
@@ -66,7 +69,9 @@ def own_exercises(file: Path) -> list[dict[str, Any]]:
 
 
 def _is_yaml(file: Path) -> bool:
-    return file.suffix.lower() in (".yaml", ".yml")
+    """Where the name does not say so, the keys of an entry do. No link begins like them."""
+    start = read_start(file, FILE_BYTES_MAX)
+    return file.suffix.lower() in (".yaml", ".yml") or _YAML_START.search(start) is not None
 
 
 def _of_links(text: str) -> list[dict[str, Any]]:

@@ -123,7 +123,7 @@ async def _main(options: dict[str, Any]) -> int:
 
 
 def _read_scenario_file(path: Path, builtin_names: list[str]) -> Scenario:
-    if path.suffix not in SUFFIXES:
+    if path.suffix not in SUFFIXES and not path.is_file():
         raise UsageError(
             f"there is no scenario {path.name!r}; there are {', '.join(builtin_names)}, or a file (.yaml)"
         )

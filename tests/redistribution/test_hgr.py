@@ -141,3 +141,11 @@ def test_faulty_graph_is_refused_as_a_graph(text, line, fact):
     with pytest.raises(HmetisError, match=fact) as refusal:
         parse(text.encode(), "a.graph")
     assert refusal.value.line == line
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "fact"), [("4 6", "4 7", "14 neighbours"), ("1 2 4", "1 2 9", "to 4")]
+)
+def test_faulty_graph_is_known_without_its_name(old, new, fact):
+    with pytest.raises(HmetisError, match=fact):
+        parse(CLIQUE.replace(old, new).encode(), "a.txt")

@@ -10,11 +10,21 @@ from pathlib import Path
 
 import pytest
 
+from consensus.cli.command import UsageError
+from consensus.cli.scenario_command import _read_scenario_file
 from consensus.scenarios.actions import Actions
 from consensus.scenarios.parser import parse
 from consensus.scenarios.scenario import ACTIONS, FOLDER, LESSON, ScenarioError, read, scenarios
 
 HEADER = "title: T\nabout: A\nnext: first-transfer\nsteps:\n"
+
+
+def test_a_lesson_is_read_whatever_its_name(tmp_path: Path) -> None:
+    file = tmp_path / "lesson.txt"
+    with pytest.raises(UsageError, match="no scenario"):
+        _read_scenario_file(file, [])
+    file.write_bytes(LESSON.read_bytes())
+    assert _read_scenario_file(file, []).title == read(LESSON).title
 
 
 def test_next_links_form_a_cycle_through_all_scenarios() -> None:

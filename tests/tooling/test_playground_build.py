@@ -25,6 +25,7 @@ def test_a_story_in_yaml_and_its_link_are_the_same_story(tmp_path):
     (written,) = own_stories(tmp_path / "mine.yaml")
     (tmp_path / "mine.txt").write_text(f"\ufeff\r\nhttp://127.0.0.1:8000/lab/step/{written['link']}&at=2\r\n")
     assert own_stories(tmp_path / "mine.txt") == [written | {"name": "own-mine"}]
+    assert own_stories((tmp_path / "mine.yaml").rename(tmp_path / "mine.yaml.txt")) == [written]
 
 
 @pytest.mark.long

@@ -105,16 +105,19 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
     """
     text = _plain_text(data, name, bytes_max)
     rows = _parse_rows(text, name)
-    is_named_graph = name.lower().removesuffix(".gz").endswith(GRAPH_SUFFIXES)
+    plain_name = name.lower().removesuffix(".gz")
+    is_named_graph = plain_name.endswith(GRAPH_SUFFIXES)
     try:
         graph = _parse_graph(rows, text, name)
     except HmetisError:
-        if not is_named_graph:
+        if not is_named_graph and (plain_name.endswith(".hgr") or not _resembles_graph(rows)):
             return _parse_hypergraph(rows, name)
         # A faulty graph must not pass for a hypergraph. It would leave the last vertices without a net.
         with contextlib.suppress(HmetisError):
             hypergraph = _parse_hypergraph(rows, name)
-            if hypergraph.pins.max(initial=0) + 1 == hypergraph.vertices != rows.numbers[0]:
+            uses_last_vertex = hypergraph.pins.max(initial=0) + 1 == hypergraph.vertices
+            is_square = hypergraph.vertices == rows.numbers[0]
+            if uses_last_vertex and not is_square:
                 return hypergraph
         raise
     # With as many edges as vertices, both readings make sense, and only the name can tell.
@@ -122,6 +125,16 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
         with contextlib.suppress(HmetisError):
             return _parse_hypergraph(rows, name)
     return graph
+
+
+def _resembles_graph(rows: _Rows) -> bool:
+    """Whether, to within a tenth, it lists two neighbours for each edge, as a graph without weights does."""
+    if len(rows.line) < 2 or rows.start[1] < 2:
+        return False
+    vertices, edges = rows.numbers[:2].tolist()
+    neighbours = rows.numbers[rows.start[1] :]
+    counts = len(neighbours), np.count_nonzero(neighbours <= vertices)
+    return vertices < edges and all(abs(count - 2 * edges) <= 1 + edges // 5 for count in counts)
 
 
 def _parse_hypergraph(rows: _Rows, name: str) -> ParsedHypergraph:
