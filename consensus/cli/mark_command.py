@@ -18,7 +18,7 @@ from consensus.cli.command import UsageError
 from consensus.course.mark import gradebook, marking
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.results import Marks
-from consensus.course.mark.table import BYTES_MAX
+from consensus.course.mark.table import BYTES_MAX, ColumnError, Purpose
 from consensus.simulation.sandbox.exercises import files
 from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
 from consensus.simulation.sandbox.shape import RefusedError
@@ -26,6 +26,13 @@ from consensus.spreadsheets import NoTextError
 from consensus.text_files import read_start
 
 NAME: Final = "mark"
+_OPTIONS: Final[dict[Purpose, str]] = {
+    "names": "--name-column",
+    "identifiers": "--id-column",
+    "links": "--link-column",
+    "students": "--student-column",
+    "points": "--points-column",
+}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,9 +56,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--link-column",
-        default="",
+        action="append",
         metavar="HEADING",
-        help="its heading or number (all columns with answers)",
+        help="its heading or number; may be repeated (all columns with answers)",
     )
     parser.add_argument(
         "--id-column",
@@ -73,7 +80,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--gradebook-output", type=Path, metavar="FILE", help="write its copy with the points to this file"
     )
     parser.add_argument(
-        "--points-column", default="", metavar="HEADING", help='of the gradebook ("Grade" or "Points")'
+        "--points-column",
+        default="",
+        metavar="HEADING",
+        help='of the gradebook: its number, or words of its heading ("Grade" or "Points")',
+    )
+    parser.add_argument(
+        "--student-column",
+        default="",
+        metavar="HEADING",
+        help="the gradebook's column of names or identifiers (those that have the export's students)",
     )
     parser.add_argument("--json", action="store_true", help="one JSON document on standard output")
 
@@ -99,7 +115,8 @@ def main(options: dict[str, Any]) -> int:
 
 def _check_outputs(options: dict[str, Any], exercises_file: str) -> None:
     table, book, filled = options["output"], options.get("gradebook"), options.get("gradebook_output")
-    if (book or filled or options.get("points_column")) and not (book and filled and options["answers"]):
+    has_column = options.get("points_column") or options.get("student_column")
+    if (book or filled or has_column) and not (book and filled and options["answers"]):
         raise UsageError("filling in a gradebook needs the answers, --gradebook and --gradebook-output")
     for flag, path in (("--output", table), ("--gradebook-output", filled)):
         command.require_writable(flag, path, options["answers"], exercises_file, book)
@@ -140,6 +157,8 @@ def _exercises(wanted: str) -> tuple[list[Exercise], str]:
 
 
 def _refusal(file: object, error: Exception) -> UsageError:
+    if isinstance(error, ColumnError):
+        return UsageError(f"{file}: {error.text(_OPTIONS[error.purpose])}")
     return UsageError(f"{file}: {error.strerror if isinstance(error, OSError) else error}")
 
 
@@ -165,14 +184,17 @@ def _reading(file: Path) -> Iterator[bytes]:
 
 
 def _mark(sheet: list[Exercise], sandbox: str, options: dict[str, Any]) -> None:
+    links = options["link_column"] or ""  # call_command passes one heading as a string
     choices = Choices(
-        tuple(options["name_column"] or ()), options.get("id_column", ""), options["link_column"]
+        tuple(options["name_column"] or ()),
+        options.get("id_column", ""),
+        links if isinstance(links, str) else tuple(links),
     )
     with _reading(options["answers"]) as data:
         export, book = read_export(data, choices), None
     if options.get("gradebook"):
         with _reading(options["gradebook"]) as data:
-            book = gradebook.read(data, options["points_column"])
+            book = gradebook.read(data, options["points_column"], options.get("student_column", ""), export)
     with Progress(console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
         task = bar.add_task("Marking", total=len(export.submissions))
         marks = marking.mark(

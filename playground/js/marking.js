@@ -65,11 +65,12 @@ function offerDownloads({ csv, gradebook }, request) {
   };
 }
 
-async function requestOf({ exercise, answers, gradebook, names, identifier, links, points }) {
+async function requestOf({ exercise, answers, gradebook, names, identifier, links, students, points }) {
   const typed = (input) => input.value.trim();
   return {
     sheet: [...exercise.selectedOptions].map(({ index }) => exercises[index]),
     choices: { names: [typed(names)].filter(Boolean), identifier: typed(identifier), links: typed(links) },
+    student_column: typed(students),
     points_column: typed(points),
     answers: await uploadOf(answers),
     gradebook: await uploadOf(gradebook),

@@ -290,6 +290,7 @@ def test_the_page_and_the_command_fill_in_the_same_gradebook_for_a_sheet(page, t
     mark_on_the_page(page, [NAME, "old-balance"], file)
     expect(page.locator("[data-summary]")).to_contain_text("book.xls")
     page.get_by_label("column of points").fill("Week 3")
+    page.get_by_label("column of students").fill("ID")
     page.get_by_label("Column of identifiers").fill("id")
     mark_on_the_page(page, [NAME, "old-balance"], file)
     expect(page.locator("tbody .tag")).to_have_text(["yes", "yes", "no", "no"])

@@ -18,6 +18,7 @@ LINKS_MAX: Final = 50
 """Of one cell, only the last so many are played."""
 _CANVAS_QUESTION: Final = re.compile(r"\d+: ")
 """The heading is the question, so the column holds the answers."""
+_LAST_NUMBER: Final = re.compile(r"\b\d{1,3}$")
 _Links = dict[int, dict[int, list[Link]]]
 """By column, and then by the number of the row. Only cells that have a link are in it."""
 
@@ -27,7 +28,7 @@ class Choices(msgspec.Struct, frozen=True):
 
     names: tuple[str, ...] = ()
     identifier: str = ""
-    links: str = ""
+    links: str | tuple[str, ...] = ""
 
 
 class Answer(NamedTuple):
@@ -65,8 +66,11 @@ def read_export(data: bytes, choices: Choices) -> Export:
                 links[column][row.number] = found[-LINKS_MAX:]
     people = person_columns(table, choices.names, choices.identifier, links)
     if not people.names and not people.ids:
-        raise table.refusal("has no names, identifiers or mail addresses. Choose the column of names")
-    columns = [table.column(choices.links)] if choices.links else _answer_columns(table, links, notices)
+        raise table.refusal("has no names, identifiers or mail addresses", "names")
+    chosen = filter(None, [choices.links] if isinstance(choices.links, str) else choices.links)
+    columns = sorted({table.column(each, "links") for each in chosen}) or _answer_columns(
+        table, links, notices
+    )
 
     def answers_in(rows: list[Row]) -> list[Answer]:
         return [
@@ -109,6 +113,12 @@ def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int
     titles = {stem: f"“{table.headings[columns[0]][:40]}”" for stem, columns in groups.items()}
     exercises = _moves_by_exercise(groups, links)
     given = _given_by_the_teacher(exercises)
+    for stem in sorted(given):
+        if _may_hold_the_answers(stem, exercises, table, groups):
+            cause = (
+                f"has the same link for everybody in {titles[stem]}, which may be theirs or the model answer"
+            )
+            raise table.refusal(cause, "links")
     doubts = [
         f"{titles[stem]} has the same link for everybody, so it is not marked. "
         "If it holds answers, change its heading to “Answer”."
@@ -118,7 +128,7 @@ def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int
         doubts += _doubts(table, {stem: rows for stem, rows in moves.items() if stem not in given}, titles)
     notices += dict.fromkeys(doubts)
     if not (kept := sorted(column for stem in groups.keys() - given for column in groups[stem])):
-        raise table.refusal("has no link of a sandbox in any column of answers")
+        raise table.refusal("has no link of a sandbox in any column of answers", "links")
     return kept
 
 
@@ -170,6 +180,33 @@ def _given_by_the_teacher(exercises: list[_Moves]) -> set[str]:
     return (beside_answers | questions) - varying
 
 
+def _may_hold_the_answers(
+    stem: str, exercises: list[_Moves], table: Table, groups: dict[str, list[int]]
+) -> bool:
+    """A whole class may find the same moves, so they are the teacher's only if the answers are elsewhere.
+
+    That takes two of three signs in the other column: its heading says so, it has the same number as this
+    one's, as in the export of a quiz, or most rows have moves in it.
+    """
+
+    def numbers(each: str) -> set[str]:
+        return {found[0] for column in groups[each] if (found := _LAST_NUMBER.search(table.headings[column]))}
+
+    def has_the_answers(other: str, moves: _Moves) -> bool:
+        answered = sum(map(any, moves[other].values()))
+        signs = (
+            bool(meaning.ANSWER.fullmatch(other)),
+            bool(numbers(other) & numbers(stem)),
+            2 * answered > len(moves[stem]),
+        )
+        return answered > 0 and sum(signs) >= 2
+
+    own = [moves for moves in exercises if any(map(any, moves.get(stem, {}).values()))]
+    return bool(own) and not any(
+        has_the_answers(other, moves) for moves in own for other in moves.keys() - _alike_in_every_row(moves)
+    )
+
+
 def _may_hold_a_model(stem: str, moves: _Moves) -> bool:
     """Whether one link recurs wherever this stem has any, also in rows that have another answer."""
     rows = moves[stem]
@@ -184,7 +221,7 @@ def _doubts(table: Table, moves: _Moves, titles: dict[str, str]) -> list[str]:
     where = " and ".join(titles[stem] for stem in moves)
     is_tie = len(alike) > 1 and 2 * len(set(rows)) > len(table.rows)
     if is_tie or any(_may_hold_a_model(stem, moves) for stem in moves):
-        raise table.refusal(f"may have the model answer among {where}. Choose the column of links")
+        raise table.refusal(f"may have the model answer among {where}", "links")
     if alike and len(set(rows)) > 1:
         return [f"All links to an exercise in {where} are equal. Check that they are not the model answer."]
     if len(set(rows)) < len(rows):

@@ -5,18 +5,24 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import Counter, defaultdict
+from collections.abc import Sequence
+from itertools import combinations
 from typing import Final, NamedTuple
 
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.export import Export
-from consensus.course.mark.people import Person, person_columns
+from consensus.course.mark.people import Person, PersonColumns, person_columns
 from consensus.course.mark.results import Entered, Marks, Unmatched
 from consensus.course.mark.table import Row, Table, check_size, one_line, read_table
 from consensus.spreadsheets import decode_file, encoding_of
 
 _NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")
 """Moodle writes "Participant 7" in a worksheet, and 7 in an archive. Spreadsheets drop leading zeros."""
-_DECIMAL: Final = re.compile(r"\d+([.,])\d{1,2}")
+_DECIMAL: Final = re.compile(r"\d+([.,])(?:\d{1,2}|\d{4,5})(?: ?%)?")
+"""Three digits may be thousands."""
+_LABELLED: Final = re.compile(r"(\D*)(\d{1,20})(\D*)")
+_SMALL_NUMBER: Final = re.compile(r"\d{1,3}")
+_NAME_PARTS_MAX: Final = 6
 
 
 class Gradebook(NamedTuple):
@@ -28,16 +34,22 @@ class Gradebook(NamedTuple):
     column: int
 
 
-def read(data: bytes, points_column: str = "") -> Gradebook:
-    """Raises ``RefusedError`` or ``NoTextError``."""
+def read(
+    data: bytes, points_column: str = "", student_column: str = "", export: Export | None = None
+) -> Gradebook:
+    """The ``export``'s students show which columns have them, whatever the language of the headings.
+
+    Raises ``RefusedError`` or ``NoTextError``.
+    """
     check_size(len(data))
     table = read_table(decode_file(data))
-    columns = person_columns(table)
+    people = [each.person for each in export.submissions] if export else []
+    columns = _student_columns(table, people, student_column)
     if not columns.names and not columns.ids:
-        raise table.refusal("has no column of names, identifiers or mail addresses")
-    column = table.column(points_column) if points_column else _points_column(table)
+        raise table.refusal("has no column with the students' names or identifiers", "students")
+    column = table.column(points_column, "points") if points_column else _points_column(table)
     if column in columns.names + columns.ids:
-        raise table.refusal("tells the students apart by that column. Choose another for the points")
+        raise table.refusal("tells the students apart by the column that is to get the points", "points")
     return Gradebook(data, table, [columns.person_in(row) for row in table.rows], column)
 
 
@@ -60,6 +72,8 @@ def fill(book: Gradebook, export: Export, marks: Marks) -> bytes:
             notices.append(f"{person} had “{old[:20]}” in the gradebook, and now has {student.points}.")
     if by_name := [str(listed[index]) for index in changes if index in register.found_by_name]:
         notices.append(f"Matched by name alone: {'; '.join(by_name)}.")
+    if not changes:
+        notices.append("If the gradebook does have these students, choose its column of students.")
     others = [each for index, each in enumerate(listed) if index not in changes]
     # Canvas has rows such as "Points Possible", which lack an identifier.
     if left := [str(each) for each in others if any(each.ids or [each.name])]:
@@ -72,7 +86,7 @@ def fill(book: Gradebook, export: Export, marks: Marks) -> bytes:
 def _points_column(table: Table) -> int:
     found = [column for column, each in enumerate(table.headings) if meaning.POINTS.fullmatch(each.lower())]
     if len(found) != 1:
-        raise table.refusal("has no single column “Grade” or “Points”. Choose the column of points")
+        raise table.refusal("has no single column “Grade” or “Points”", "points")
     return found[0]
 
 
@@ -87,13 +101,67 @@ def _decimal_mark(table: Table) -> str:
     marks = Counter(
         found[1] for row in table.rows for cell in row.cells if (found := _DECIMAL.fullmatch(cell))
     )
-    return max(marks, key=marks.__getitem__, default="," if table.separator == ";" else ".")
+    return max(marks, key=marks.__getitem__, default=".")
 
 
 # --- who is who ------------------------------------------------------------------------------
 
 _Index = dict[str, set[int]]
 """The gradebook's rows, by their value in one column of identifiers."""
+
+
+def _student_columns(table: Table, students: list[Person], chosen: str) -> PersonColumns:
+    """Those that the headings name, and those that have the names or identifiers of these ``students``."""
+    names, spare_names, ids = person_columns(table)
+    everything = range(len(table.headings))
+    if chosen:
+        column = table.column(chosen, "students")
+        if _name_columns(table, [column], students):
+            return PersonColumns([column], [], [])
+        return PersonColumns(names or _name_columns(table, everything, students), spare_names, [column])
+    indexes = [_index_of([one_line(row.cells[column]) for row in table.rows]) for column in everything]
+    for values in zip(*(person.ids for person in students), strict=True):
+        keys = set(map(_plain, values))
+        if all(keys.isdisjoint(indexes[column]) for column in ids):
+            ids = ids + [column for column in everything if _identifies(indexes[column], keys)]
+    return PersonColumns(names or _name_columns(table, everything, students), spare_names, ids)
+
+
+def _identifies(index: _Index, keys: set[str]) -> bool:
+    """Small numbers prove nothing, since points and groups look the same."""
+    is_unique = all(len(rows) == 1 for rows in index.values())
+    return is_unique and not keys.isdisjoint(index) and not all(map(_SMALL_NUMBER.fullmatch, index))
+
+
+def _name_columns(table: Table, columns: Sequence[int], students: list[Person]) -> list[int]:
+    """Up to three ``columns`` that make up the most names of students. None, if that is unclear."""
+    wanted = {person.words for person in students if any(map(str.isalpha, person.name))}
+    words = {word for name in wanted for word in name}
+
+    def names_in(parts: Sequence[int]) -> list[tuple[str, ...]]:
+        return [PersonColumns(list(parts), [], []).person_in(row).words for row in table.rows]
+
+    parts = [each for each in columns if any(name and words.issuperset(name) for name in names_in([each]))]
+    for count in (1, 2, 3):
+        found = {each: names_in(each) for each in combinations(parts[:_NAME_PARTS_MAX], count)}
+        fitting = {each: len(wanted.intersection(names)) for each, names in found.items()}
+        if most := max(fitting.values(), default=0):
+            first, *rivals = (each for each in found if fitting[each] == most)
+            return list(first) if all(found[each] == found[first] for each in rivals) else []
+    return []
+
+
+def _index_of(values: Sequence[str]) -> _Index:
+    """Where all values are a word and a number, as "Participante 7", the number alone finds the row too."""
+    numbered = {row: _LABELLED.fullmatch(value) for row, value in enumerate(values) if value}
+    labels = {found[1] + found[3] if found else "" for found in numbered.values()}
+    is_labelled = len(labels) == 1 and not re.fullmatch(r"[\w.@-]*", min(labels), re.ASCII)
+    index: _Index = {}
+    for row, found in numbered.items():
+        index.setdefault(_plain(values[row]), set()).add(row)
+        if found and is_labelled:
+            index.setdefault(_plain(found[2]), set()).add(row)
+    return index
 
 
 class _Register:
@@ -103,12 +171,9 @@ class _Register:
         self._listed = listed
         self.found_by_name: set[int] = set()
         self._by_name: dict[tuple[str, ...], set[int]] = defaultdict(set)
-        indexes: list[_Index] = [{} for _ in listed[0].ids]
+        indexes = [_index_of(values) for values in zip(*(person.ids for person in listed), strict=True)]
         for row, person in enumerate(listed):
             self._by_name[person.words].add(row)
-            for index, value in zip(indexes, person.ids, strict=True):
-                if value:
-                    index.setdefault(_plain(value), set()).add(row)
         columns = zip(*(person.ids for person in students), strict=True)
         self._counterparts = [_counterparts(set(map(_plain, values)), indexes) for values in columns]
 

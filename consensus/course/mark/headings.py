@@ -18,7 +18,7 @@ IDENTIFIER: Final = re.compile(
 MAIL: Final = re.compile("(your )?e ?mail( address| adresse)?")
 SOMEBODY_ELSE: Final = re.compile(".*(teacher|tutor|instructor|grader|marker|partner).*")
 ANSWER: Final = re.compile(
-    "(your |student |question )?(answer|response|link)|antwort|réponse|respuesta|online text"
+    "((paste )?your |student |question )?(answer|response|link)|antwort|réponse|respuesta|online text"
     "|(your|student) solution"
 )
 QUESTION: Final = re.compile("question( text| title)?|frage(text)?|pregunta")
@@ -27,7 +27,7 @@ FROM_THE_TEACHER: Final = re.compile(
     "|richtige antwort|musterlösung|bonne réponse|réponse correcte|respuesta correcta"
     r"|(\w+ )?feedback( \w+){0,2}|(grader|grading) (notes|comments)"
 )
-POINTS: Final = re.compile("grade|points|bewertung")
+POINTS: Final = re.compile("grade|points|bewertung|calificación")
 _CHARS_MAX: Final = 300
 
 

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import lru_cache
+from itertools import groupby
 from typing import Final
 
 import msgspec
@@ -35,15 +36,22 @@ def mark(
     sandbox = sandbox or max(addresses, key=addresses.__getitem__, default=LOCAL_SANDBOX)
     full = {exercise.name: rounded(exercise.points) for exercise in sheet}
     marks = Marks(full, export.name_columns, export.id_columns, export.link_columns, [], [*export.notices])
+    marks.attempts = {name: [] for name in full}
     for submission in export.submissions:
         person, best = submission.person, {}
         for exercise in sheet:
             tried = _attempts(exercise, submission, sheet, sandbox)
             best[exercise.name] = max(reversed(tried), key=_merit)
             marks.notices += [f"Row {each.row}: {each.reason}" for each in tried if _BY_HAND in each.reason]
+            marks.attempts[exercise.name] += (
+                max(reversed(_attempts(exercise, row, sheet, sandbox)), key=_merit)
+                for row in _rows_of(submission)
+            )
         total = rounded(sum(each.points for each in best.values()))
         marks.students.append(Student(person.label, person.ids, submission.rows, total, best))
         on_progress(len(marks.students), len(export.submissions))
+    for attempts in marks.attempts.values():
+        attempts.sort(key=lambda each: each.row)
     if len(sheet) == 1:
         (exercise,) = sheet
         used = Counter(
@@ -52,6 +60,12 @@ def mark(
         marks.exercise, marks.link_column = exercise.name, max(export.link_columns, key=used.__getitem__)
         marks.answers = [student.answers[exercise.name] for student in marks.students]
     return marks
+
+
+def _rows_of(submission: Submission) -> list[Submission]:
+    """Each row as if it were all that the student has handed in."""
+    rows = groupby(submission.answers, key=lambda answer: answer.row)
+    return [Submission(submission.person, [row], list(answers)) for row, answers in rows]
 
 
 def _merit(mark: Mark) -> tuple[bool, float, int, bool]:

@@ -23,6 +23,7 @@ class _Request(msgspec.Struct):
     choices: Choices
     gradebook: _File | None = None
     points_column: str = ""
+    student_column: str = ""
 
 
 def mark_json(request: str, on_progress: Progress) -> bytes:
@@ -32,7 +33,7 @@ def mark_json(request: str, on_progress: Progress) -> bytes:
         export = read_export(file.data, asked.choices)
         if asked.gradebook:
             file = asked.gradebook
-            book = gradebook.read(file.data, asked.points_column)
+            book = gradebook.read(file.data, asked.points_column, asked.student_column, export)
     except (RefusedError, NoTextError) as error:
         return msgspec.json.encode({"refused": f"{file.name}: {error}"})
     marks = mark(asked.sheet, export, on_progress=on_progress)

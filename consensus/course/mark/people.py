@@ -8,10 +8,13 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from consensus.course.mark import headings as meaning
+from consensus.course.mark.links import links_in
 from consensus.course.mark.table import MAIL, Row, Table, one_line
 
 _NOBODY: Final = ("", "-", "n/a", "anonymous")
 _TIME: Final = re.compile(r"\d:\d\d")
+_TITLE_WORDS_MAX: Final = 3
+"""As in "Your last name". A longer heading may be a question."""
 
 
 class Person(NamedTuple):
@@ -59,6 +62,9 @@ def person_columns(
         for column, stem in enumerate(map(meaning.stem, table.headings))
         if not meaning.SOMEBODY_ELSE.fullmatch(stem) and any(_value(row, column) for row in table.rows)
     }
+    long = {column for column, stem in stems.items() if len(stem.split()) > _TITLE_WORDS_MAX}
+    questions = {column for column in long if column in with_links or links_in(table.headings[column])}
+    stems = {column: stem for column, stem in stems.items() if column not in questions}
 
     def titled(pattern: re.Pattern[str]) -> list[int]:
         return [column for column, stem in stems.items() if pattern.fullmatch(stem)]
@@ -68,13 +74,17 @@ def person_columns(
     if stems.get(0) == "id" and _numbers_the_responses(table, mails):
         ids.remove(0)
     whole, parts = titled(meaning.WHOLE_NAME), titled(meaning.PART_OF_NAME)
+    # A form may ask "What is your last name?". Beside columns that give the name, that asks something else.
+    if len(short := [column for column in parts if column not in long]) > 1 or (whole and not short):
+        parts = short
     others = [column for column in titled(meaning.OTHER_NAME) if column not in (*with_links, *ids)]
     # One part alone is as in "Name" beside "First name".
     found = sorted(whole[:1] + parts) if len(parts) == 1 else whole[:1] or parts or others[:1]
-    ids = [table.column(identifier)] if identifier else ids
+    ids = [table.column(identifier, "identifiers")] if identifier else ids
     if not found and not ids:  # as in "Group name"
         found = [column for column, stem in stems.items() if "name" in stem and column not in with_links][:1]
-    return PersonColumns([table.column(each) for each in names] or found, [] if names else whole, ids)
+    chosen = [table.column(each, "names") for each in names]
+    return PersonColumns(chosen or found, [] if chosen else whole, ids)
 
 
 def _has_mail(table: Table, column: int) -> bool:

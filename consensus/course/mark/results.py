@@ -46,7 +46,10 @@ class Entered(msgspec.Struct):
 
 
 class Marks(msgspec.Struct, omit_defaults=True):
-    """``sheet`` has the full points of each exercise. The last three fields are set if there is only one."""
+    """``sheet`` has the full points of each exercise, and ``attempts`` its mark for each row of the export.
+
+    ``exercise``, ``link_column`` and ``answers`` are set if there is only one exercise.
+    """
 
     sheet: dict[str, float]
     name_columns: list[str]
@@ -58,6 +61,7 @@ class Marks(msgspec.Struct, omit_defaults=True):
     exercise: str | None = None
     link_column: str | None = None
     answers: list[Mark] = []
+    attempts: dict[str, list[Mark]] = {}
 
     def as_csv(self) -> str:
         rows = [self._cells(student) for student in self.students]

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from difflib import SequenceMatcher
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.links import links_in
 from consensus.simulation.sandbox.shape import RefusedError
 from consensus.spreadsheets import SEPARATORS, separator_of
-from consensus.text_files.tables import BAR, COLUMNS_MAX, QuoteError, numbered_rows, read_rows
+from consensus.text_files.tables import BAR, COLUMNS_MAX, QuoteError, check_is_table, numbered_rows, read_rows
 
 BYTES_MAX: Final = 16 << 20
 ROWS_MAX: Final = 20_000
@@ -20,7 +21,24 @@ CELLS_MAX: Final = 2_000_000
 _LINES_MAX: Final = 1 << 20
 """As many as a sheet has. Spreadsheets also save empty rows."""
 _TITLE_ROWS_MAX: Final = 50
+_HEADING_CHARS_MAX: Final = 300
+_LISTED_MAX: Final = 40
+_CLOSEST_MAX: Final = 8
 MAIL: Final = re.compile(r"[^\s@,;<>/]{1,64}@[\w.-]{1,255}")
+Purpose = Literal["names", "identifiers", "links", "students", "points"]
+
+
+class ColumnError(RefusedError):
+    """The teacher can settle it by choosing the column for this ``purpose``."""
+
+    def __init__(self, cause: str, purpose: Purpose, listed: str) -> None:
+        self.purpose, self._cause, self._listed = purpose, cause, listed
+        super().__init__(self.text())
+
+    def text(self, option: str = "") -> str:
+        return (
+            f"{self._cause}. Choose the column of {self.purpose}{option and ' with '}{option}: {self._listed}"
+        )
 
 
 class Row(NamedTuple):
@@ -36,19 +54,37 @@ class Table(NamedTuple):
     rows: list[Row]
     separator: str = ","
 
-    def column(self, wanted: str) -> int:
-        """The index of a column that is given by its heading, or by its number from 1."""
-        wanted = one_line(wanted)
-        numbers = [str(number) for number in range(1, len(self.headings) + 1)]
-        for names in ([heading.lower() for heading in self.headings], numbers):
-            if names.count(wanted.lower()) == 1:
-                return names.index(wanted.lower())
-        raise self.refusal(f"has no single column “{wanted}”. Give a heading or a number")
+    def column(self, wanted: str, purpose: Purpose) -> int:
+        """The index of a column that is given by its heading, its number from 1, or words of its heading."""
+        wanted, columns = one_line(wanted), range(len(self.headings))
+        words = [_words_of(heading) for heading in self.headings]
+        titled = [column for column in columns if self.headings[column].lower() == wanted.lower()]
+        numbered = [column for column in columns if str(column + 1) == wanted]
+        found = [column for column in columns if words[column].strip() and _words_of(wanted) in words[column]]
+        for fitting in (titled, numbered, found):
+            if len(fitting) == 1:
+                return fitting[0]
+        if found:
+            raise self.refusal(f"has {len(found)} columns that fit “{wanted}”", purpose, found)
 
-    def refusal(self, cause: str) -> RefusedError:
-        """It lists the columns, for the teacher to choose from."""
-        listed = (f"{number} “{heading[:40]}”" for number, heading in enumerate(self.headings[:40], 1))
-        return RefusedError(f"{cause}: {', '.join(listed)}")
+        def closeness(column: int) -> tuple[int, float]:
+            shared = set(_words_of(wanted).split()).intersection(words[column].split())
+            return len(shared), SequenceMatcher(None, _words_of(wanted), words[column]).ratio()
+
+        closest = sorted(columns, key=closeness, reverse=True)[:_CLOSEST_MAX]
+        raise self.refusal(f"has no column “{wanted}”", purpose, closest)
+
+    def refusal(self, cause: str, purpose: Purpose, columns: Sequence[int] = ()) -> ColumnError:
+        """It lists these ``columns``, or else all, for the teacher to choose from."""
+        columns, width = (columns, 100) if columns else (range(len(self.headings)), 40)
+        listed = (f"{column + 1} “{self.headings[column][:width]}”" for column in columns[:_LISTED_MAX])
+        return ColumnError(cause, purpose, ", ".join(listed))
+
+
+def _words_of(heading: str) -> str:
+    """With a space on each side of each, so that "Week 3" is in neither "Week 30" nor "Week 3.1"."""
+    words = re.findall(r"\d+(?:[.,]\d+)*\w*|[^\W\d_]+", heading[:_HEADING_CHARS_MAX].casefold())
+    return f" {' '.join(words)} "
 
 
 class _Header(NamedTuple):
@@ -60,6 +96,7 @@ class _Header(NamedTuple):
 def read_table(text: str) -> Table:
     """Empty rows are left out. Raises ``RefusedError`` or ``NoTextError``."""
     check_size(len(text))
+    check_is_table(text)
     if text.count("\n") > _LINES_MAX:
         raise RefusedError(f"has more than {_LINES_MAX:,} lines")
     stated, is_stated = separator_of(text.partition("\n")[0])

@@ -7,8 +7,10 @@ import re
 import zipfile
 from importlib.util import find_spec
 from os.path import commonprefix
+from pathlib import PurePosixPath
 from typing import Final
 
+from consensus.course.mark.headings import is_personal
 from consensus.course.mark.table import (
     ROWS_MAX,
     Row,
@@ -23,6 +25,8 @@ from consensus.text_files import DECOMPRESSION_ERRORS, workbooks
 
 _TABLES: Final = (".csv", ".tsv", ".xls", ".xlsx")
 _TEXTS: Final = (".html", ".htm", ".txt", ".md", ".url")
+_DOCUMENT_PARTS: Final = frozenset(("mimetype", "[Content_Types].xml", "Index/Document.iwa"))
+"""The files of LibreOffice, Microsoft Office and Numbers are archives too, with one of these in them."""
 _HIDDEN: Final = re.compile(r"(^|/)(__MACOSX/|\.[^./])")
 _BLACKBOARD: Final = re.compile(r"[^_]+_(?P<name>)(?P<id>.+?)_attempt_\d{4}-.*")
 _OWNERS: Final = (
@@ -44,11 +48,34 @@ def table_in(data: bytes) -> tuple[Table, list[str]]:
             files = [
                 each for each in archive.infolist() if not (each.is_dir() or _HIDDEN.search(each.filename))
             ]
-            if len(files) == 1 and files[0].filename.lower().endswith(_TABLES):
+            if not _DOCUMENT_PARTS.isdisjoint(archive.namelist()):
+                raise RefusedError("is an office document other than .xlsx. Save its table as CSV")
+            if len(files) == 1 and _is_table(archive, files[0]):
                 return _table_of(_unpacked(archive, files[0])), []
             return _submissions(archive, files)
     except (*DECOMPRESSION_ERRORS, UnicodeError, RuntimeError) as error:  # the last is for a password
         raise RefusedError(f"is an archive that cannot be unpacked ({error})") from error
+
+
+def _is_table(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bool:
+    """For an archive's only file, which may also be the only submission."""
+    if file.filename.lower().endswith(_TABLES) or not _is_text(file):
+        return True
+    try:
+        table = _table_of(_unpacked(archive, file))
+    except (RefusedError, NoTextError):
+        return False
+    return not _owner_of(one_line(file.filename)) and any(map(is_personal, table.headings))
+
+
+def _is_text(file: zipfile.ZipInfo) -> bool:
+    """A file without an extension is tried as text."""
+    return PurePosixPath(file.filename).suffix.lower() in (*_TEXTS, "")
+
+
+def _owner_of(path: str) -> re.Match[str] | None:
+    parts = [part[:_NAME_CHARS_MAX] for part in path.split("/")]
+    return next(filter(None, (each.fullmatch(part) for part in parts for each in _OWNERS)), None)
 
 
 def _table_of(data: bytes) -> Table:
@@ -71,15 +98,14 @@ def _unpacked(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bytes:
 
 def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tuple[Table, list[str]]:
     """A row for each file."""
-    texts = {each for each in files if each.filename.lower().endswith(_TEXTS)}
+    texts = {each for each in files if _is_text(each)}
     if not texts or len(files) > ROWS_MAX:
         raise RefusedError(f"must hold one table, or 1 to {ROWS_MAX:,} submissions as HTML or text")
     check_size(sum(each.file_size for each in texts))
     rows, notices, from_blackboard = [], [], []
     for number, file in enumerate(files, 1):
         path = one_line(file.filename)
-        parts = [part[:_NAME_CHARS_MAX] for part in path.split("/")]
-        owner = next(filter(None, (each.fullmatch(part) for part in parts for each in _OWNERS)), None)
+        owner = _owner_of(path)
         if owner is None:
             notices.append(f"It is unclear whose the file “{path}” is. It is marked under its own name.")
         answer = _text_of(_unpacked(archive, file)) if file in texts else None

@@ -125,6 +125,24 @@ TABLES = {
         [("a", 1), ("b", 10)],
         "Rows 2, 3",
     ),
+    "questions about names": (
+        f"name,id,7: If your last name begins with A solve {TASK},8: Does your first name end in A?",
+        [("a", 1, RIGHT, "yes"), ("b", 2, WRONG, "no")],
+        [("a", 1), ("b", 0.5)],
+        "",
+    ),
+    "a question about names beside an address": (
+        "Email,If your last name begins with A paste the first link",
+        [(A, RIGHT), (B, WRONG)],
+        [(A, 1), (B, 0.5)],
+        "",
+    ),
+    "questions for the name": (
+        "What is your first name?,What is your last name?,Link",
+        [("a", "x", RIGHT), ("b", "y", WRONG)],
+        [("a x", 1), ("b y", 0.5)],
+        "",
+    ),
     "nobody's": ("Name,Link", [("a", RIGHT), ("", OTHER)], [("", 10), ("a", 1)], "whose"),
 }
 
@@ -144,6 +162,24 @@ def test_the_teacher_is_asked_if_a_link_may_be_the_model_answer(headings):
     with pytest.raises(RefusedError, match="column of links"):
         marked(data)
     assert points_of(marked(data, links="2")) == [("a", 0.5), ("b", 0), ("c", 1)]
+
+
+@pytest.mark.parametrize(
+    "remarks", [("", "", f"{TASK} was fun"), ("", "", WRONG), (WRONG, f"{TASK}&moves=kill+2", WRONG)]
+)
+def test_a_class_that_agrees_is_not_taken_for_its_teacher(remarks):
+    data = csv_of("Name,Work,Anything else?", *zip("abc", [RIGHT] * 3, remarks, strict=True))
+    with pytest.raises(RefusedError, match="column of links"):
+        marked(data)
+    assert points_of(marked(data, links="Work")) == [("a", 1), ("b", 1), ("c", 1)]
+
+
+def test_every_row_has_its_own_verdict():
+    marks = marked(csv_of("Email,Link", (A, WRONG), (B, OTHER), (A, RIGHT), (A, "")))
+    assert {name: [(each.row, each.points) for each in rows] for name, rows in marks.attempts.items()} == {
+        EXERCISE.name: [(2, 0.5), (3, 0), (4, 1), (5, 0)],
+        "old-balance": [(2, 0), (3, 10), (4, 0), (5, 0)],
+    }
 
 
 def test_the_teacher_can_say_that_names_identify_students():
@@ -167,6 +203,26 @@ def test_an_archives_files_are_told_apart_by_their_names():
     unread, unclear = marks.notices
     assert "scan.pdf" in unread and "week_3_x" in unclear
     assert points_of(marked(zip_of({"a.csv": csv_of("Name,Link", ("a", RIGHT))}))) == [("a", 1)]
+
+
+@pytest.mark.parametrize("name", ["export", "export.txt", "export.dat"])
+def test_an_archives_only_table_is_known_by_its_content(name):
+    assert points_of(marked(zip_of({name: csv_of("Name,Link", ("a", RIGHT))}))) == [("a", 1)]
+    assert points_of(marked(zip_of({"b_72_123456_answer": RIGHT}))) == [("b", 1)]
+
+
+@pytest.mark.parametrize(
+    ("data", "name"),
+    [
+        (zip_of({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}), "office document"),
+        (f"<!DOCTYPE html>\n<table><td>a</td><td>{RIGHT}</td></table>".encode(), "web page"),
+        (f'[[{{"name": "a", "link": "{RIGHT}"}}]]'.encode(), "JSON"),
+    ],
+    ids=["ods", "html", "json"],
+)
+def test_an_export_in_another_format_is_refused_as_what_it_is(data, name):
+    with pytest.raises((RefusedError, NoTextError), match=name):
+        marked(data)
 
 
 @pytest.mark.parametrize("title", ["Week 3", "week_3"])
@@ -198,10 +254,10 @@ def test_a_file_is_refused_before_it_fills_the_memory(make, error):
         tracemalloc.stop()
 
 
-def filled(answers, book, column=""):
+def filled(answers, book, column="", students=""):
     export = read_export(answers, Choices())
     marks = mark(SHEET, export)
-    return gradebook.fill(gradebook.read(book, column), export, marks), marks
+    return gradebook.fill(gradebook.read(book, column, students, export), export, marks), marks
 
 
 CLASS = csv_of("Name,ID,Email,Link", ("Ü One", 71, A, RIGHT), ("Ü Two", 72, B, WRONG))
@@ -219,7 +275,7 @@ CLASS = csv_of("Name,ID,Email,Link", ("Ü One", 71, A, RIGHT), ("Ü Two", 72, B,
             'Identifier\tText\tWeek\n"Participant 71"\t"a\r\n""b""\t"\t"{}"\n\nParticipant 72{}\n',
             ("1", "\t\t0.5"),
         ),
-        (f"sep=;\rOsoite;Week\r{B.upper()};{{}}\rc@example.org;7\r{A};{{}}\r", ("0,5", "1")),
+        (f"sep=;\rOsoite;Week\r{B.upper()};{{}}\rc@example.org;7\r{A};{{}}\r", ("0.5", "1")),
         ('Last name,First name,Week,Of\nOne,Ü,{},"11,00"\nTwo,Ü,{},"11,00"\n', ("1", '"0,5"')),
         ("ID,Student ID,Week\n71,72,{}\n72,73,{}\n", ("1", "0.5")),
     ],
@@ -263,3 +319,42 @@ def test_a_replaced_grade_and_a_student_without_answers_are_named():
 def test_the_column_of_points_is_never_guessed(column):
     with pytest.raises(RefusedError, match="2 “Week 3”"):
         gradebook.read(b"ID,Week 3\n71,\n", column)
+
+
+@pytest.mark.parametrize(
+    "heading", ["Week 3 (4711)", "Assignment: week 3 (Real)", "Week 3 [Total Pts: 1 Score] |4711"]
+)
+def test_the_column_of_points_is_found_by_its_words(heading):
+    book = csv_of(f"ID,Week 30,Week 3.1,Week 1 (3),{heading}", (71, "", "", "", ""))
+    assert gradebook.read(book, "Week 3").column == 4
+
+
+@pytest.mark.parametrize("wanted", ["Week 3", "Weak 3"])
+def test_a_refusal_lists_the_headings_that_come_closest(wanted):
+    book = csv_of(f"ID,{'Quiz,' * 50}Week 3 (Real),Week 3 (Percentage)", (71,))
+    with pytest.raises(RefusedError, match=r": 52 “Week 3 \(Real\)”, 53 "):
+        gradebook.read(book, wanted)
+
+
+@pytest.mark.parametrize(
+    ("answers", "book"),
+    [
+        (CLASS, "Identificador,Nota\nParticipante 71,{}\nParticipante 72,{}\n"),
+        (CLASS, "識別子,Nota\n参加者71,{}\n参加者72,{}\n"),
+        (CLASS, "Grupo,Nombre completo,Nota\n72,Ü One,{}\n71,Ü Two,{}\n"),
+        (CLASS, "Prénom,Nom,Nota\nÜ,One,{}\nÜ,Two,{}\n"),
+        (csv_of("Username,Link", ("s1", RIGHT), ("s2", WRONG)), "Tunnus,Nota\ns1,{}\ns2,{}\n"),
+    ],
+)
+def test_students_are_found_under_headings_in_any_language(answers, book):
+    assert filled(answers, book.format("", "").encode(), "Nota")[0].decode() == book.format(1, 0.5)
+
+
+@pytest.mark.parametrize(
+    "book",
+    ["Número,Grupo,Nota\n71,72,{}\n72,71,{}\n", "Alumno,Pareja,Nota\nÜ One,Ü Two,{}\nÜ Two,Ü One,{}\n"],
+)
+def test_the_teacher_is_asked_if_several_columns_may_have_the_students(book):
+    with pytest.raises(RefusedError, match="column of students"):
+        filled(CLASS, book.format("", "").encode(), "Nota")
+    assert filled(CLASS, book.format("", "").encode(), "Nota", "1")[0].decode() == book.format(1, 0.5)

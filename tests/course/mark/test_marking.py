@@ -208,7 +208,9 @@ def test_options_name_the_columns_that_cannot_be_told(run, tmp_path):
     file = tmp_path / "a.csv"
     file.write_text(table_of(("Who", "Draft", "Final"), ("007", WRONG, RIGHT)))
     assert "column of names" in run(file)[2]
-    assert "column of links" in run(file, "--name-column", "who")[2]
+    assert "--link-column" in run(file, "--name-column", "who")[2]
+    _, out, _ = run(file, "--name-column", "who", "--link-column", 3, "--link-column", "draft", "--json")
+    assert json.loads(out)["link_columns"] == ["Draft", "Final"]
     _, out, _ = run(file, "--name-column", "who", "--link-column", 3, "--playground", "https://example.com/p")
     assert out.splitlines()[1].startswith("2,007,yes,2,2,6,") and "https://example.com/p/lab/step/#" in out
 
@@ -235,6 +237,14 @@ def test_a_teachers_file_is_checked_and_its_link_can_be_answered(run, tmp_path):
     assert "no exercise third" in run("--exercise", f"{file}:first,third", answers)[2]
     assert "1 of 1" in run("--exercise", f"{file}:second", answers)[2]
     assert run("--exercise", f"{file}:second", answers, "--output", answers)[0] == 2
+
+
+def test_nothing_is_written_while_the_column_of_answers_is_in_doubt(run, tmp_path):
+    answers, book, filled = (tmp_path / name for name in ("a.csv", "book.csv", "filled.csv"))
+    answers.write_text(table_of(("name", "work", "remark"), ("S1", RIGHT, ""), ("S2", RIGHT, TASK)))
+    book.write_text("name,Grade\nS1,\nS2,\n")
+    status, out, error = run(answers, "--gradebook", book, "--gradebook-output", filled)
+    assert (status, out, "--link-column" in error, filled.exists()) == (2, "", True, False)
 
 
 def test_the_command_fills_in_a_copy_of_the_gradebook(run, tmp_path):
