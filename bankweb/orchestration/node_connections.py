@@ -26,6 +26,7 @@ from consensus.client.pending_commands import PendingCommands
 from consensus.protocol import codec
 from consensus.protocol.messages.control import FEATURE_LEVEL, CommandReply, Telemetry
 from consensus.protocol.types import NodeId
+from consensus.trace.convoys import MemberSteps
 
 _log = logging.getLogger(__name__)
 
@@ -104,6 +105,7 @@ class NodeConnections:
         self.audit_cut_lock = asyncio.Lock()
         self.silence_clock = UnblockedClock()
         self._liveness_task: asyncio.Task[None] | None = None
+        self._member_steps = MemberSteps()
         self._report_hz = IDLE_HZ
         self._detail: dict[str, int] = {"level": 0}
 
@@ -183,8 +185,9 @@ class NodeConnections:
             view.reported_at = time.monotonic()
             view.reports += 1
             view.dropped += message.dropped
+            events = self._member_steps.added_to(message.events)
             for listener in self.listeners:
-                listener.on_report(connection.node, message.status, message.events, message.dropped)
+                listener.on_report(connection.node, message.status, events, message.dropped)
             return True
         return False
 

@@ -337,6 +337,7 @@ class Tracer:
         elif isinstance(result, CrossPrepared):
             if prepared := self.included_rows(result.prepared):
                 events += _lock_events(state, prepared)
+                events += self._member_locks(state, prepared)
         elif isinstance(result, PartPrepared):
             if votes := self.included_rows(result.votes):
                 events += _lock_events(state, [vote for vote in votes if not vote.status])
@@ -347,6 +348,15 @@ class Tracer:
                 outcome = _outcome(decision is not None and decision.commit)
                 events.append(("tx.apply", {"tx": str(tx), "s": slot, "outcome": outcome}))
 
+    def _member_locks(self, state: BankState, txs: list[TxId]) -> Iterator[_TxEvent]:
+        """From these, ``trace/convoys.py`` learns who shares a convoy's steps at the participant."""
+        for convoy in filter(None, map(state.cross.prepared.get, txs)):
+            for i, member in enumerate(convoy.member_ids):
+                if self.includes(*member):
+                    payer, _, payee, amount = convoy.all_legs[4 * i : 4 * i + 4]
+                    lock = {"tx": str(member), "s": convoy.slot, "accounts": [payer], **_membership(convoy)}
+                    yield "tx.lock", lock | {"from": payer, "to": payee, "amt": amount}
+
     def _add_convoy(
         self, slot: Slot, convoy: Prepared, decision: entries.DecideRow, events: list[_TxEvent]
     ) -> None:
@@ -356,7 +366,7 @@ class Tracer:
         members = {str(tx) for tx in self.included_rows(convoy.member_ids)}
         for _, fields in events:
             if fields["tx"] in members:
-                fields.update(convoy=str(convoy.tx), members=len(convoy.members), participant=convoy.homes[1])
+                fields.update(_membership(convoy))
         events.append(
             ("tx.apply", {"tx": str(convoy.tx), "s": slot, "outcome": _outcome(not decision.status)})
         )
@@ -391,6 +401,10 @@ def _batch_states(own: ClusterId, results: list[Result]) -> Iterator[tuple[str, 
             yield f"{own}.{result.number}", _PHASE_NAMES[result.phase]
         elif isinstance(result, BatchProgress) and result.step in STEP_NAMES:
             yield f"{result.source}.{result.number}", STEP_NAMES[result.step]
+
+
+def _membership(convoy: Prepared) -> dict[str, Any]:
+    return {"convoy": str(convoy.tx), "members": len(convoy.members), "participant": convoy.homes[1]}
 
 
 def _outcome(is_committed: bool) -> str:

@@ -21,6 +21,7 @@ from consensus.protocol.types import NodeId
 from consensus.trace import events as trace
 from consensus.trace.blocks import LineWriter
 from consensus.trace.clock import SYSTEM
+from consensus.trace.convoys import MemberSteps
 from consensus.trace.recorder import lines_of, write_recording
 
 HZ: Final = 10.0
@@ -95,6 +96,7 @@ class BankRecording:
         self._path = path
         self._events: list[dict[str, Any]] = []
         self._left_out_count = 0
+        self._member_steps = MemberSteps()
         self._last_status_by_node: dict[NodeId, dict[str, Any]] = {}
         self._has_ended = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -144,7 +146,7 @@ class BankRecording:
         self.add_report(node, status, told)
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
-        for event in events:
+        for event in self._member_steps.added_to(events):
             if event["k"].startswith("node."):
                 self._backdate_statuses(node, event["ts"])
             self._append_if_room(event)

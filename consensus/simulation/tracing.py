@@ -33,6 +33,7 @@ from consensus.simulation.node import SimNode
 from consensus.trace import events as trace
 from consensus.trace.blocks import LineWriter
 from consensus.trace.causes import Causes
+from consensus.trace.convoys import MemberSteps
 from consensus.trace.electiontrace import KINDS as ELECTION_EVENTS
 from consensus.trace.electiontrace import ElectionTrace
 from consensus.trace.message_summary import ELECTION_KINDS, SLOT_KINDS, batch_fields
@@ -67,6 +68,7 @@ class Tracer:
         self._write = write
         self._numbering = trace.Numbering()
         self._causes = Causes()
+        self._member_steps = MemberSteps()
         self._cluster_by_node = topology.cluster_by_node
         self._sequence_by_node = dict.fromkeys(topology.nodes, 0)
         self._life_by_node: dict[NodeId, int] = {}
@@ -282,9 +284,9 @@ class Tracer:
             self._sequence_by_node[node] += 1
             event |= {"cl": self._cluster_by_node[node].id, "ns": self._sequence_by_node[node]}
         event |= {name: value for name, value in fields.items() if value is not None}
-        event = self._numbering.number(event)
-        self._causes.link(event)
-        self._write(_encode(event))
+        for numbered in map(self._numbering.number, self._member_steps.added_to([event])):
+            self._causes.link(numbered)
+            self._write(_encode(numbered))
         return self._sequence_by_node.get(node, 0)
 
 

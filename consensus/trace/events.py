@@ -167,14 +167,16 @@ KINDS: Final[dict[str, Kind]] = {
     ),
     # In two-phase commit, each node that has applied the prepare holds the locks, but only leaders vote and
     # decide. `ms` is the latency of a reply. A `tx.reply` without it means that the request was refused.
-    "tx.lock": Kind({"n": "int", "tx": "text"}, {"accounts": "list"}, step=True),
-    "tx.vote": Kind({"n": "int", "tx": "text", "yes": "flag"}, {"why": "text"}, step=True),
-    "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"}, step=True),
+    "tx.lock": Kind({"n": "int", "tx": "text"}, {"accounts": "list"} | _TRANSFER | _CONVOY, step=True),
+    "tx.vote": Kind({"n": "int", "tx": "text", "yes": "flag"}, {"why": "text"} | _CONVOY, step=True),
+    "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"} | _CONVOY, step=True),
     "tx.apply": Kind(
         {"n": "int", "tx": "text", "s": "int", "outcome": "text"},
         {"why": "text", "index": "int", "bulk": "int"} | _TRANSFER | _CONVOY,
         step=True,
     ),
+    # `tx` is the id of a convoy. Each of its members that has this outcome also has a `tx.apply`.
+    "convoy.apply": Kind({"n": "int", "tx": "text", "s": "int", "outcome": "text"}, step=True),
     "tx.reply": Kind(
         {"tx": "text", "outcome": "text"},
         {"ms": "number", "n": "int", "s": "int", "b": "ballot", "why": "text", "keep": "flag"} | _TRANSFER,

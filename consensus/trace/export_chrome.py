@@ -107,6 +107,7 @@ class _Writer:
             "tx.submit": self._on_submit_or_lock,
             "tx.lock": self._on_submit_or_lock,
             "tx.apply": self._on_tx_apply,
+            "convoy.apply": self._on_tx_apply,
             "tx.reply": self._on_reply,
             **dict.fromkeys((*RETURN_KINDS, *FAULT_STATES), self._on_node_state),
         }
@@ -210,7 +211,7 @@ class _Writer:
     def _on_submit_or_lock(self, event: TraceEvent) -> Iterator[Row]:
         if event["k"] == "tx.submit":
             self._submit_events.setdefault(event["tx"], event)
-        else:
+        elif "convoy" not in event:  # a convoy's slice stands for its members
             self._lock_events.setdefault((event["n"], event["tx"]), event)
         yield from ()  # no rows, but every handler is a generator
 

@@ -88,7 +88,7 @@ def submit(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply``: a node applied the outcome."""
-    if is_convoy(event["tx"]):  # the list has its members
+    if is_convoy(event["tx"]):  # in a recording of release 0.6; the list has its members
         return
     entry = _transaction_entry(draft, event)
     _copy_details(entry, event)

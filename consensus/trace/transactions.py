@@ -23,14 +23,22 @@ def is_convoy(tx: str) -> bool:
 
 
 def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[TraceEvent]]) -> list[TraceEvent]:
-    """A transaction's ``steps``, followed by those of the convoy that decided it, if one did."""
-    outcomes = [step for step in steps if "convoy" in step]
+    """A transaction's ``steps``, followed by those that only the convoy which decided it has.
+
+    Those are the messages, and in a recording of release 0.6 all of two-phase commit. Once the transaction is
+    decided, the steps in a convoy that gave way are left out.
+    """
+    outcomes = [step for step in steps if step["k"] == "tx.apply"]
     if not outcomes:
         return steps
-    known = {("tx.apply", step["n"]) for step in outcomes}
-    return steps + [
-        step for step in steps_of(outcomes[0]["convoy"]) if (step["k"], step.get("n")) not in known
-    ]
+    convoy = next((step["convoy"] for step in outcomes if "convoy" in step), None)
+    own = [step for step in steps if step.get("convoy", convoy) == convoy]
+    if convoy is None:
+        return own
+    known = {(step["k"], step["n"]) for step in own if "convoy" in step} | {
+        ("convoy.apply", step["n"]) for step in outcomes
+    }
+    return own + [step for step in steps_of(convoy) if (step["k"], step.get("n")) not in known]
 
 
 class Row:

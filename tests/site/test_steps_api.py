@@ -76,9 +76,10 @@ async def test_a_member_is_stored_with_the_steps_of_its_convoy(
     from bankweb.ledger import steps
 
     convoy = f"{(KEPT_PREFIX + bytes(6) + CONVOY_SUFFIX).hex()}-7"
+    membership = {"convoy": convoy, "members": 2, "participant": 2}
     lock = _make_step("tx.lock", 1, 10, convoy, s=3, accounts=[1])
-    own = _make_step("tx.apply", 1, 20, kept_id, s=4, outcome="committed", convoy=convoy, members=2)
-    late = _make_step("tx.apply", 4, 30, convoy, s=9, outcome="committed")
+    own = _make_step("tx.apply", 1, 20, kept_id, s=4, outcome="committed", **membership)
+    late = _make_step("tx.apply", 4, 30, convoy, s=9, outcome="committed", cl=2)
     await workers[1].report(lock, own, _make_step("tx.apply", 1, 21, convoy, s=4, outcome="committed"))
     while not (await site.get(f"/api/transactions/{kept_id}/steps/")).json["settled"]:
         pass
@@ -87,7 +88,8 @@ async def test_a_member_is_stored_with_the_steps_of_its_convoy(
         lambda: len(steps.steps()._buffers[convoy].events) == 3 and steps.steps()._buffers[kept_id].is_stored
     )
     await steps.close()
-    assert (await site.get(f"/api/transactions/{kept_id}/steps/")).json["steps"] == [lock, own, late]
+    stored = (await site.get(f"/api/transactions/{kept_id}/steps/")).json["steps"]
+    assert stored == [lock, own, late | membership | {"tx": kept_id}]
 
 
 async def test_steps_per_transaction_and_buffered_transactions_are_limited(

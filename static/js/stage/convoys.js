@@ -1,12 +1,19 @@
-/** A member of a convoy has no prepare, vote or decision of its own. Its convoy's are what happened to it. */
+/** The stage plays a convoy's prepare, vote and decision once, and not the copies that its members have. */
 
-/** `events`, in which those of the convoy that decided `tx` have become events of `tx`. */
-export function withConvoyOf(tx, events) {
-  const outcome = events.find((event) => event.tx === tx && event.convoy);
-  if (!outcome) return events;
-  const { convoy } = outcome;
-  const coordinators = new Set(events.filter((event) => event.convoy === convoy).map(({ n }) => n));
+const isShared = ({ k, convoy, cl, participant }) => Boolean(convoy) && (k !== "tx.apply" || cl === participant);
+const keyOf = ({ k, n }) => `${k} ${n}`;
+
+/** `trace`, in which the events of the convoy that decided `tx` have become events of `tx`. */
+export function withConvoyOf(tx, trace) {
+  const events = trace.map((event) => (event.k === "convoy.apply" ? { ...event, k: "tx.apply" } : event));
+  const convoy = events.find((event) => event.tx === tx && event.k === "tx.apply" && event.convoy)?.convoy;
+  if (!convoy) return events.filter((event) => !isShared(event));
+  // The stored steps of a transaction have only the copies.
+  const originals = new Set(events.filter((event) => event.tx === convoy).map(keyOf));
+  const standsIn = (event) => event.tx === tx && event.convoy === convoy && !originals.has(keyOf(event));
+  const coordinators = new Set(events.filter((event) => event.convoy === convoy && !isShared(event)).map(({ n }) => n));
   return events
+    .filter((event) => !isShared(event) || standsIn(event))
     .filter((event) => !(event.tx === convoy && event.k === "tx.apply" && coordinators.has(event.n)))
     .map((event) => {
       if (event.tx === convoy) return { ...event, tx };

@@ -1,0 +1,99 @@
+"""Gives the members of a convoy their own steps, at the place where the reports of all nodes meet.
+
+Two-phase commit runs under the convoy's id, and only the coordinator's nodes know its members. They report
+each member's ``tx.lock`` and ``tx.apply``, with the field ``convoy``. A member's other steps are copies of
+the convoy's: the vote, the decision, and the lock and the outcome at the participant's nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from consensus.trace.events import TraceEvent
+from consensus.trace.transactions import is_convoy
+
+CONVOYS_MAX: Final = 1_000
+"""How many convoys are remembered. Nodes report within seconds."""
+STEPS_MAX: Final = 64
+"""Steps of one convoy. There are more only if a vote is repeated many times."""
+_STEP_KINDS: Final = ("tx.lock", "tx.vote", "tx.decide", "tx.apply")
+_MEMBERSHIP: Final = ("tx", "convoy", "members", "participant")
+
+
+class _Member:
+    def __init__(self, event: TraceEvent) -> None:
+        self._membership: TraceEvent = {name: event[name] for name in _MEMBERSHIP if name in event}
+        self._receiver = event.get("to")
+        self._copied: set[int] = set()
+        self.has_outcome = False
+
+    def new_copies(self, steps: list[TraceEvent]) -> Iterator[TraceEvent]:
+        for index, step in enumerate(steps):
+            if index not in self._copied and self._shares(step):
+                self._copied.add(index)
+                copy = {**step, **self._membership}
+                if copy.pop("accounts", None) and self._receiver:
+                    copy["accounts"] = [self._receiver]
+                yield copy
+
+    def _shares(self, step: TraceEvent) -> bool:
+        if step["k"] in ("tx.lock", "tx.apply") and step.get("cl") != self._membership.get("participant"):
+            return False  # the coordinator's nodes report these themselves
+        # A convoy's abort need not be the member's, which may queue again and commit.
+        is_abort = step.get("yes") is False or step.get("outcome") == "aborted"
+        return self.has_outcome or not is_abort
+
+
+class _Convoy:
+    def __init__(self) -> None:
+        self.steps: list[TraceEvent] = []
+        self.members: dict[str, _Member] = {}
+
+
+class MemberSteps:
+    """Nodes report at different times, so a step may arrive before or after the news of who shares it."""
+
+    def __init__(self) -> None:
+        self._convoys: dict[str, _Convoy] = {}
+
+    def added_to(self, events: Iterable[TraceEvent]) -> list[TraceEvent]:
+        """``events``, which need not be valid, with the steps of members that follow from them."""
+        result: list[TraceEvent] = []
+        for event in events:
+            tx = event.get("tx")
+            if not isinstance(tx, str) or event.get("k") not in _STEP_KINDS:
+                result.append(event)
+            elif is_convoy(tx):
+                result += self._on_convoy_step(event)
+            elif isinstance(event.get("convoy"), str):
+                result += self._on_member_step(event)
+            else:
+                result.append(event)
+        return result
+
+    def _on_convoy_step(self, event: TraceEvent) -> Iterator[TraceEvent]:
+        # Nobody has submitted the convoy, so whoever counts outcomes must not meet it as a transaction.
+        yield {**event, "k": "convoy.apply"} if event["k"] == "tx.apply" else event
+        convoy = self._convoy(event["tx"])
+        if len(convoy.steps) < STEPS_MAX:
+            convoy.steps.append(event)
+            for member in convoy.members.values():
+                yield from member.new_copies(convoy.steps)
+
+    def _on_member_step(self, event: TraceEvent) -> list[TraceEvent]:
+        convoy = self._convoy(event["convoy"])
+        if event["tx"] not in convoy.members:
+            convoy.members[event["tx"]] = _Member(event)
+        member = convoy.members[event["tx"]]
+        if event["k"] == "tx.lock":
+            return [event, *member.new_copies(convoy.steps)]
+        member.has_outcome = True
+        return [*member.new_copies(convoy.steps), event]
+
+    def _convoy(self, tx: str) -> _Convoy:
+        if tx not in self._convoys:
+            if len(self._convoys) >= CONVOYS_MAX:
+                del self._convoys[next(iter(self._convoys))]
+            self._convoys[tx] = _Convoy()
+        return self._convoys[tx]

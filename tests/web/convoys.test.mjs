@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { withConvoyOf } from "../../static/js/stage/convoys.js";
+
+const step = (k, n, tx) => ({ k, n, cl: n < 4 ? 1 : 2, tx });
+const shared = (k, n, tx) => ({ ...step(k, n, tx), convoy: "c", members: 2, participant: 2 });
+const STEPS = [["tx.lock", 1], ["tx.lock", 4], ["tx.vote", 4], ["tx.decide", 1], ["tx.apply", 1], ["tx.apply", 4]];
+const isOutcome = (k, n) => k === "tx.apply" && n === 1;
+const told = (events) => withConvoyOf("a", events).filter(({ tx }) => tx === "a").map(({ k, n }) => [k, n]);
+
+test("a member's steps are played once, from a recording of any release and from its stored steps", () => {
+  const ofRelease6 = STEPS.flatMap(([k, n]) => [step(k, n, "c"), ...(isOutcome(k, n) ? [shared(k, n, "a")] : [])]);
+  const recorded = STEPS.flatMap(([k, n]) => [step(k.replace("tx.apply", "convoy.apply"), n, "c"), shared(k, n, "a"), shared(k, n, "b")]);
+  const stored = STEPS.map(([k, n]) => shared(k, n, "a"));
+  for (const events of [ofRelease6, recorded, stored]) assert.deepEqual(told(events), STEPS);
+});
+
+test("the other members do not seem to hold a lock of their own", () => {
+  const events = STEPS.flatMap(([k, n]) => [shared(k, n, "a"), shared(k, n, "b")]);
+  assert.deepEqual(withConvoyOf("a", events).filter(({ tx }) => tx === "b"), [shared("tx.apply", 1, "b")]);
+});
