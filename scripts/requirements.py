@@ -29,7 +29,7 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 ROOT = Path(__file__).resolve().parents[1]
-GROUPS_BY_FILE = {"requirements.txt": [], "requirements-dev.txt": ["dev"]}
+GROUPS_BY_FILE = {"requirements.txt": ["manual"], "requirements-dev.txt": ["manual", "dev"]}
 EXTRAS = ["peers"]
 """Optional dependencies that both files include.
 

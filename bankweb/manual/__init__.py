@@ -1,4 +1,5 @@
 """The manual: ``docs/`` as web pages with a search, for the site and the playground. Internal.
 
-``build`` runs MkDocs with ``mkdocs.yml`` and ``hooks``, and ``views`` serves the result.
+``pages`` adapts the Markdown, ``build`` runs the generator Zensical on it, and ``views`` serves the result.
+Only a checkout has the generator. A package has the finished pages, from ``scripts/ship_manual.py``.
 """

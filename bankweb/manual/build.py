@@ -1,20 +1,29 @@
-"""Build the manual into FOLDER/manual, unless it is up to date there. A broken link is an error."""
+"""Build the manual into FOLDER/manual, unless it is up to date there. A broken link is an error.
+
+An installed package has no generator, so it copies the pages that it came with.
+"""
 
 from __future__ import annotations
 
 import argparse
 import fcntl
-import logging
-import os
+import json
+import shutil
+import subprocess
+import sys
 from hashlib import sha256
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
+from bankweb.manual import pages
 from consensus import project
 
 HERE: Final = Path(__file__).parent
+SHIPPED: Final = HERE.parent / "project" / "manual"
+"""The finished pages of an installed package. A checkout has no such folder."""
 STAMP: Final = ".sources"
-"""Holds a digest of the sources once the build is whole. MkDocs spares it when it empties the folder."""
+"""Holds a digest of the sources once the build is whole."""
 
 
 def build(out: Path, *, strict: bool) -> None:
@@ -24,10 +33,13 @@ def build(out: Path, *, strict: bool) -> None:
     with (out / STAMP).open("a+", encoding="ascii") as stamp:
         fcntl.flock(stamp, fcntl.LOCK_EX)  # the build of a site that was killed may still be running
         stamp.seek(0)
-        digest = _digest_of_sources()
+        digest = (SHIPPED / STAMP).read_text("ascii") if SHIPPED.exists() else _digest_of_sources()
         if stamp.read() != digest or not (out / "index.html").exists():
             stamp.truncate(0)
-            _run_mkdocs(out, strict)
+            if SHIPPED.exists():
+                _replace_pages(out, SHIPPED)
+            else:
+                _generate(out, strict)
             stamp.write(digest)
 
 
@@ -37,17 +49,25 @@ def _digest_of_sources() -> str:
     return sha256(b"".join(file.read_bytes() for file in sorted(files) if file.is_file())).hexdigest()
 
 
-def _run_mkdocs(out: Path, strict: bool) -> None:
-    os.environ["NO_MKDOCS_2_WARNING"] = "true"  # pyproject.toml excludes that version
-    # Imported here, so that a manual which is up to date opens at once.
-    from mkdocs.commands.build import build as build_site
-    from mkdocs.config import load_config
+def _generate(out: Path, strict: bool) -> None:
+    with TemporaryDirectory(prefix="paxos-bank-manual-") as scratch:
+        pages.write(Path(scratch, "docs"))
+        config = Path(scratch, "zensical.yml")
+        navigation = json.dumps(pages.navigation())
+        config.write_text(f"{(HERE / config.name).read_text('utf-8')}\nnav: {navigation}\n", "utf-8")
+        command = [sys.executable, "-m", "zensical", "build", "--config-file", str(config)]
+        if subprocess.run(command + ["--strict"] * strict, cwd=project.folder(), check=False).returncode:
+            raise SystemExit("manual: Zensical has failed. make manual shows why.")
+        _replace_pages(out, Path(scratch, "site"))
 
-    logging.basicConfig(format="manual: %(message)s")
-    docs = project.folder() / "docs"
-    config = load_config(str(HERE / "mkdocs.yml"), docs_dir=str(docs), site_dir=str(out), strict=strict)
-    config.plugins.on_startup(command="build", dirty=False)
-    build_site(config)
+
+def _replace_pages(out: Path, source: Path) -> None:
+    for old in out.iterdir():
+        if old.is_dir():
+            shutil.rmtree(old)
+        elif old.name != STAMP:
+            old.unlink()
+    shutil.copytree(source, out, dirs_exist_ok=True, ignore=shutil.ignore_patterns(STAMP))
 
 
 def main() -> None:

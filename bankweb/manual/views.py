@@ -1,4 +1,4 @@
-"""Serves the manual. A subprocess builds it into the data folder when the first reader asks for it."""
+"""Serves the manual. In a checkout, a subprocess builds it into the data folder for its first reader."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ from django.shortcuts import render
 from django.utils.cache import get_conditional_response, set_response_etag
 from django.views.decorators.http import require_safe
 
+from bankweb.manual.build import SHIPPED
+
 BUILD_COMMAND: Final = (sys.executable, "-m", "bankweb.manual.build", "--lenient")
 PATIENCE_S: Final = 1.0
 """How long a request waits for the build, before it gets a page that shows progress."""
@@ -29,6 +31,8 @@ _builds: dict[Path, asyncio.Task[str]] = {}
 @require_safe
 async def manual(request: HttpRequest, name: str = "index.html") -> HttpResponse:
     """``/manual/``: a file of the manual, or the template ``manual.html`` while there is none."""
+    if SHIPPED.exists():
+        return await asyncio.to_thread(_file_response, request, SHIPPED, name)
     folder = settings.BANK_DATA / "manual"
     if folder not in _builds:
         _builds[folder] = asyncio.create_task(_build(settings.BANK_DATA))

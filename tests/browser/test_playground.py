@@ -187,8 +187,9 @@ def test_the_manual_has_a_search_diagrams_sources_and_the_reference(page):
     base = page.url
     page.get_by_role("link", name="Manual", exact=True).click()
     page.wait_for_url("**/manual/")
-    page.get_by_role("textbox", name="Search").press_sequentially("SecretError")
-    page.locator(".md-search-result a[href*='reference.html']").first.click(timeout=ENGINE_MS)
+    page.get_by_role("button", name="Search").click()
+    page.get_by_role("combobox", name="Search").press_sequentially("What is a SecretError?")
+    page.get_by_role("option").filter(has_text="Python reference").first.click(timeout=ENGINE_MS)
     page.wait_for_url(re.compile("reference"))
     assert sorted(page.locator("h2 .doc-object-name").all_inner_texts()) == sorted(client.__all__)
     expect(page.locator("article.md-content__inner")).not_to_contain_text(":meth:")
@@ -202,7 +203,7 @@ def test_the_manual_has_a_search_diagrams_sources_and_the_reference(page):
 def test_homework_leaves_neither_hints_nor_solution_in_the_files(served):
     files = [file for file in (served / PATH).rglob("*") if file.is_file()]
     # This homework is the manual's example, so that page and the search index quote it.
-    files = [file for file in files if file.name not in ("exercises.html", "search_index.json")]
+    files = [file for file in files if file.name not in ("exercises.html", "search.json")]
     whole = b"".join(
         (gzip.decompress if file.suffix == ".packed" else bytes)(file.read_bytes()) for file in files
     )

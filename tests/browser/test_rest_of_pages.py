@@ -24,7 +24,7 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
     page = visitor.page
     page.route("**/manual/**", lambda route: route.fulfill(body="<h1>Manual</h1>", content_type="text/html"))
     for name, path in (
-        ("Open the manual", "/manual/"),  # its own controls are those of MkDocs
+        ("Open the manual", "/manual/"),  # its own controls are those of its generator
         ("tutorial", "/manual/tutorial.html"),
         ("a story", "/lab/"),
         ("REST API", "/api/docs/"),

@@ -23,7 +23,6 @@ ROOT = Path(__file__).parents[2]
 LARGE_DEPENDENCIES = (
     *("django", "rest_framework", "drf_spectacular", "twisted", "autobahn", "zope", "attr"),
     *("websockets", "rich", "prompt_toolkit", "yaml", "structlog", "psutil", "prometheus_client", "numpy"),
-    *("mkdocs", "markdown", "pymdownx", "pygments", "griffe", "jinja2"),
 )
 
 
@@ -93,14 +92,15 @@ def test_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
     assert wheel.stat().st_size < 10_000_000
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
     uv(*install_arguments, str(wheel))
+    assert not list(tmp_path.glob("env/lib/*/site-packages/zensical*"))
     copy_bytecode(executable, Path(sysconfig.get_path("purelib")), LARGE_DEPENDENCIES)
-    check_first_transfer(executable, tmp_path / "wheel", with_manual=True)
+    check_first_transfer(executable, tmp_path / "wheel")
     uv("pip", "uninstall", "--python", str(executable.with_name("python")), "paxos-bank")
     uv(*install_arguments, "--no-deps", f"git+file://{ROOT}")
     check_first_transfer(executable, tmp_path / "git")
 
 
-def check_first_transfer(executable, work_dir, with_manual=False):
+def check_first_transfer(executable, work_dir):
     copy_bytecode(executable, ROOT, ("bankweb", "consensus"))
     work_dir.mkdir()
     environment = {
@@ -117,11 +117,9 @@ def check_first_transfer(executable, work_dir, with_manual=False):
         until_blocking(lambda: url_path.exists() or bank.poll() is not None, "the bank runs", 90)
         assert bank.poll() is None, work_dir.with_suffix(".log").read_text()
         assert send_transfer(url_path.read_text())["outcome"] == "committed"
-        if with_manual:
-            url = url_path.read_text()
-            until_blocking(lambda: "transfer_many" in manual_page(url, "reference"), "it is built", 120)
-            for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/bank.py"):
-                assert manual_page(url, f"source/{source}")
+        assert "transfer_many" in manual_page(url_path.read_text(), "reference")
+        for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/bank.py"):
+            assert manual_page(url_path.read_text(), f"source/{source}")
         python = executable.with_name("python")
         assert (
             subprocess.check_output([python, "-c", BALANCE_PROGRAM], cwd=work_dir, env=environment) == b"8\n"

@@ -1,4 +1,4 @@
-"""Serving the manual, with a shell script as its build. tests/process/test_package.py has the real one."""
+"""Serving the manual in a checkout, with a shell script as its build. See also process/test_package.py."""
 
 from __future__ import annotations
 

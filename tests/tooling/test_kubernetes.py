@@ -247,9 +247,9 @@ def test_image_is_built_from_all_that_the_package_needs() -> None:
     wheel = tomllib.loads((project.folder() / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
     wheel = wheel["targets"]["wheel"]
     rules = re.findall(r"(?m)^[^#].*", (project.folder() / ".dockerignore").read_text())
-    assert rules[0] == "*" and {f"!{name}" for name in (*wheel["packages"], *wheel["force-include"])} <= {
-        *rules
-    }
+    manual = (wheel["hooks"]["custom"]["path"], "docs", "CHANGELOG.md", "CONTRIBUTING.md")
+    needed = (*wheel["packages"], *wheel["force-include"], *manual)
+    assert rules[0] == "*" and {f"!{name}" for name in needed} <= {*rules}
 
 
 def test_no_image_name_is_left_for_the_container_runtime_to_complete() -> None:

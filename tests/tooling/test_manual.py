@@ -20,18 +20,18 @@ def test_each_diagram_has_its_picture():
 def test_it_is_built_again_only_after_a_change_or_a_failure(tmp_path, monkeypatch):
     out, page = tmp_path / "manual", tmp_path / "docs" / "index.md"
     page.parent.mkdir()
-    mkdocs = mock.Mock(side_effect=lambda *_: (out / "index.html").touch())
+    generator = mock.Mock(side_effect=lambda *_: (out / "index.html").touch())
     monkeypatch.setattr(project, "folder", lambda: tmp_path)
-    monkeypatch.setattr(build, "_run_mkdocs", mkdocs)
+    monkeypatch.setattr(build, "_generate", generator)
 
     def builds_after(text):
         page.write_text(text)
         build.build(out, strict=True)
-        return mkdocs.call_count
+        return generator.call_count
 
     assert [builds_after(text) for text in "aabb"] == [1, 1, 2, 2]
     with (
-        mock.patch.object(build, "_run_mkdocs", side_effect=OSError("full")),
+        mock.patch.object(build, "_generate", side_effect=OSError("full")),
         pytest.raises(OSError, match="full"),
     ):
         builds_after("c")
@@ -42,3 +42,29 @@ def test_a_folder_of_other_files_is_not_emptied(tmp_path):
     (tmp_path / "notes.txt").touch()
     with pytest.raises(SystemExit, match="other files"):
         build.build(tmp_path, strict=True)
+
+
+def test_a_package_copies_the_pages_that_it_came_with(tmp_path, monkeypatch):
+    shipped, out = tmp_path / "shipped", tmp_path / "manual"
+    monkeypatch.setattr(build, "SHIPPED", shipped)
+    for folder, page in ((shipped, "index.html"), (out, "howto/removed.html")):
+        (folder / page).parent.mkdir(parents=True)
+        (folder / page).touch()
+        (folder / build.STAMP).write_text(page)
+    build.build(out, strict=True)
+    assert {file.name: file.read_text() for file in out.iterdir()} == {
+        "index.html": "",
+        build.STAMP: "index.html",
+    }
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("link", ["missing.md", "../missing.py", "index.md#missing"])
+def test_a_broken_link_fails_the_build(tmp_path, monkeypatch, capfd, link):
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs" / "index.md").write_text(f"# Contents\n\nSee [this]({link}).\n")
+    (tmp_path / "static").symlink_to(project.folder() / "static")
+    monkeypatch.setattr(project, "folder", lambda: tmp_path)
+    with pytest.raises(SystemExit, match="failed"):
+        build.build(tmp_path / "manual", strict=True)
+    assert "does not exist" in capfd.readouterr().err

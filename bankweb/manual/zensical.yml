@@ -1,14 +1,11 @@
-# build.py sets the folders, and hooks.py takes the navigation from docs/index.md.
+# build.py adds the navigation, which pages.py takes from docs/index.md.
 site_name: Paxos Bank manual
 use_directory_urls: false
-exclude_docs: images/stage.gif # only the README shows it
-hooks: [hooks.py]
 extra_css: [manual.css]
 extra:
   generator: false
 
 theme:
-  name: material
   font: false # it would come from another site
   logo: favicon.svg
   favicon: favicon.svg
@@ -16,17 +13,10 @@ theme:
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default
-      primary: black
-      toggle: {icon: material/weather-night, name: Use the dark theme}
+      toggle: {icon: lucide/moon, name: Use the dark theme}
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
-      primary: black
-      toggle: {icon: material/weather-sunny, name: Use the light theme}
-
-validation:
-  anchors: warn
-  omitted_files: warn
-  unrecognized_links: warn
+      toggle: {icon: lucide/sun, name: Use the light theme}
 
 markdown_extensions:
   - pymdownx.highlight
@@ -36,11 +26,15 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}} # as on GitHub
 
 plugins:
-  - search
+  - search:
+      # A section must have every word of a query, and there is no list of stop words or of endings.
+      # So the small words of a question, and endings such as "-ing", count as separators.
+      separator: "(?:[\\s\\-_,:;?!=\\[\\]()\"`/]|\\.(?!\\d)\
+        |\\b(?:[Aa]n?|[Tt]he|I|my|to|of|is|are|do|does|can|[Hh]ow|[Ww]hat|[Ww]here|[Ww]hy)(?=\\s)\
+        |(?<=[a-z]{4})(?:ing|ed|es|e|s)\\b)+"
   - mkdocstrings:
       handlers:
         python:
-          paths: [../..]
           options:
             docstring_section_style: list
             docstring_options: {warn_missing_types: false}
