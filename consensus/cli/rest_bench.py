@@ -14,24 +14,29 @@ import asyncio
 import itertools
 import random
 import secrets
+import subprocess
+import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from consensus.benchmark.http import Connection, Site
+from consensus.benchmark.http import Connection, HttpError, Site
 from consensus.benchmark.metrics import Latencies
 from consensus.benchmark.pace import CONSTANT, arrivals
+from consensus.benchmark.processor import Processes
 from consensus.cli.command import add_sizes
 from consensus.cli.harness import Figure, Group, Report, run_program
-from consensus.cli.served_bank import served_bank
+from consensus.cli.served_bank import ServedBank, clean_environment, served_bank
 from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Topology
 from consensus.redistribution.plans import compile_first
 from consensus.supervisor.audit import audit
-from consensus.supervisor.temporary_bank import to_stderr, topology_of
+from consensus.supervisor.launcher import PROJECT
+from consensus.supervisor.temporary_bank import temporary_folder, to_stderr, topology_of
 
 SINGLE_PATH: Final = "/api/transactions/"
 BATCH_PATH: Final = "/api/transactions/batch/"
@@ -51,6 +56,11 @@ KEYED_LOADS: Final = ((BATCH_PATH, 2, 1_000), (BATCH_PATH, 1, 10_000), (BULK_PAT
 """Closed-loop loads with Idempotency-Keys: (path, requests in flight, transfers per request)."""
 BULK_RATIO_MIN: Final = 5.0
 CROSS_SHARE: Final = 0.2
+STORED_KEYS: Final = 500_000
+EXPIRED_KEYS: Final = 200_000
+"""These are stored as well. The site deletes them while it is measured."""
+AGED_RATIO_MAX: Final = 1.2
+PERSONAL_RATIO_MAX: Final = 1.3
 OK: Final = 200
 
 
@@ -220,6 +230,64 @@ async def measure(report: Report, topology: Topology, rounds: int, duration_s: f
         await report.measure(group, rounds)
 
 
+async def measure_cost(report: Report, rounds: int, duration_s: float, seed: int) -> None:
+    """What a transfer with a key costs a fresh site, an aged one, and a fresh one with a personal token.
+
+    Each bank has a single node, so that little of the site's time goes into the reports of nodes.
+    """
+    fresh_topology, aged_topology = (topology_of(1, 1, accounts=1_000, balance=100_000) for _ in range(2))
+    transfers = TransferGenerator(fresh_topology, seed)
+    bodies = [msgspec.json.encode(transfers.next()) for _ in range(1_000)]
+
+    async def cost_ms(bank: ServedBank, token: str, seconds: float, round_number: int = 0) -> float:
+        site, processes = Site.from_url(bank.url), Processes.from_process_tree(bank.pid)
+        before, start_s = processes.others(), time.monotonic()
+        result = await keyed_loop(site._replace(token=token or site.token), SINGLE_PATH, bodies, 1, seconds)
+        if result.failed:
+            raise HttpError(f"{result.failed} transfers failed")
+        return 1e3 * (processes.others() - before).seconds / (result.tps * (time.monotonic() - start_s))
+
+    with temporary_folder() as folder:
+        async with (
+            served_bank(fresh_topology, data_path=folder / "fresh") as fresh,
+            served_bank(aged_topology, data_path=folder / "aged") as aged,
+            AdminClient(aged_topology, aged.secret) as admin,
+        ):
+            token = await _call_aging(folder / "fresh", "new_operator_token()")
+            loads = {"fresh": (fresh, ""), "aged": (aged, ""), "personal token": (fresh, token)}
+            for load in loads.values():
+                await cost_ms(*load, min(WARMUP_S, duration_s))
+            to_stderr(f"Storing {STORED_KEYS + EXPIRED_KEYS:,} keys")
+            await _call_aging(folder / "aged", f"store_keys({STORED_KEYS}, {EXPIRED_KEYS})")
+            costs: dict[str, Callable[[int], Awaitable[Any]]] = {
+                name: partial(cost_ms, *load, duration_s) for name, load in loads.items()
+            }
+            costs["audit"] = lambda round_number: audit(admin)
+            await report.measure(
+                Group("The site's processor time for a transfer with a key", costs, _cost_figures), rounds
+            )
+            expired_left = int(await _call_aging(folder / "aged", "expired_keys()"))
+            report.rows[-2].details["expired keys deleted"] = EXPIRED_KEYS - expired_left
+
+
+async def _call_aging(data_path: Path, call: str) -> str:
+    """Call a function of the site's module ``aging`` on a bank's database, and return its result as text."""
+    code = f"from bankweb.benchmarks import aging; print(aging.{call})"
+    command = [sys.executable, "manage.py", "shell", "--no-imports", "--command", code]
+    environment = clean_environment() | {"PAXOS_BANK_DATA": str(data_path)}
+    output = await asyncio.to_thread(subprocess.check_output, command, cwd=PROJECT, env=environment)
+    return output.decode().strip()
+
+
+def _cost_figures(cost_ms: Mapping[str, float]) -> Iterator[Figure]:
+    for load, name, target in (
+        ("aged", f"with {STORED_KEYS:,} keys while others expire, over a fresh site", AGED_RATIO_MAX),
+        ("personal token", "with a personal token, over the bank's token", PERSONAL_RATIO_MAX),
+    ):
+        details = {"ms": cost_ms[load], "against ms": cost_ms["fresh"]}
+        yield Figure(name, cost_ms[load] / cost_ms["fresh"], target, details=details)
+
+
 def _load_label(clients: int, batch: int) -> str:
     request_kind = "single transfers" if batch == 1 else f"batches of {batch:,}"
     return f"{request_kind}, {clients} at once"
@@ -255,7 +323,9 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     # Compile the partitioner now; otherwise the site would do it after start-up, during the first load.
     await compile_first(to_stderr)
     topology = topology_of(options.clusters, options.nodes, options.accounts, options.balance)
-    await measure(report, topology, options.rounds, options.duration, options.seed)
+    if not options.only_cost:
+        await measure(report, topology, options.rounds, options.duration, options.seed)
+    await measure_cost(report, options.rounds, options.duration, options.seed)
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -263,6 +333,9 @@ def main(argv: list[str] | None = None) -> int:
     add_sizes(parser, balance=100_000)
     parser.add_argument("--duration", type=float, default=8.0, help="seconds of each load (8)")
     parser.add_argument("--seed", type=int, default=1, help="the same seed gives the same transfers (1)")
+    parser.add_argument(
+        "--only-cost", action="store_true", help="measure only what old keys and a personal token cost"
+    )
     return run_program("bench-rest", parser, argv, _benchmark)
 
 

@@ -74,10 +74,15 @@ def runbank(
 
 
 @asynccontextmanager
-async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIterator[ServedBank]:
-    """Run a temporary bank and its site, from when each cluster has a leader with a majority."""
+async def served_bank(
+    topology: Topology, *, ambient: bool = False, data_path: Path | None = None
+) -> AsyncIterator[ServedBank]:
+    """Run a temporary bank and its site, from when each cluster has a leader with a majority.
+
+    ``data_path`` is its data folder, for a caller that needs to know where that is.
+    """
     with temporary_folder() as folder:
-        data_path, topology_path = folder / "data", folder / "nodes.yaml"
+        data_path, topology_path = data_path or folder / "data", folder / "nodes.yaml"
         topology_path.write_text(topology_file.dump(topology), encoding="utf-8")
         options = ("--config", str(topology_path), "--ambient" if ambient else "--no-ambient")
         with runbank(data_path, *options) as (url, child):
