@@ -89,10 +89,11 @@ def split_prose_and_fences(text: str) -> tuple[list[tuple[int, str]], list[Fence
 
 
 def heading_anchors(text: str) -> set[str]:
-    """The anchors that GitHub generates for the document's headings."""
+    """The anchors that GitHub generates for the document's headings, and those that keep an old address."""
     anchors: set[str] = set()
     prose, _, _ = split_prose_and_fences(text)
     for _, line in prose:
+        anchors.update(re.findall(r'<a id="([^"]+)">', line))
         if match := re.match(r"#{1,6}\s+(.*)", line):
             heading_without_links = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", match[1])
             title = heading_without_links.replace("`", "").strip().lower()

@@ -26,6 +26,7 @@ from tests.waiting import until_blocking
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
 
 HOSTS_GUIDE, OPERATIONS_GUIDE = ROOT / "docs" / "howto" / "hosts.md", ROOT / "docs" / "operations.md"
+UPGRADE_GUIDE = ROOT / "docs" / "upgrading.md"
 FIRST, SECOND, THIRD, SPARE, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 9)]
 """The four hosts that the guides use, and the operator's computer (``DESK``)."""
 INSTALL_COMMANDS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
@@ -195,7 +196,7 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
         operator.wait_for_voters(9)
         operator.replace_a_host()
         operator.follow(OPERATIONS_GUIDE, "Back up")
-        operator.follow(OPERATIONS_GUIDE, "Upgrade")
+        operator.follow(UPGRADE_GUIDE, "On several hosts")
         operator.add_a_cluster()
     assert result["accounts"]["4"] > 1_500, "the new cluster 4 must have received accounts"
 
@@ -253,7 +254,7 @@ def test_first_release_is_upgraded_downgraded_and_upgraded_again(operator: Opera
         assert "there is no command 'snapshot'" in backup_output
         for address in (FIRST, SECOND, THIRD, SPARE):
             hosts.install(address, ROOT)
-        operator.follow(OPERATIONS_GUIDE, "Upgrade")
+        operator.follow(UPGRADE_GUIDE, "On several hosts")
         operator.wait_for_voters(9)
         operator.replace_a_host()
         operator.add_a_cluster()

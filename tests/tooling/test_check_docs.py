@@ -18,7 +18,7 @@ VALID_PAGE = """
 # The bank
 
 [other](b.md) [part](b.md#two-words) [own](#the-bank) [web](https://example.org/x) [folder](sub)
-`[not a link](nowhere.md)`
+[moved](b.md#old-name) `[not a link](nowhere.md)`
 
 ```mermaid
 flowchart LR
@@ -37,7 +37,7 @@ flowchart LR
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     (tmp_path / "sub").mkdir()
-    (tmp_path / "b.md").write_text("# B\n\n## Two `words`\n")
+    (tmp_path / "b.md").write_text('# B\n\n## Two `words`\n\n<a id="old-name"></a>\n')
     return tmp_path
 
 
