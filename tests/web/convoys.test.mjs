@@ -16,7 +16,8 @@ test("a member's steps are played once, from a recording of any release and from
   for (const events of [ofRelease6, recorded, stored]) assert.deepEqual(told(events), STEPS);
 });
 
-test("the other members do not seem to hold a lock of their own", () => {
-  const events = STEPS.flatMap(([k, n]) => [shared(k, n, "a"), shared(k, n, "b")]);
-  assert.deepEqual(withConvoyOf("a", events).filter(({ tx }) => tx === "b"), [shared("tx.apply", 1, "b")]);
+test("the other members are no rivals", () => {
+  const rival = step("tx.submit", 1, "d");
+  const events = [step("tx.submit", 1, "b"), rival, ...STEPS.flatMap(([k, n]) => [shared(k, n, "a"), shared(k, n, "b")])];
+  assert.deepEqual(withConvoyOf("a", events).filter(({ tx }) => tx !== "a"), [rival]);
 });

@@ -12,8 +12,10 @@ export function withConvoyOf(tx, trace) {
   const originals = new Set(events.filter((event) => event.tx === convoy).map(keyOf));
   const standsIn = (event) => event.tx === tx && event.convoy === convoy && !originals.has(keyOf(event));
   const coordinators = new Set(events.filter((event) => event.convoy === convoy && !isShared(event)).map(({ n }) => n));
+  // The other members want the same account, but do not compete for it.
+  const others = new Set(events.filter((event) => event.convoy === convoy && event.tx !== tx).map((event) => event.tx));
   return events
-    .filter((event) => !isShared(event) || standsIn(event))
+    .filter((event) => !others.has(event.tx) && (!isShared(event) || standsIn(event)))
     .filter((event) => !(event.tx === convoy && event.k === "tx.apply" && coordinators.has(event.n)))
     .map((event) => {
       if (event.tx === convoy) return { ...event, tx };
