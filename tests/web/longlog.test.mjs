@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
+import { changeOf } from "../../static/js/stage/draw/histories.js";
 import { logOf } from "../../static/js/stage/draw/logs.js";
 import { folded, withoutUpkeep, withTransfers } from "../../static/js/stage/draw/longlog.js";
 
@@ -80,6 +81,24 @@ test("the current slot is open until a majority has accepted it, and each cell s
 
 test("a narrow column gives up the states, and keeps the number and the ballot", () => {
   assert.deepEqual(drawnSlot(["chosen"], 60), ["7", "slot 8", "(2, n1)"]);
+});
+
+test("a long slot number gives up its first digits, and keeps the word", () => {
+  const headingIn = (column) => {
+    const nodes = [{ id: 1, state: "up", cells: { 43200431: { state: "chosen", label: "pay 5" } } }];
+    const place = { x: 0, y: 0, row: 30, column, font: 14, slots: [43200431] };
+    return textsOf(logOf({ id: 1, slot: 43200431, nodes }, place, () => ({})), "number")[0];
+  };
+  assert.deepEqual([200, 130, 100].map(headingIn), ["slot 43200431: chosen", "43200431: chosen", "…431: chosen"]);
+});
+
+test("a cell on a lane has the last digits of a long slot number, and all of them in its title", () => {
+  const columnOf = (cells) => ({ clusters: [{ own: [43200431, 43200432], nodes: [{ id: 1, state: "up", cells }] }] });
+  const cell = { state: "accepted", label: "" };
+  const drawn = (cells) => changeOf(1, [columnOf({}), columnOf(cells)], 1, { x: 0, y: 0 });
+  assert.deepEqual(textsOf(drawn({ 43200431: cell }), "slot"), ["…431"]);
+  assert.deepEqual(textsOf(drawn({ 43200431: cell, 43200432: cell }), "slot"), ["…431–…432"]);
+  assert.match(JSON.stringify(drawn({ 43200431: cell })), /slot 43200431 accepted/);
 });
 
 test("a cell of one line keeps its ballot", () => {

@@ -8,6 +8,9 @@ import { ENTRIES, HOUSEKEEPING, MESSAGES } from "../base/vocabulary.js";
 
 export const ballotText = ([round, node]) => `(${round}, n${node})`;
 
+/** For where the whole number has no room. The slots in one picture differ in their last digits. */
+export const shortSlot = (slot) => (slot < 10_000 ? `${slot}` : `…${String(slot).slice(-3)}`);
+
 export const isBetweenClusters = (type) => /^(tx\.|move\.|map\.|resolve)/.test(type);
 
 const either = (fact, yes, no, unknown) => ({ true: yes, false: no })[fact] ?? unknown;

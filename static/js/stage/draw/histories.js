@@ -1,6 +1,7 @@
 /** What stands on the lanes of a space-time diagram (diagram.js): roles, faults, cells, and the brackets of choices. */
 
 import { badge, box, bracketOf, group, mark, nameOf, widthOf, words } from "../marks.js";
+import { shortSlot } from "../notation.js";
 import { laneOf } from "./lane.js";
 
 export const CELL_HEIGHT = 22;
@@ -62,15 +63,16 @@ function newCellsOf(id, columns, column) {
     else runs.push({ first: slot, last: slot, state, label, hue, tx });
   }
   return runs.slice(-CELLS_MAX).map((run) => {
-    const text = run.first < run.last ? `${run.first}–${run.last}` : String(run.first);
-    return { ...run, text, width: widthOf(text, 13) + 12 + (run.tx ? CELL_BADGE : 0) };
+    const ends = run.first < run.last ? [run.first, run.last] : [run.first];
+    const text = ends.map(shortSlot).join("–");
+    return { ...run, text, slots: ends.join("–"), width: widthOf(text, 13) + 12 + (run.tx ? CELL_BADGE : 0) };
   });
 }
 
 const widthOfAll = (cells) => cells.reduce((sum, { width }) => sum + width + 2, 0);
 
-function cellOf({ state, label, text, tx, width, hue }, id, x) {
-  const title = [`n${id}, slot ${text} ${state === "chosen" ? "known to be chosen" : state}`, label];
+function cellOf({ state, label, text, slots, tx, width, hue }, id, x) {
+  const title = [`n${id}, slot ${slots} ${state === "chosen" ? "known to be chosen" : state}`, label];
   return group(
     text,
     { x, y: 0 },

@@ -15,7 +15,7 @@ import {
   widthOf,
   words,
 } from "../marks.js";
-import { CELL_MEANINGS, ballotText } from "../notation.js";
+import { CELL_MEANINGS, ballotText, shortSlot } from "../notation.js";
 
 const BADGES_MAX = 2;
 /** A column with a bracket gives it this much of its cells' width. */
@@ -87,7 +87,7 @@ function inOneBallot({ chosen, nodes }, slot, rows) {
 function headingOf(first, slot, progress, fits) {
   if (first < slot) return slot < 1e4 ? `${first}–${slot}` : `to ${slot}`;
   const tail = progress && `: ${progress}`;
-  return [`slot ${slot}${tail}`, `${slot}${tail}`].find(fits) ?? slot;
+  return [`slot ${slot}${tail}`, `${slot}${tail}`, `${shortSlot(slot)}${tail}`].find(fits) ?? slot;
 }
 
 function slotTitleOf(cluster, slot, progress, holdings) {
