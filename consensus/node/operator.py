@@ -82,6 +82,7 @@ class Operated(Protocol):
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
     def announce_label(self) -> None: ...
+    def begin_incarnation(self, incarnation: int, hold_us: int = 0) -> None: ...
     def switch_incarnation(self, incarnation: int, learner: bool) -> None: ...
 
 
@@ -385,15 +386,15 @@ class CommandHandler:
         if node.waits_for_formation and args.incarnation == FIRST_INCARNATION:
             raise CommandError(f"not formed: {NOT_FORMED}")
         if args.incarnation > node.incarnation:
-            node.switch_incarnation(args.incarnation, learner=False)
-        if args.hold_ms:
+            node.begin_incarnation(args.incarnation, int(args.hold_ms * 1_000))
+        elif args.hold_ms:
             self._hold(args.hold_ms)
 
     def _origin(self, args: _Args, wire: Wire) -> dict[str, Any]:
         """``origin`` is null at a learner, whose state may be a placeholder."""
         replica = self._node.replica
         origin = None if replica.acceptor.learner else msgspec.to_builtins(replica.machine.state.origin)
-        return {"incarnation": replica.incarnation, "origin": origin}
+        return {"incarnation": replica.incarnation, "origin": origin, "upload": self._node.folder.upload()}
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:
         """A chunk of the state before cut ``number``. ``rows`` is null until that is captured."""

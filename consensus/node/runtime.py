@@ -13,13 +13,14 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from consensus.client.operator import Operator
 from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
-from consensus.core.step_io import Disconnected, Event, Freeze, Receive, ReplyTo, Requests, Thaw, Wake
+from consensus.core.step_io import Disconnected, Event, Freeze, Hold, Receive, ReplyTo, Requests, Thaw, Wake
 from consensus.net.control import Control
 from consensus.net.peers import Peers
 from consensus.net.reconnect import Target
@@ -33,10 +34,19 @@ from consensus.node.faults import Faults
 from consensus.node.latency import Latencies
 from consensus.node.membership import Membership
 from consensus.node.operator import NOT_FORMED, CommandHandler
+from consensus.node.restore_inquiry import Finding, inquire, may_be_restore
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.bulk import AnyBulk
-from consensus.protocol.messages.client import Read, ReadRefused, ReadReplies, Refused, Replies, Submit
+from consensus.protocol.messages.client import (
+    Read,
+    ReadRefused,
+    ReadReplies,
+    Refusal,
+    Refused,
+    Replies,
+    Submit,
+)
 from consensus.protocol.messages.control import Place
 from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.topology import Topology
@@ -53,6 +63,13 @@ GC_THRESHOLDS: Final = (50_000, 20, 50)
 """High, so that the garbage collector runs rarely. That costs little, because reference cycles are rare."""
 
 _log = logging.getLogger(__name__)
+
+
+class _Inquiry(NamedTuple):
+    """The node has heard of ``incarnation``, and switches to it once ``task`` knows how it begins."""
+
+    incarnation: int
+    task: asyncio.Task[None]
 
 
 class Node:
@@ -87,6 +104,8 @@ class Node:
         self._exit_status: asyncio.Future[int] = self._loop.create_future()
         self._started_s = time.monotonic()
         self.folder = folder
+        self._secret = secret
+        self._inquiry: _Inquiry | None = None
         self._node_counters: Counter[str] = Counter()
         """Counters of connections and frames. The replica has its own."""
         self._latencies = Latencies()
@@ -186,6 +205,7 @@ class Node:
         )
         exit_status = await self._exit_status
         warning_task.cancel()
+        self._end_inquiry()
         await self._server.stop()
         await self._peers.stop()
         for site in self._sites:
@@ -353,12 +373,15 @@ class Node:
         Until that command arrives, a node that waits for the bank to be formed accepts an incarnation only
         from members of its own cluster. The whole cluster may be new, and must then wait to be formed too.
         """
+        if self._inquiry is not None and incarnation == self._inquiry.incarnation:
+            return
         if incarnation > self.incarnation and not self.faults.failed and not self._seeks_its_bank():
             has_never_voted = self.folder.may_begin() or self.folder.has_restored(incarnation)
             stays_learner = self.replica.acceptor.learner and not has_never_voted
-            if stays_learner and self.waits_for_formation and node not in self.replica.ctx.others:
-                return
-            self.switch_incarnation(incarnation, stays_learner)
+            if not stays_learner:
+                self.begin_incarnation(incarnation)
+            elif not self.waits_for_formation or node in self.replica.ctx.others:
+                self.switch_incarnation(incarnation, learner=True)
 
     @property
     def places(self) -> tuple[Place, ...]:
@@ -436,6 +459,8 @@ class Node:
             self._server.send_incarnation(connection)
             return
         now_us = read_us()
+        if not is_leader and self.replica.acceptor.learner and not self.replica.applied:
+            messages = self._refuse_reads(connection, messages, now_us)
         for message in messages:
             if type(message) is Submit:
                 self._latencies.submitted(connection, message, now_us)
@@ -449,6 +474,17 @@ class Node:
                 if self.telemetry.level >= 1:
                     self.telemetry.messages.reads.asked(connection, message)
         self.engine.enqueue(Requests(connection, messages, self.membership.bank_level))
+
+    def _refuse_reads(self, connection: int, messages: list[Any], now_us: int) -> list[Any]:
+        """Until a learner gets a state, it has the initial balances, which a restored bank never had.
+
+        Returns the other messages.
+        """
+        requests = [item.request for each in messages if type(each) is Read for item in each.items]
+        if requests:
+            refusal = ReadRefused(requests, Refusal.NOT_LEADER, self.replica.acceptor.leader)
+            self.reply([ReplyTo(connection, refusal)], now_us)
+        return [each for each in messages if type(each) is not Read]
 
     def client_lost(self, connection: int) -> None:
         self._latencies.forget(connection)
@@ -533,12 +569,52 @@ class Node:
 
     # --- incarnations and tracing ----------------------------------------------------
 
+    def begin_incarnation(self, incarnation: int, hold_us: int = 0) -> None:
+        """Switch to an incarnation in which this node has never voted, and hold elections for ``hold_us``.
+
+        If that may be a restore whose upload it has lost, it asks the other nodes first.
+        """
+
+        def switch(learner: bool) -> None:
+            self.switch_incarnation(incarnation, learner)
+            if hold_us:
+                self.engine.step(Hold(hold_us))
+
+        async def inquire_and_switch() -> None:
+            own = Finding.LOST_DATA if self.replica.acceptor.learner else Finding.NO_UPLOAD
+            lacks_state = await inquire(self.me, self.topology, incarnation, own, self._dial)
+            if lacks_state:
+                _log.error("this node does not vote until it has caught up: it lacks the restored state")
+            self._inquiry = None
+            switch(lacks_state)
+
+        has_start = self.folder.has_restored(incarnation) or self.folder.may_begin()
+        if has_start or not may_be_restore(self.incarnation, incarnation):
+            switch(learner=False)
+        elif self._inquiry is None or incarnation >= self._inquiry.incarnation:
+            self._end_inquiry()
+            _log.info("asking the other nodes whether incarnation %d is a restore", incarnation)
+            self._inquiry = _Inquiry(incarnation, self._loop.create_task(inquire_and_switch()))
+
+    def _end_inquiry(self) -> None:
+        if self._inquiry is not None:
+            self._inquiry.task.cancel()
+            self._inquiry = None
+
+    def _dial(self, node: NodeId) -> Operator:
+        address = self._places.get(node) or self.topology.nodes[node]
+        tls = self.topology.nodes[node].tls
+        return Operator(address.host, address.port, self._secret, name=f"node {self.me}", tls=tls)
+
     def switch_incarnation(self, incarnation: int, learner: bool) -> None:
         """Discard the state, record the new ``incarnation`` on disk and announce it on every connection.
 
         This blocks the event loop for about 20 ms, but the node can do no other work during a switch anyway.
         """
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
+        # An empty node may find its bank in an earlier incarnation than the one that it asks about.
+        if self.incarnation or not learner or (self._inquiry and incarnation >= self._inquiry.incarnation):
+            self._end_inquiry()
         self.engine.close()
         lives = self.replica.lives.known
         try:

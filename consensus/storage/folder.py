@@ -41,6 +41,7 @@ _log = logging.getLogger(__name__)
 
 _MAY_BEGIN_FILE: Final = "may-begin"
 _INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
+_RESTORED_NAME: Final = re.compile(r"restored-(\d{1,18})")
 UNKNOWN_INCARNATION: Final = 0
 """The incarnation number that a node with an empty folder uses until it learns the real number."""
 
@@ -224,6 +225,8 @@ class NodeFolder:
             files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)
             opened_incarnation = self._open(incarnation)
+            if slot := checkpoint.slot_in(opened_incarnation.recovered.rows):
+                segments.begin_after(files, opened_incarnation.journal_folder, slot)
             if not keeps_upload:
                 self._remove_restored_folders()
         except OSError as error:
@@ -251,6 +254,11 @@ class NodeFolder:
     def has_restored(self, incarnation: int) -> bool:
         """Whether a state waits for ``incarnation``. If so, this node cannot have voted in it yet."""
         return self._restored_folder(incarnation).exists()
+
+    def upload(self) -> int:
+        """The incarnation for which a state waits; 0 if there is none."""
+        matches = map(_RESTORED_NAME.fullmatch, self.files.names(self.path))
+        return max((int(match[1]) for match in matches if match), default=0)
 
     def _restored_folder(self, incarnation: int) -> Path:
         return self.path / f"restored-{incarnation}"

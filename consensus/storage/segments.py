@@ -149,6 +149,11 @@ def create(
     files.close(segment.fd)
 
 
+def begin_after(files: Files, folder: Path, slot: Slot) -> None:
+    """Record that a new journal builds on a checkpoint at ``slot``, so that its loss shows."""
+    _write_first_file(files, folder, 1, slot)
+
+
 def recover(
     files: Files,
     folder: Path,

@@ -6,9 +6,11 @@ between clusters is counted once, and open transactions continue after a restore
 A restore is a reset to the saved states:
 
 1. It checks the file and the bank, and chooses the number of the next incarnation.
-2. It uploads to every node the state of that node's cluster, labelled with this number.
+2. It uploads to every node the state of that node's cluster, labelled with this number. A cluster that the
+   backup lacks gets an empty state.
 3. It resets the bank. The first node to switch decides the restore: the others follow it, each starting from
-   its uploaded state, even if the command is killed or the node is down at that moment.
+   its uploaded state, even if the command is killed or the node is down at that moment. A node that has lost
+   its upload begins as a learner (``node/restore_inquiry.py``).
 
 A restore that stops before step 3 leaves uploaded states behind, and an ordinary reset must not start from
 them. An ordinary reset adds one to the incarnation and discards them; a restore adds more.
@@ -24,12 +26,14 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
+from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, Status
 from consensus.client.errors import OperatorError
 from consensus.client.operator import CALL_TIMEOUT_S
 from consensus.core.bank.origin import Ancestor, Origin
+from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
+from consensus.protocol.messages.control import RESTORES_FROM
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor import backup_file
@@ -186,12 +190,11 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
         report(f"The backup is torn: {'; '.join(faults)}.")
     async with fleet.exclusive("A restore"):
         incarnation = max(await _common_incarnation(fleet), contents.cut.incarnation if contents.cut else 0)
-        incarnation = max(incarnation + 2, int(time.time()))
-        for number, cluster_id in enumerate(contents.states, 1):
-            report(
-                f"The nodes of cluster {cluster_id} receive their state ({number} of {len(contents.states)})."
-            )
-            await _upload_state(fleet, contents, cluster_id, incarnation)
+        incarnation = max(incarnation + 2, int(time.time()), RESTORES_FROM)
+        clusters = fleet.topology.clusters
+        for number, cluster in enumerate(clusters, 1):
+            report(f"The nodes of cluster {cluster.id} receive their state ({number} of {len(clusters)}).")
+            await _upload_state(fleet, contents, cluster.id, incarnation)
         report("The bank is reset to the restored state.")
         try:
             await fleet.reset(RESET_TIMEOUT_S + contents.metadata.accounts / 10_000, incarnation=incarnation)
@@ -210,8 +213,13 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
 
 
 async def _confirm_origins(fleet: AdminClient, contents: Contents) -> None:
-    """A node that has lost its upload begins with the initial balances, which the total would not show."""
+    """A node of release 0.6 or earlier that has lost its upload begins with the initial balances.
+
+    The total would not show that.
+    """
     for cluster, state in contents.states.items():
+        if not state.slot:  # nothing has happened in it, so a learner does not copy it
+            continue
         for node in fleet.topology.cluster_by_id[cluster].members:
             try:
                 origin = (await fleet.call(node, "origin", timeout_s=CUT_TIMEOUT_S))["origin"]
@@ -240,15 +248,29 @@ async def _common_incarnation(fleet: AdminClient) -> int:
         raise BackupError("no node runs with this topology; use the bank's present topology file")
     incarnation: int = max(reply["incarnation"] for reply in replies.values())
     # A node that has yet to follow an earlier restore needs that restore's upload, which ours would replace.
-    for node, reply in replies.items():
-        if 0 < reply["incarnation"] < incarnation:
-            await fleet.call(node, "reset", timeout_s=STORE_TIMEOUT_S, incarnation=incarnation)
+    behind = [node for node, reply in replies.items() if 0 < reply["incarnation"] < incarnation]
+    for node in behind:
+        await fleet.call(node, "reset", timeout_s=STORE_TIMEOUT_S, incarnation=incarnation)
+
+    def have_followed(statuses: dict[NodeId, Status]) -> bool:
+        return all(node in statuses and statuses[node]["incarnation"] >= incarnation for node in behind)
+
+    try:
+        await fleet.wait(behind, have_followed, RESET_TIMEOUT_S)
+    except TimeoutError:
+        raise BackupError(
+            f"nodes {behind} have missed a reset, and cannot follow it; connect them to the others"
+        ) from None
     return incarnation
 
 
 async def _upload_state(fleet: AdminClient, contents: Contents, own: ClusterId, incarnation: int) -> None:
-    state = contents.states[own]
-    if contents.cut is not None:
+    state = contents.states.get(own)
+    if state is None:
+        state = genesis(fleet.topology, fleet.topology.cluster_by_id[own])
+    elif contents.cut is None:
+        state.origin = Origin()  # it inherits from an incarnation that the file does not name
+    else:
         undecided = tuple(
             str(tx)
             for prepared in state.cross.prepared.values()

@@ -26,6 +26,8 @@ FEATURE_LEVEL = 6
 Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3
 has bulks, level 4 packed bulks, and level 5 the bank's identity.
 """
+RESTORES_FROM = 10**9
+"""No restore begins a lower incarnation, because every release takes the Unix time for its number."""
 
 
 class Role(StrEnum):

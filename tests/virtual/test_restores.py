@@ -1,0 +1,182 @@
+"""A node that lacks the state of a restore neither votes nor serves. Plain resets wait for no such state."""
+
+import asyncio
+import shutil
+from contextlib import asynccontextmanager
+
+import pytest
+
+from consensus.client.admin_client import AdminClient
+from consensus.supervisor import backup
+from tests.virtual.bank import Setup, on_virtual_bank, until
+
+THREE = Setup(clusters=1, nodes=3, accounts=10)
+TWO_SINGLES = Setup(clusters=2, nodes=1, accounts=10)
+SAVED = {1: 0, 2: 200}
+INITIAL = {1: 100, 2: 100}
+
+
+def quiet(line):
+    pass
+
+
+async def save(bank):
+    async with bank.client() as client, bank.admin() as admin:
+        await client.transfer(1, 2, 100)
+        await backup.save(admin, bank.folder / "backup", quiet)
+
+
+async def restore(bank, before_reset=None):
+    class Interrupted(AdminClient):
+        async def reset(self, timeout_s, incarnation):
+            if before_reset:
+                await before_reset(self, incarnation)
+            return await super().reset(timeout_s, incarnation=incarnation)
+
+    async with Interrupted(bank.topology, bank.secret) as admin:
+        await backup.restore(admin, bank.folder / "backup", quiet)
+
+
+async def lose_disk(bank, *nodes, bootstrap=False):
+    for node in nodes:
+        bank.kill(node)
+        bank.wipe(node)
+    for node in nodes:
+        bank.start(node, bootstrap)
+    await asyncio.sleep(1.5)
+
+
+async def balances(bank):
+    async with bank.client() as client:
+        return await client.balances([1, 2], deadline_s=10)
+
+
+@asynccontextmanager
+async def nobody_votes_with_initial_balances(bank):
+    async def watch():
+        while True:
+            for node in bank.nodes.values():
+                account = node.replica.machine.state.accounts.get(1)
+                if node.incarnation > 1 and account and not node.replica.acceptor.learner:
+                    assert account.balance == 0, f"node {node.me} votes without the restored state"
+            await asyncio.sleep(0.002)
+
+    async with asyncio.TaskGroup() as tasks:
+        watching = tasks.create_task(watch())
+        yield
+        watching.cancel()
+
+
+@pytest.mark.parametrize("loser", [1, 3])
+@pytest.mark.parametrize("told_first", ["all", "itself", "a peer"])
+@pytest.mark.parametrize("loss", ["disk", "disk, with --bootstrap", "upload"])
+@on_virtual_bank(THREE)
+async def test_a_node_without_its_upload_takes_the_state_from_its_cluster(bank, loser, told_first, loss):
+    async def lose(admin, incarnation):
+        if loss == "upload":
+            shutil.rmtree(bank.folder / f"node-{loser}" / f"restored-{incarnation}")
+        else:
+            await lose_disk(bank, loser, bootstrap=loss != "disk")
+        if told_first != "all":
+            await admin.call(loser if told_first == "itself" else 2, "reset", incarnation=incarnation)
+            await until(lambda: all(node.incarnation == incarnation for node in bank.nodes.values()))
+
+    await save(bank)
+    async with nobody_votes_with_initial_balances(bank):
+        await restore(bank, lose)
+        await bank.healthy()
+    bank.kill(2)
+    assert await balances(bank) == SAVED
+
+
+@pytest.mark.parametrize(
+    ("setup", "losers"), [(THREE, (1, 2)), (THREE, (1, 2, 3)), (TWO_SINGLES, (1,)), (Setup(1, 1, 10), (1,))]
+)
+def test_a_cluster_whose_majority_lacks_the_state_serves_nobody_until_the_next_restore(setup, losers):
+    async def main(bank):
+        await save(bank)
+        async with nobody_votes_with_initial_balances(bank):
+            with pytest.raises(backup.UnconfirmedError):
+                await restore(bank, lambda *_: lose_disk(bank, *losers))
+            async with bank.client() as client:
+                for _ in range(3):  # they take turns among the nodes
+                    assert (await client.read([1], level="eventual")).values.get(1, (1, 0)) == (1, 0)
+            await restore(bank)
+        assert await balances(bank) == SAVED
+
+    on_virtual_bank(setup)(main)()
+
+
+@on_virtual_bank(TWO_SINGLES)
+async def test_a_restored_node_that_loses_only_its_checkpoint_does_not_lead(bank):
+    await save(bank)
+    await restore(bank)
+    await bank.stop(1)
+    for path in bank.folder.glob("node-1/incarnation-*/checkpoint*"):
+        path.unlink()
+    bank.start(1)
+    await asyncio.sleep(2)
+    assert bank.nodes[1].replica.acceptor.learner
+
+
+@on_virtual_bank(THREE)
+async def test_a_majority_that_missed_two_resets_of_a_restored_bank_votes_at_once(bank):
+    await save(bank)
+    await restore(bank)
+    bank.kill(1), bank.kill(2)
+    async with bank.admin() as admin:
+        for _ in range(2):
+            await admin.call(3, "reset", incarnation=bank.nodes[3].incarnation + 1)
+    bank.start(1), bank.start(2)
+    await until(lambda: len({node.incarnation for node in bank.nodes.values()}) == 1 and len(bank.nodes) == 3)
+    assert await balances(bank) == INITIAL
+
+
+@on_virtual_bank(TWO_SINGLES)
+async def test_a_reset_of_a_restored_bank_mends_a_cluster_without_disks(bank):
+    await save(bank)
+    await restore(bank)
+    await lose_disk(bank, 1)
+    async with bank.admin() as admin:
+        await admin.reset()
+    assert await balances(bank) == INITIAL
+
+
+@on_virtual_bank(THREE)
+async def test_a_reset_may_have_the_number_of_a_restore(bank):
+    await save(bank)
+    async with bank.admin() as admin:
+        await admin.reset(incarnation=2_000_000_000, hold_s=30)
+    assert all(node.replica.paxos.timer.held for node in bank.nodes.values())
+    assert await balances(bank) == INITIAL
+
+
+async def grow(bank):
+    (cluster,) = Setup(clusters=2).topology().clusters[1:]
+    for node in list(bank.nodes):
+        await bank.stop(node)
+    bank.topology = bank.topology.with_cluster(2, cluster.nodes)
+    for node in bank.topology.nodes:
+        bank.start(node, bootstrap=True)
+    await bank.healthy()
+
+
+@pytest.mark.parametrize(
+    ("is_earlier_command", "losers"), [(True, ()), (True, (4,)), (False, (4,)), (False, (4, 5, 6))]
+)
+@on_virtual_bank(THREE)
+async def test_a_cluster_that_the_backup_lacks_begins_empty(bank, monkeypatch, is_earlier_command, losers):
+    upload = backup._upload_state
+
+    async def upload_saved_states_only(fleet, contents, own, incarnation):
+        if own == 1:
+            await upload(fleet, contents, own, incarnation)
+
+    await save(bank)
+    await grow(bank)
+    await lose_disk(bank, *losers)
+    if is_earlier_command:
+        monkeypatch.setattr(backup, "_upload_state", upload_saved_states_only)
+    await restore(bank)
+    await bank.healthy()
+    assert await balances(bank) == SAVED
