@@ -174,6 +174,7 @@ class _SnapshotArgs(_Args):
     """The node captures its state for a backup when it reaches the audit cut with this ``number``."""
 
     number: Count
+    feature_level: Count = 0  # of the command; releases up to 0.6 do not say
 
 
 class _SnapshotRowsArgs(_Args):
@@ -260,7 +261,7 @@ class CommandHandler:
             "cut_accounts": (_CutAccountsArgs, self._cut_accounts),
             "snapshot": (
                 _SnapshotArgs,
-                lambda args, wire: node.replica.snapshot.expect(args.number, read_us()),
+                lambda args, wire: node.replica.snapshot.expect(args.number, read_us(), args.feature_level),
             ),
             "snapshot_rows": (_SnapshotRowsArgs, self._snapshot_rows),
             "restore": (_RestoreArgs, self._restore),

@@ -33,7 +33,7 @@ from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
-from consensus.protocol.messages.control import RESTORES_FROM
+from consensus.protocol.messages.control import FEATURE_LEVEL, RESTORES_FROM
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor import backup_file
@@ -93,12 +93,14 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
 async def _capture(fleet: AdminClient, report: Report) -> tuple[Cut, dict[ClusterId, bytes]]:
     topology = fleet.topology
     sources: dict[ClusterId, NodeId] = {}
+    banks: set[str] = set()
 
     async def request_snapshots(cut_number: int) -> None:
         statuses = await fleet.statuses()
         for cluster in topology.clusters:
             sources[cluster.id] = _choose_source(cluster, statuses)
-        await asyncio.gather(*(fleet.call(node, "snapshot", number=cut_number) for node in sources.values()))
+            banks.add(statuses[sources[cluster.id]].get("bank", ""))
+        await asyncio.gather(*(_request_snapshot(fleet, node, cut_number) for node in sources.values()))
 
     report("The clusters agree on a moment.")
     cut = await take_cut(
@@ -115,7 +117,15 @@ async def _capture(fleet: AdminClient, report: Report) -> tuple[Cut, dict[Cluste
         streams[cluster_id] = await _download_state(fleet, node, cut.number)
     # The marker of a cut is the first entry of its slot, so the slot before it is the last that counts.
     slots = {cluster_report.cluster: cluster_report.slot - 1 for cluster_report in cut.reports}
-    return Cut(cut.incarnation, cut.number, slots), streams
+    # The claim has made sure that the nodes name at most one bank.
+    return Cut(cut.incarnation, cut.number, slots, bank=max(banks)), streams
+
+
+async def _request_snapshot(fleet: AdminClient, node: NodeId, cut_number: int) -> None:
+    try:
+        await fleet.call(node, "snapshot", number=cut_number, feature_level=FEATURE_LEVEL)
+    except OperatorError:  # nodes up to release 0.6 refuse the level; any other refusal comes again
+        await fleet.call(node, "snapshot", number=cut_number)
 
 
 def _prove_and_write(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> None:
@@ -225,10 +235,15 @@ async def _confirm_origins(fleet: AdminClient, contents: Contents) -> None:
                 origin = (await fleet.call(node, "origin", timeout_s=CUT_TIMEOUT_S))["origin"]
             except OperatorError:  # early releases lack the command
                 continue
-            if origin and msgspec.convert(origin, Origin) != state.origin:
+            if origin and _incarnations(msgspec.convert(origin, Origin)) != _incarnations(state.origin):
                 raise UnconfirmedError(
                     f"node {node} has begun without the restored state; repeat the command before any payment"
                 )
+
+
+def _incarnations(origin: Origin) -> tuple[bool, list[int]]:
+    """The part of an origin that the nodes of every release keep."""
+    return origin.complete, [ancestor.incarnation for ancestor in origin.ancestors]
 
 
 async def _common_incarnation(fleet: AdminClient) -> int:
@@ -277,7 +292,8 @@ async def _upload_state(fleet: AdminClient, contents: Contents, own: ClusterId, 
             if prepared.coordinator == own
             for tx in prepared.member_ids or [prepared.tx]
         )
-        state.origin = state.origin.restored_from(Ancestor(contents.cut.incarnation, state.slot, undecided))
+        ancestor = Ancestor(contents.cut.incarnation, state.slot, undecided, contents.cut.bank)
+        state.origin = state.origin.restored_from(ancestor)
     stream = OutgoingTransfer(state.capture(everything=True), now_us=0)
     while stream.chunk is None or not stream.chunk.last:
         chunk = stream.next_chunk(0 if stream.chunk is None else stream.chunk.index + 1)

@@ -56,11 +56,12 @@ class Backup(NamedTuple):
 
 
 class Cut(msgspec.Struct, frozen=True):
-    """``slots`` has each cluster's last slot before the cut."""
+    """``slots`` has each cluster's last slot before the cut. Releases up to 0.6 name no ``bank``."""
 
     incarnation: int
     number: int
     slots: dict[ClusterId, Slot]
+    bank: str = ""
 
 
 class Contents(NamedTuple):

@@ -21,12 +21,14 @@ class Ancestor(msgspec.Struct, frozen=True):
     """An earlier incarnation whose log is inherited up to ``slot``.
 
     ``undecided`` has the ids of the transactions that this cluster was coordinating then. They are decided
-    anew after the restore, and perhaps differently.
+    anew after the restore, and perhaps differently. ``bank`` is the identity of the bank whose backup it
+    was, or empty if that is not known.
     """
 
     incarnation: int
     slot: Slot
     undecided: tuple[str, ...] = ()
+    bank: str = ""
 
 
 class Origin(msgspec.Struct, frozen=True):
@@ -50,6 +52,14 @@ class Origin(msgspec.Struct, frozen=True):
     def restored_from(self, ancestor: Ancestor) -> Origin:
         ancestors = (ancestor, *self.ancestors)
         return Origin(self.complete and len(ancestors) <= ANCESTORS_MAX, ancestors[:ANCESTORS_MAX])
+
+    def descends_from(self, bank: str) -> bool:
+        return bool(bank) and any(ancestor.bank == bank for ancestor in self.ancestors)
+
+    def of_bank(self, bank: str) -> Origin:
+        """Without the ancestors that are known to be of other banks, which count their incarnations alike."""
+        own = tuple(ancestor for ancestor in self.ancestors if not bank or ancestor.bank in ("", bank))
+        return Origin(self.complete, own)
 
     def may_inherit(self, incarnation: int) -> bool:
         """False if nothing that ``incarnation`` did is left."""
