@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from statistics import mode
 from typing import Any, Final
 
 from bankweb.orchestration import processes
@@ -75,7 +76,16 @@ def cluster_row(cluster: Cluster) -> dict[str, Any]:
         "leader": leader["id"] if leader else 0,
         "ballot": leader["ballot"] if leader else None,
         "nodes": rows,
+        "bank": _identity(),
     }
+
+
+def _identity() -> str | None:
+    """The site's client may not have dialled a node yet, and then the nodes' reports must tell."""
+    reported = [str(view.status.get("bank", "")) for view in connections().nodes.values() if view.status]
+    if any(reported) and not connections().identity.name:
+        return mode(filter(None, reported))
+    return connections().identity.name or ("" if reported else None)
 
 
 def cluster_rows() -> list[dict[str, Any]]:

@@ -56,6 +56,9 @@ class Cluster(Body):
     leader: Annotated[int, about("The leader's id; 0 if unknown.")]
     ballot: Ballot | None
     nodes: list[Node]
+    bank: Annotated[
+        str | None, about("The bank's identity; empty while it has none, and null until a node has reported.")
+    ]
 
 
 class StoredAccount(Body):

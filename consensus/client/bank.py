@@ -144,6 +144,8 @@ class BankClient:
         self._raises = raises
         self._loop: asyncio.AbstractEventLoop | None = None
         self.identity = BankIdentity()
+        self._bank = ""
+        """The identity of the bank to which the sessions and ``incarnation`` belong."""
         self._links: dict[NodeId, NodeLink] = {}
         self._new_addresses: dict[NodeId, Place] = {}
         """Current addresses of replaced nodes."""
@@ -314,7 +316,7 @@ class BankClient:
                 may be a coroutine function.
             resume: the latest progress of a call with the same transfers, which must have ended. Only what
                 that call did not run is run now, and nothing if the progress has been resumed before, or if
-                the bank was reset or restored since.
+                the bank was reset or restored since, or in another bank.
             keep: make the nodes trace every bulk.
 
         Raises:
@@ -846,6 +848,7 @@ class BankClient:
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         assert link.welcome is not None
+        self._follow_identity()
         self._update_members(link.welcome)
         self._readiness_changed.set()
         if self._adopt_incarnation(incarnation):
@@ -873,6 +876,8 @@ class BankClient:
                 self.give_up(pending)
 
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
+        if self.identity.name != self._bank:
+            self._follow_identity()
         if incarnation != self.incarnation and not self._adopt_incarnation(incarnation):
             return
         for message in messages:
@@ -950,6 +955,13 @@ class BankClient:
             pending.on_done(result)
         except Exception:
             _log.exception("the callback of transaction %s failed", result.id)
+
+    def _follow_identity(self) -> None:
+        """Start over in a bank that was formed anew, so that it gets nothing meant for the former one."""
+        former, self._bank = self._bank, self.identity.name
+        if former and former != self._bank:
+            self.incarnation = 0  # each bank counts its own
+            self._reset()
 
     def _adopt_incarnation(self, incarnation: int) -> bool:
         """Switch to a newer incarnation. Returns False if the node is still in an earlier one."""

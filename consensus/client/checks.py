@@ -18,6 +18,7 @@ from consensus.client.results import (
     COMMITTED,
     FORGOTTEN,
     NO_MAJORITY,
+    OTHER_BANK,
     REFUSED,
     RESET,
     RESUMED,
@@ -44,6 +45,7 @@ _REMEDIES: Final = {
     "undone": _NEW_CALL,
     "dropped": _NEW_CALL,
     RESUMED: "the result of that call has their statuses",
+    OTHER_BANK: "resume it there, or " + _LOOK,
     FORGOTTEN: _LOOK,
     SESSION_EXPIRED: _LOOK,
 }

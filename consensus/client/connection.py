@@ -52,6 +52,7 @@ class BankIdentity:
 
     def __init__(self) -> None:
         self.name = ""
+        self.first_name = ""
         self._names: dict[NodeLink, str] = {}
 
     def excludes(self, name: str) -> bool:
@@ -63,13 +64,20 @@ class BankIdentity:
 
     def hear(self, link: NodeLink, welcome: Welcome) -> bool:
         """Close the links to other banks. Returns whether ``link`` stays."""
-        name = self._names[link] = welcome.affiliation.bank if welcome.affiliation else ""
+        name = self._names[link] = self._name_in(welcome)
         if name and (not self.name or 2 * Counter(self._names.values())[name] > len(self._names)):
-            self.name = name
+            self.name, self.first_name = name, self.first_name or name
         for each, its_name in self._names.items():
             if self.excludes(its_name) and (each.up or each is link):
                 each.turn_away(f"this is a node of bank {its_name}, not of {self.name}")
         return not self.excludes(name)
+
+    def _name_in(self, welcome: Welcome) -> str:
+        """A new bank serves a moment before its proposal is its identity. It must not pass for the former."""
+        if welcome.affiliation is None:
+            return ""
+        is_formed_anew = bool(self.name) and welcome.incarnation == 1
+        return welcome.affiliation.bank or (welcome.affiliation.proposal if is_formed_anew else "")
 
 
 class NodeLink:

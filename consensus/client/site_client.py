@@ -31,6 +31,7 @@ from consensus.client.results import (
     ABORTED,
     IN_DOUBT,
     INTERRUPTED,
+    OTHER_BANK,
     REFUSED,
     STATUS_NAMES,
     UNKNOWN,
@@ -73,12 +74,17 @@ _log = logging.getLogger(__name__)
 
 
 class _BulkProgress(NamedTuple):
-    """The site has the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``."""
+    """The site has the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``.
+
+    ``ids`` are the site's for the requests that it has answered. Releases up to 0.6 wrote four fields.
+    """
 
     key: str
     began_s: float
     checksum: int
     requests: int
+    bank: str = ""
+    ids: tuple[str, ...] = ()
 
 
 class _Part(NamedTuple):
@@ -139,6 +145,7 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     ]
     topology = Topology(tuple(clusters), initial_balance=0, timings=Timings(client_deadline_ms=DEADLINE_MS))
     client = SiteClient(api, topology, name=name)
+    client._site_names_bank = any("bank" in cluster for cluster in answer.body["results"])
     await client.start()
     return client
 
@@ -157,6 +164,8 @@ class SiteClient(BankClient):
     def __init__(self, api: RestApi, topology: Topology, *, name: str = "client") -> None:
         super().__init__(topology, secret="", name=name, raises=True)
         self._api = api
+        self._site_names_bank = False
+        """The sites of releases up to 0.6 do not."""
         self._tasks: set[asyncio.Task[Any]] = set()
         self._resendable_legs: dict[TxId, tuple[int, ...]] = {}
         """The legs of the transactions that :meth:`resolve` can send again."""
@@ -250,6 +259,15 @@ class SiteClient(BankClient):
                 if reasons and not (was_sent and reasons <= _OUTLIVED):
                     parts.append(_Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(part_columns[0])))
                     continue
+                bank = await self._ask_for_bank(until_s)
+                if isinstance(bank, _Part):
+                    codes = bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(part_columns[0])
+                    parts.append(bank._replace(codes=codes))
+                    continue
+                if bank and progress.bank and bank != progress.bank:
+                    parts = await self._look_up_elsewhere(progress, len(columns[0]))
+                    break
+                progress = progress._replace(bank=progress.bank or bank)
                 if not was_sent:
                     progress = progress._replace(requests=number + 1)
                     if store is not None:
@@ -257,6 +275,8 @@ class SiteClient(BankClient):
                 parts.append(
                     await self._send_bulk(f"{progress.key}-{number}", part_columns, until_s, was_sent)
                 )
+                if parts[-1].id and len(progress.ids) == number:
+                    progress = progress._replace(ids=(*progress.ids, parts[-1].id))
             newest = max((part.incarnation for part in parts), default=0)
             parts = [
                 await self._look_up_bulk(part.id, len(part.codes)) if 0 < part.incarnation < newest else part
@@ -276,6 +296,36 @@ class SiteClient(BankClient):
 
     async def resolve_many(self, progress: bytes, **options: Any) -> BulkResult:
         raise ClientError("a site resolves its bulks by itself; repeat transfer_many with resume=progress")
+
+    async def _ask_for_bank(self, until_s: float) -> str | _Part:
+        """The identity of the site's bank, which is empty if it has none; or why the site cannot say."""
+        if not self._site_names_bank:
+            return ""
+        until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
+        while True:
+            answer, _ = await self._request_with_retries(until_s, "GET", "clusters/")
+            if not isinstance(answer, Answer):
+                return _Part(b"", "no_answer", str(answer))
+            if answer.status != 200:
+                return _Part(b"", _error_reason(answer), _error_detail(answer))
+            bank: str | None = answer.body["results"][0].get("bank", "")
+            if bank is not None:
+                return bank
+            if self.now() + RETRY_DELAY_S >= until_s:
+                return _Part(b"", "no_answer", "no node has reported to the site")
+            await asyncio.sleep(RETRY_DELAY_S)
+
+    async def _look_up_elsewhere(self, progress: _BulkProgress, size: int) -> list[_Part]:
+        """The site of another bank would run the requests, so it is only asked whether it knows their ids."""
+        parts = []
+        for number, start in enumerate(range(0, size, BULK_REQUEST_MAX)):
+            count = min(BULK_REQUEST_MAX, size - start)
+            known = await self._look_up_bulk(progress.ids[number], count) if progress.ids[number:] else None
+            detail = "the call began in another bank, so nothing ran now"
+            parts.append(
+                known if known and known.id else _Part(bytes([IN_DOUBT]) * count, OTHER_BANK, detail)
+            )
+        return parts
 
     async def _send_bulk(self, key: str, columns: list[list[int]], until_s: float, was_sent: bool) -> _Part:
         """Repeat one request while it makes progress."""

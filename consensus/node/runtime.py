@@ -613,7 +613,8 @@ class Node:
         """
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
         # An empty node may find its bank in an earlier incarnation than the one that it asks about.
-        if self.incarnation or not learner or (self._inquiry and incarnation >= self._inquiry.incarnation):
+        is_joining = learner and not self.incarnation
+        if self._inquiry is not None and (incarnation >= self._inquiry.incarnation or not is_joining):
             self._end_inquiry()
         self.engine.close()
         lives = self.replica.lives.known

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import time
+import zlib
 from typing import Any
 
+import msgspec
 import pytest
 
 from consensus.client import (
@@ -245,3 +248,48 @@ async def test_a_cancelled_call_is_resumed_under_the_same_keys(site, monkeypatch
         assert bank.interrupted.statuses == ["committed", "unknown", "not_run"]
         assert (await bank.transfer_many(*columns, resume=bank.interrupted.progress)).committed == 3
     assert len({headers["Idempotency-Key"] for *_, headers in site.received_requests[1:]}) == 3
+
+
+@pytest.mark.parametrize(
+    ("bank_now", "knows_request", "reason", "statuses"),
+    [
+        ("b", False, "other_bank", ["unknown", "unknown"]),
+        ("b", True, "restored", ["committed", "not_run"]),
+        (None, True, "no_answer", ["unknown", "unknown"]),
+        ("a", True, None, ["committed", "committed"]),
+        ("", True, None, ["committed", "committed"]),
+    ],
+)
+async def test_a_progress_is_sent_only_to_its_own_bank(site, bank_now, knows_request, reason, statuses):
+    def answer(state, reason, *statuses):
+        body = {"id": "r", "state": state, "reason": reason, "detail": "", "statuses": statuses}
+        return 200, {**body, "counts": dict.fromkeys(statuses, 1)}
+
+    async def call(**options):
+        async with connect(f"{site.url}/?token=tok") as bank:
+            try:
+                return await bank.transfer_many([1, 2], [3, 4], [1, 1], **options)
+            except IncompleteError as error:
+                return error.result
+
+    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": "a"}]})
+    site.answers["/api/transactions/bulk/"] = answer("incomplete", "no_majority", "committed", "not_run")
+    progress = (await call()).progress
+    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": bank_now}]})
+    site.answers["/api/transactions/bulk/"] = answer("complete", None, "committed", "committed")
+    if knows_request:
+        site.answers["/api/transactions/bulk/r/"] = answer("incomplete", "restored", "committed", "not_run")
+    result = await call(resume=progress, deadline_s=0.2 if bank_now is None else None)
+    assert (result.reason, result.statuses) == (reason, statuses)
+    assert sum(method == "POST" for method, *_ in site.received_requests) == (1 if reason else 2)
+
+
+async def test_a_progress_of_release_0_6_is_resumed_under_its_key(site):
+    columns = ([1], [2], [3])
+    progress = msgspec.msgpack.encode(("k", time.time(), zlib.crc32(msgspec.msgpack.encode(columns)), 1))
+    body = {"state": "complete", "reason": None, "detail": None, "statuses": ["committed"], "counts": {}}
+    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": "a"}]})
+    site.answers["/api/transactions/bulk/"] = (200, body)
+    async with connect(f"{site.url}/?token=tok") as bank:
+        assert (await bank.transfer_many(*columns, resume=progress)).committed == 1
+    assert site.received_requests[-1][3]["Idempotency-Key"] == "k-0"

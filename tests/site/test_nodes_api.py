@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from consensus.protocol.messages.control import CommandReply
+from consensus.protocol.messages.control import CommandReply, Telemetry
 from consensus.supervisor import control_socket
 from tests.site.fakes import FakeWorker, Site, until
 
@@ -85,10 +85,21 @@ async def test_nodes_and_clusters_are_listed_with_their_state(site: Site, worker
     assert (clusters[1]["first_account"], clusters[1]["last_account"]) == (31, 60)
 
 
+async def test_clusters_name_the_bank_that_the_nodes_report(site: Site, workers: Workers) -> None:
+    from bankweb.orchestration.node_connections import connections
+
+    await _wait_for_reports(workers)
+    assert (await site.get("/api/clusters/")).json["results"][0]["bank"] == ""
+    await workers[2].send(Telemetry(workers[2].seq + 1, {**workers[2].status, "bank": "b"}, []))
+    await until(lambda: connections().nodes[2].status.get("bank"))
+    assert (await site.get("/api/clusters/")).json["results"][0]["bank"] == "b"
+
+
 async def test_without_workers_nodes_are_down_and_endpoints_still_answer(site: Site) -> None:
     nodes = (await site.get("/api/nodes/")).json["results"]
     assert {node["state"] for node in nodes} == {"down"}
     assert nodes[0]["ballot"] is None
+    assert (await site.get("/api/clusters/")).json["results"][0]["bank"] is None
     assert (await site.get("/api/nodes/1/")).status == 200
     for path in ("/api/nodes/1/db/", "/api/nodes/1/log/", "/api/nodes/1/export/", "/api/accounts/"):
         answer = await site.get(path)

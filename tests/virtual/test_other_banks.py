@@ -1,0 +1,137 @@
+"""A progress of ``transfer_many`` belongs to one bank, although all banks number their slots alike."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from consensus.client.bulks import decode_progress, encode_progress
+from consensus.client.formation import form
+from consensus.supervisor import backup
+from tests.virtual.bank import Setup, on_virtual_bank, until
+
+SETUP = Setup(clusters=2, nodes=1, accounts=20, constants={"consensus.client.bulk_call:BULK_MAX": 2})
+COLUMNS = [1, 2, 11, 12], [3, 4, 13, 14], [1] * 4
+RECEIVERS = COLUMNS[1]
+
+
+async def have_identity(bank):
+    await until(lambda: len(bank.nodes) == 2 and all(node.label.bank for node in bank.nodes.values()), 0.01)
+    await bank.healthy()
+
+
+async def form_anew(bank):
+    for node in list(bank.nodes):
+        bank.kill(node)
+    for node in bank.topology.nodes:
+        bank.wipe(node)
+        bank.start(node, bootstrap=True)
+    if bank.topology.init:
+        await asyncio.sleep(1)  # the clients have connected, and use the bank before it has its identity
+        await form(bank.topology, bank.secret)
+    await have_identity(bank)
+
+
+async def pay_half(bank):
+    await have_identity(bank)
+    bank.kill(2)
+    async with bank.client() as client:
+        result = await client.transfer_many(*COLUMNS, deadline_s=1)
+    bank.start(2)
+    await bank.healthy()
+    assert result.committed == 2
+    return result.progress
+
+
+async def operate(bank, command, name="backup"):
+    async with bank.admin() as admin:
+        await command(admin, bank.folder / name, lambda line: None)
+
+
+async def resume(bank, progress):
+    async with bank.client() as client:
+        result = await client.transfer_many(*COLUMNS, resume=progress)
+        balances = await client.balances(RECEIVERS)
+    return result, [balances[account] - 100 for account in RECEIVERS]
+
+
+@pytest.mark.parametrize("resets", [(0, 0), (1, 0), (0, 1)])
+@on_virtual_bank(SETUP)
+async def test_another_bank_runs_nothing_and_knows_nothing(bank, resets):
+    async def reset(count):
+        async with bank.admin() as admin:
+            for _ in range(count):
+                await admin.reset()
+
+    await reset(resets[0])
+    progress = await pay_half(bank)
+    await form_anew(bank)
+    await reset(resets[1])
+    for _ in range(2):  # the result's progress is still that of the first bank
+        result, paid = await resume(bank, progress)
+        assert (result.reason, result.statuses, paid) == ("other_bank", ["unknown"] * 4, [0] * 4)
+        progress = result.progress
+    async with bank.client() as client:
+        assert (await client.resolve_many(progress)).statuses == ["unknown"] * 4
+
+
+@pytest.mark.parametrize("is_saved", [True, False])
+@on_virtual_bank(SETUP)
+async def test_a_bank_that_was_restored_from_the_first_knows_what_it_holds(bank, is_saved):
+    await have_identity(bank)
+    await operate(bank, backup.save)
+    progress = await pay_half(bank)
+    if is_saved:
+        await operate(bank, backup.save)
+    await form_anew(bank)
+    await operate(bank, backup.restore)
+    result, paid = await resume(bank, progress)
+    assert paid == [is_saved, is_saved, 0, 0]
+    assert (result.reason, result.statuses) == (
+        "reset",
+        ["committed" if each else "not_run" for each in paid],
+    )
+
+
+@pytest.mark.parametrize(("is_same_bank", "status"), [(True, "not_run"), (False, "unknown")])
+@on_virtual_bank(SETUP)
+async def test_the_backup_of_a_stranger_holds_no_transfer_of_the_call(bank, is_same_bank, status):
+    await have_identity(bank)
+    async with bank.client() as client:
+        for _ in range(20):  # its log is longer than the one in which the call runs
+            await client.transfer(9, 10, 1)
+    await operate(bank, backup.save)
+    await form_anew(bank)
+    progress = await pay_half(bank)
+    if not is_same_bank:
+        await form_anew(bank)
+    await operate(bank, backup.restore)
+    result, paid = await resume(bank, progress)
+    assert (result.statuses, paid) == ([status] * 4, [0] * 4)
+
+
+@on_virtual_bank(replace(SETUP, init=True, far_s=0.05))
+async def test_a_running_call_does_not_follow_its_client_into_another_bank(bank):
+    await form(bank.topology, bank.secret)
+    await have_identity(bank)
+    bank.kill(2)
+    async with bank.client() as client:
+        call = asyncio.create_task(client.transfer_many(*COLUMNS, deadline_s=30))
+        await asyncio.sleep(1)
+        await form_anew(bank)
+        result = await call
+        assert (result.reason, result.statuses) == ("other_bank", ["unknown"] * 4)
+        assert set((await client.balances(RECEIVERS)).values()) == {100}
+        assert (await client.transfer_many(*COLUMNS)).committed == 4
+
+
+@pytest.mark.parametrize("nameless", ["nothing", "progress", "bank"])
+@on_virtual_bank(SETUP)
+async def test_a_missing_identity_is_no_mismatch(bank, monkeypatch, nameless):
+    progress = await pay_half(bank)
+    if nameless == "progress":
+        progress = encode_progress(decode_progress(progress))
+    elif nameless == "bank":
+        monkeypatch.setattr("consensus.client.connection.BankIdentity.hear", lambda *_: True)
+    result, paid = await resume(bank, progress)
+    assert (result.committed, paid) == (4, [1] * 4)
