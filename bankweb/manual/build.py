@@ -56,8 +56,10 @@ def _generate(out: Path, strict: bool) -> None:
         navigation = json.dumps(pages.navigation())
         config.write_text(f"{(HERE / config.name).read_text('utf-8')}\nnav: {navigation}\n", "utf-8")
         command = [sys.executable, "-m", "zensical", "build", "--config-file", str(config)]
-        if subprocess.run(command + ["--strict"] * strict, cwd=project.folder(), check=False).returncode:
-            raise SystemExit("manual: Zensical has failed. make manual shows why.")
+        if strict:
+            command.append("--strict")
+        if status := subprocess.run(command, cwd=project.folder(), check=False).returncode:
+            raise SystemExit(status)  # the site shows the last line of the errors, which Zensical has written
         _replace_pages(out, Path(scratch, "site"))
 
 

@@ -1,4 +1,4 @@
-"""When the manual is built. tests/browser/test_playground.py reads the result."""
+"""What the manual is built from, and when. tests/browser/test_playground.py reads the result."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from bankweb.manual import build, diagrams
 from consensus import project
+from scripts import options
 
 
 def test_each_diagram_has_its_picture():
@@ -15,6 +16,11 @@ def test_each_diagram_has_its_picture():
     text = "".join(page.read_text("utf-8") for page in docs.rglob("*.md"))
     wanted = {docs / diagrams.picture_of(source) for source in diagrams.FENCE.findall(text)}
     assert wanted == set((docs / diagrams.FOLDER).glob("*.svg")), "run make diagrams"
+
+
+@pytest.mark.long
+def test_the_reference_of_options_is_that_of_the_parsers():
+    assert options.TARGET.read_text("utf-8") == options.page(), "run scripts/options.py"
 
 
 def test_it_is_built_again_only_after_a_change_or_a_failure(tmp_path, monkeypatch):
@@ -65,6 +71,6 @@ def test_a_broken_link_fails_the_build(tmp_path, monkeypatch, capfd, link):
     (tmp_path / "docs" / "index.md").write_text(f"# Contents\n\nSee [this]({link}).\n")
     (tmp_path / "static").symlink_to(project.folder() / "static")
     monkeypatch.setattr(project, "folder", lambda: tmp_path)
-    with pytest.raises(SystemExit, match="failed"):
+    with pytest.raises(SystemExit, match=r"^1$"):
         build.build(tmp_path / "manual", strict=True)
     assert "does not exist" in capfd.readouterr().err
