@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
+from msgspec.structs import asdict
 
 from bankweb import store
 from bankweb.benchmarks import replays, schemas
@@ -22,10 +23,10 @@ from bankweb.benchmarks.service import PRIVATE, SHOWN, benchmarks
 from bankweb.identity.action_log import actor_of
 from bankweb.rest import bodies
 from bankweb.rest.bodies import members, read_body
-from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
+from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer, attachment
+from bankweb.rest.views import BankView, attachment
 from consensus.benchmark import csvfile, htmlfile
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, PAXOS, TITLES
@@ -190,18 +191,18 @@ def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     return str(bank)
 
 
-def summary(row: Benchmark) -> dict[str, Any]:
-    """The JSON form of a run for lists, which leaves out the measurements and the result."""
+def summary(row: Benchmark) -> schemas.Benchmark:
+    """A run for lists, which leave out the measurements and the result."""
     row = benchmarks().current(row)
     tps, p99_ms = _throughput_and_p99(row)
-    return {
+    return schemas.Benchmark(
         **row.to_json(),
-        "bank": row.bank,
-        "commit": row.commit,
-        "machine": row.machine,
-        "throughput_tps": tps,
-        "p99_ms": p99_ms,
-    }
+        bank=row.bank,
+        commit=row.commit,
+        machine=row.machine,
+        throughput_tps=tps,
+        p99_ms=p99_ms,
+    )
 
 
 def _throughput_and_p99(row: Any) -> tuple[float | None, float | None]:
@@ -212,24 +213,24 @@ def _throughput_and_p99(row: Any) -> tuple[float | None, float | None]:
     return result.get("throughput_tps"), (result.get("latency_ms") or {}).get("p99")
 
 
-def detail(row: Benchmark) -> dict[str, Any]:
+def detail(row: Benchmark) -> schemas.BenchmarkDetail:
     row = benchmarks().current(row)
-    return {**summary(row), "course": row.course, "result": row.result}
+    return schemas.BenchmarkDetail(**asdict(summary(row)), course=row.course, result=row.result)
 
 
 class BenchmarkList(BankView):
-    @documented("List benchmarks", schemas.BenchmarkPage, params=(CURSOR, LIMIT))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List benchmarks", params=(CURSOR, LIMIT))
+    async def get(self, request: HttpRequest) -> schemas.BenchmarkPage:
         """Newest first."""
-        return answer(await newest_page(request, records.newest, summary))
+        rows, next_page = await newest_rows(request, records.newest)
+        return schemas.BenchmarkPage([summary(row) for row in rows], next_page)
 
     @documented(
         "Run a benchmark",
-        schemas.Benchmark,
         body=schemas.BenchmarkRequest,
         errors=(503,),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Benchmark:
         """Runs on a temporary bank, or on the live bank if `bank` is `live`.
 
         The benchmark waits in a queue; poll its URL for its progress.
@@ -244,24 +245,23 @@ class BenchmarkList(BankView):
             if problem.field == "placement" and any(f"'{prefix}" in problem.detail for prefix in USERS):
                 raise invalid("placement", "your own program runs only from the command line") from problem
             raise
-        row = await queue_benchmark(body, actor_of(request))
-        if body.get("workload") is None:
-            return answer(summary(row))
-        workload = await asyncio.to_thread(parse_workload, body["workload"])
-        return answer(summary(row) | {"ignored": workload.ignored})
+        benchmark = summary(await queue_benchmark(body, actor_of(request)))
+        if body.get("workload") is not None:
+            benchmark.ignored = (await asyncio.to_thread(parse_workload, body["workload"])).ignored
+        return benchmark
 
 
 class BenchmarkDetail(BankView):
-    @documented("A benchmark", schemas.BenchmarkDetail, errors=(404,))
-    async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
+    @documented("A benchmark", errors=(404,))
+    async def get(self, request: HttpRequest, benchmark: int) -> schemas.BenchmarkDetail:
         """The progress of a run, and its result once it is over."""
-        return answer(detail(await records.find(benchmark)))
+        return detail(await records.find(benchmark))
 
-    @documented("Cancel a benchmark", schemas.Benchmark, errors=(404,))
-    async def delete(self, request: HttpRequest, benchmark: int) -> HttpResponse:
+    @documented("Cancel a benchmark", errors=(404,))
+    async def delete(self, request: HttpRequest, benchmark: int) -> schemas.Benchmark:
         """Stops the run or removes it from the queue. A finished run does not change."""
         row = await benchmarks().cancel(await records.find(benchmark), actor_of(request))
-        return answer(summary(row))
+        return summary(row)
 
 
 async def _find_run_with_result(benchmark_id: int) -> Benchmark:

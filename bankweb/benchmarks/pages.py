@@ -11,6 +11,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
+from msgspec.structs import asdict
 
 from bankweb import store
 from bankweb.benchmarks import api, replays
@@ -125,7 +126,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
 
 async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     """The list of runs and the comparison. Until somebody ticks, the three newest are compared."""
-    rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
+    rows = [asdict(api.summary(row)) for row in await records.newest(RUNS_LISTED_MAX)]
     shared = shared_settings(rows)
     rows = [{**row, "title": title(row, shared)} for row in rows]
     rates = {row["id"]: row["throughput_tps"] for row in rows if row["throughput_tps"] is not None}
@@ -136,7 +137,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     # A dry run has no rate.
     compared = [
         {**row, "title": _short_title(row)}
-        for row in map(api.detail, found)
+        for row in map(asdict, map(api.detail, found))
         if row["throughput_tps"] is not None
     ]
     # Among the newest runs, each keeps its tint whichever others are ticked.
@@ -148,7 +149,7 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     compared_rates = [row["throughput_tps"] for row in compared]
     reach = SCALE_FACTOR_MAX * max(compared_rates or rates.values(), default=0)
     highest_rate = max((rate for rate in (*rates.values(), *compared_rates) if rate <= reach), default=0) or 1
-    awaited = [row["id"] for row in map(api.summary, found) if row["status"] not in FINAL_STATUSES]
+    awaited = [run.id for run in map(api.summary, found) if run.status not in FINAL_STATUSES]
     return {
         **({} if awaited else _payoff_context(compared, tints)),
         "rows": [
@@ -255,7 +256,7 @@ async def _counterpart_id(row: dict[str, Any]) -> int | None:
 @require_safe
 async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     """``/benchmarks/<id>/``: one run, live and afterwards. Template ``benchmark.html``."""
-    row = api.detail(await records.find_or_404(benchmark))
+    row = asdict(api.detail(await records.find_or_404(benchmark)))
     parameters, progress = row["parameters"], row["progress"]
     measurements = row["course"]
     load_options = build_options(parameters)

@@ -10,11 +10,11 @@ from typing import Annotated, Any, Final, Literal, get_args
 import msgspec
 from msgspec import Meta
 
-from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, example, page_of
+from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, example
+from bankweb.runs.records import Status
 from consensus.benchmark.parameters import PARAMETERS, Parameter
 
 NAME_MAX: Final = 100
-Status = Literal["queued", "running", "done", "failed", "cancelled"]
 STATUSES: Final = get_args(Status)
 Bank = Literal["private", "shown"]
 """``private`` is a bank that is started for the run; ``shown`` is the live bank that the site shows."""
@@ -29,9 +29,9 @@ class Benchmark(Body, kw_only=True):
     status: Status
     error: str | None
     actor: str
-    created: Time
-    started: Time | None
-    ended: Time | None
+    created: IsoTime
+    started: IsoTime | None
+    ended: IsoTime | None
     parameters: Annotated[Document, about("The parameters of the request.")]
     commit: Annotated[str, about("Version of the code.")]
     machine: Document
@@ -60,7 +60,7 @@ class BenchmarkDetail(Benchmark):
     result: Annotated[Document | None, about("The output of `bench --json`.")]
 
 
-BenchmarkPage = page_of(Benchmark)
+class BenchmarkPage(Page[Benchmark]): ...
 
 
 class _BenchmarkRequestBase(RequestBody):

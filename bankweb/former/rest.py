@@ -49,6 +49,8 @@ def serializer_of(body: type[Body]) -> type[serializers.Serializer]:
 
 def _field(kind: inspect.Type, **options: Any) -> serializers.Field:
     match kind:
+        case inspect.Metadata(extra_json_schema={"format": "date-time"}):
+            return serializers.DateTimeField(**options)
         case inspect.Metadata():
             description = (kind.extra_json_schema or {}).get("description")
             return _field(kind.type, **{"help_text": description, **options})

@@ -8,6 +8,7 @@ from typing import Any
 
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
+from msgspec.structs import asdict
 
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import requests, schemas
@@ -16,66 +17,66 @@ from bankweb.lab.models import KEPT_MAX as STORED_RUNS_MAX
 from bankweb.lab.models import REPORT, SCENARIO, Verdict, records
 from bankweb.lab.service import lab
 from bankweb.rest.bodies import read_body
-from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
+from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer, attachment
+from bankweb.rest.views import BankView, attachment
 from bankweb.runs.records import RUNNING
 from consensus.course.report import htmlfile
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import without_placeholders
 
 
-def summary(row: Verdict) -> dict[str, Any]:
-    """The JSON form of a run for lists, which leaves out the result."""
+def summary(row: Verdict) -> schemas.Verdict:
+    """A run for lists, which leave out the result."""
     row = lab().current(row)
-    return {
+    return schemas.Verdict(
         **row.to_json(),
-        "kind": row.kind,
+        kind=row.kind,
         # It is known a little earlier than the result, which waits for the recording to be stored.
-        "verdict": None if row.status == RUNNING else row.verdict or None,
-        "recording": row.recording or None,
-    }
+        verdict=None if row.status == RUNNING else row.verdict or None,
+        recording=row.recording or None,
+    )
 
 
-def detail(row: Verdict) -> dict[str, Any]:
-    return {**summary(row), "result": lab().current(row).result}
+def detail(row: Verdict) -> schemas.VerdictDetail:
+    return schemas.VerdictDetail(**asdict(summary(row)), result=lab().current(row).result)
 
 
 class VerdictList(BankView):
-    @documented("List verdicts", schemas.VerdictPage, params=(CURSOR, LIMIT))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List verdicts", params=(CURSOR, LIMIT))
+    async def get(self, request: HttpRequest) -> schemas.VerdictPage:
         """Newest first."""
-        return answer(await newest_page(request, records.newest, summary))
+        rows, next_page = await newest_rows(request, records.newest)
+        return schemas.VerdictPage([summary(row) for row in rows], next_page)
 
     @documented(
         "Run a simulation, verification or report",
-        schemas.Verdict,
         body=schemas.VerdictRequest,
         errors=(503,),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Verdict:
         """Queues a run. It does not touch the live bank. `GET verdicts/ID/` shows its progress."""
         row = await requests.start(read_body(request, schemas.VerdictRequest), actor_of(request))
-        return answer(summary(row))
+        return summary(row)
 
 
 class VerdictDetail(BankView):
-    @documented("A verdict", schemas.VerdictDetail, errors=(404,))
-    async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
+    @documented("A verdict", errors=(404,))
+    async def get(self, request: HttpRequest, verdict: int) -> schemas.VerdictDetail:
         """The progress of a run, and its result once it is over."""
-        return answer(detail(await records.find(verdict)))
+        return detail(await records.find(verdict))
 
-    @documented("Cancel a run", schemas.Verdict, errors=(404,))
-    async def delete(self, request: HttpRequest, verdict: int) -> HttpResponse:
+    @documented("Cancel a run", errors=(404,))
+    async def delete(self, request: HttpRequest, verdict: int) -> schemas.Verdict:
         """Stops the run or removes it from the queue. A finished run does not change."""
         row = await lab().cancel(await records.find(verdict), actor_of(request))
-        return answer(summary(row))
+        return summary(row)
 
 
 class ScenarioList(BankView):
-    @documented("List scenarios", schemas.Scenarios)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List scenarios")
+    async def get(self, request: HttpRequest) -> schemas.Scenarios:
         """The built-in scenarios in their recommended order, then the uploaded ones, called lessons.
 
         Each entry includes the most recent run of its scenario.
@@ -87,26 +88,25 @@ class ScenarioList(BankView):
         all_lessons = await asyncio.to_thread(lessons)
         uploaded_scenarios = {lesson.name: lesson.scenario for lesson in all_lessons if lesson.scenario}
         results = [
-            {
-                "name": name,
-                "title": scenario.title,
-                "about": scenario.about,
-                "next": scenario.next,
-                "steps": [without_placeholders(step.caption) for step in scenario.steps],
-                "misfit": requests.live_misfit(scenario) or None,
-                "last": summary(latest_run_by_scenario[name]) if name in latest_run_by_scenario else None,
-            }
+            schemas.Scenario(
+                name=name,
+                title=scenario.title,
+                about=scenario.about,
+                next=scenario.next,
+                steps=[without_placeholders(step.caption) for step in scenario.steps],
+                misfit=requests.live_misfit(scenario) or None,
+                last=summary(latest_run_by_scenario[name]) if name in latest_run_by_scenario else None,
+            )
             for name, scenario in {**scenarios(), **uploaded_scenarios}.items()
         ]
-        return answer({"results": results})
+        return schemas.Scenarios(results)
 
     @documented(
         "Run a scenario",
-        schemas.Verdict,
         body=schemas.ScenarioRequest,
         errors=(409, 503),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Verdict:
         """Runs a scenario on a temporary private bank or on the live bank.
 
         The live bank is reset first, and is reserved for the scenario during the run.
@@ -114,17 +114,16 @@ class ScenarioList(BankView):
         The response is a verdict; `GET verdicts/ID/` shows its progress.
         """
         row = await requests.start_scenario(read_body(request, schemas.ScenarioRequest), actor_of(request))
-        return answer(summary(row))
+        return summary(row)
 
 
 class VerdictNext(BankView):
     @documented(
         "Run the next step of a scenario",
-        schemas.Verdict,
         body=schemas.StepRequest,
         errors=(404, 409),
     )
-    async def post(self, request: HttpRequest, verdict: int) -> HttpResponse:
+    async def post(self, request: HttpRequest, verdict: int) -> schemas.Verdict:
         """Continues a scenario that was started with `by_step`, and so pauses before each step.
 
         The field `progress.waits` of the verdict describes the step that runs next.
@@ -134,7 +133,7 @@ class VerdictNext(BankView):
         has_resumed = lab().continue_scenario(row, step)
         if not has_resumed:
             raise Problem("conflict", f"verdict {verdict} is not waiting for step {step}; see progress.waits")
-        return answer(summary(row))
+        return summary(row)
 
 
 async def _load_report(verdict: int) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from bankweb.lab import timeline
 from bankweb.lab.models import SIMULATION, VERIFY
+from bankweb.lab.schemas import VerdictDetail
 from consensus.protocol.faults import BY_NAME
 
 
@@ -33,10 +34,10 @@ FAULT_SKETCHES: tuple[tuple[str, str, tuple[int, ...], dict[int, str]], ...] = (
 """Its faults, by family: their look, words, nodes that are down, and notes on nodes."""
 
 
-def findings(run: dict[str, Any]) -> list[Finding]:
-    if run["kind"] == VERIFY:
-        return _of_verification(run["result"]) if run["result"] else list(UNCHECKED)
-    return _of_simulation(run["result"]) if run["kind"] == SIMULATION and run["result"] else []
+def findings(run: VerdictDetail) -> list[Finding]:
+    if run.kind == VERIFY:
+        return _of_verification(run.result) if run.result else list(UNCHECKED)
+    return _of_simulation(run.result) if run.kind == SIMULATION and run.result else []
 
 
 def _of_verification(result: dict[str, Any]) -> list[Finding]:
@@ -89,39 +90,37 @@ def _of_simulation(result: dict[str, Any]) -> list[Finding]:
     ]
 
 
-def fault_count(run: dict[str, Any]) -> int:
-    if run["kind"] == VERIFY:
-        if run["result"]:
-            counts = run["result"]["faults_injected"]
+def fault_count(run: VerdictDetail) -> int:
+    if run.kind == VERIFY:
+        if run.result:
+            counts = run.result["faults_injected"]
         else:
-            counts = Counter(
-                one["kind"] for one in run["progress"].get("faults", ()) if one["phase"] == "begin"
-            )
+            counts = Counter(one["kind"] for one in run.progress.get("faults", ()) if one["phase"] == "begin")
         return sum(count for kind, count in counts.items() if kind not in timeline.NO_FAULTS)
     return simulated_faults(run).total()
 
 
-def simulated_faults(run: dict[str, Any]) -> Counter[str]:
+def simulated_faults(run: VerdictDetail) -> Counter[str]:
     """The faults of all seeds, by the look of their family."""
     counts: Counter[str] = Counter()
-    for seed in (run["result"] or {}).get("runs", ()):
+    for seed in (run.result or {}).get("runs", ()):
         for kind, count in seed["coverage"]["faults"].items():
             counts[timeline.look_of_target(BY_NAME[kind].target_kind)] += count
     return counts
 
 
-def fault_layout(run: dict[str, Any]) -> dict[str, Any] | None:
+def fault_layout(run: VerdictDetail) -> dict[str, Any] | None:
     """The time line of a run; of a simulation, that of its first seed."""
-    if run["kind"] == VERIFY:
-        progress, result = run["progress"], run["result"] or {}
+    if run.kind == VERIFY:
+        progress, result = run.progress, run.result or {}
         commits = result.get("commits", []), result.get("commits_until_s", 0.0)
         return timeline.layout_of_verify_run(progress.get("faults", ()), progress.get("seconds", 0), commits)
-    if injected := (run["result"] or {}).get("injected"):
+    if injected := (run.result or {}).get("injected"):
         return timeline.layout_of_schedule(
             injected["faults"],
             injected["clusters"],
             injected["ended_us"] / 1e6,
             (injected.get("commits", []), injected.get("commits_until_us", 0) / 1e6),
         )
-    schedule = run["parameters"].get("schedule")
+    schedule = run.parameters.get("schedule")
     return timeline.layout_of_schedule(schedule) if schedule else None

@@ -25,7 +25,7 @@ from bankweb.lab.forms import SimulationForm, VerifyForm
 from bankweb.lab.lessons import lessons
 from bankweb.lab.models import KEPT_MAX, REPORT, SCENARIO, SIMULATION, VERIFY, Verdict, records
 from bankweb.lab.scenario_panel import scenario_panel, stage_context, visitor
-from bankweb.lab.schemas import ScenarioRequest, VerdictRequest
+from bankweb.lab.schemas import ScenarioRequest, VerdictDetail, VerdictRequest
 from bankweb.lab.service import PRIVATE, shell_line
 from bankweb.lab.service import lab as service
 from bankweb.lab.shelf import shelf
@@ -77,7 +77,7 @@ async def _runs(page: str) -> dict[str, Any]:
     newest = await records.newest(RUNS_LISTED_MAX)
     kinds = (SCENARIO,) if page == "scenarios" else (SIMULATION, VERIFY)
     rows = [api.summary(row) for row in newest if row.kind in kinds]
-    unfinished = any(row["status"] not in FINISHED_STATUSES for row in rows)
+    unfinished = any(row.status not in FINISHED_STATUSES for row in rows)
     playable = await asyncio.to_thread(lambda: {row.pk for row in newest if row.is_playable})
     return {"rows": rows, "unfinished": unfinished, "playable": playable, "rows_page": page}
 
@@ -102,8 +102,8 @@ async def _verify_page(
     }
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
-    if latest := next((row for row in context["rows"] if row["verdict"]), None):
-        context |= await _checked(api.detail(await records.find(latest["id"])))
+    if latest := next((row for row in context["rows"] if row.verdict), None):
+        context |= await _checked(api.detail(await records.find(latest.id)))
     else:
         context |= {"findings": findings.UNCHECKED, "sketches": findings.FAULT_SKETCHES}
     return render(request, "verify.html", context, status=422 if request.method == "POST" else 200)
@@ -117,26 +117,26 @@ async def _start_run(request: HttpRequest, body: dict[str, Any]) -> int:
 @require_safe
 async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
     row = await records.find_or_404(verdict)
-    run_json = api.detail(row)
-    kind, parameters = run_json["kind"], run_json["parameters"]
+    run = api.detail(row)
+    kind, parameters = run.kind, run.parameters
     route = "api-scenarios" if kind == SCENARIO else "api-verdicts"
-    failure_count = len((run_json["result"] or {}).get("failures", ()))
+    failure_count = len((run.result or {}).get("failures", ()))
     context = {
         **place_of({SCENARIO: "lab", REPORT: "testsets"}.get(kind, "lab-verify")),
-        **await _checked(run_json),
-        "over": run_json["status"] in FINISHED_STATUSES,
-        "ahead": runs_ahead(row) if run_json["status"] == QUEUED else [],
-        "percent": _percent_done(run_json),
-        "failures": await asyncio.to_thread(_failures_to_show, run_json),
+        **await _checked(run),
+        "over": run.status in FINISHED_STATUSES,
+        "ahead": runs_ahead(row) if run.status == QUEUED else [],
+        "percent": _percent_done(run),
+        "failures": await asyncio.to_thread(_failures_to_show, run),
         "failures_left": max(0, failure_count - FAILURES_MAX),
-        "verified": sorted((run_json["result"] or {}).get("unavailable_ms", {}).items()),
+        "verified": sorted((run.result or {}).get("unavailable_ms", {}).items()),
         "panel": scenario_panel(row, visitor(request)) if kind == SCENARIO else None,
         "recorded": row.is_playable,
         "snippets": {
             "shell": shell_line(row),
             "curl": post_snippets(request, route, _body_to_repeat_run(kind, parameters))["curl"],
         },
-        "cases": _cases_of(run_json) if kind == REPORT else [],
+        "cases": _cases_of(run) if kind == REPORT else [],
         "single": kind == SIMULATION and parameters["seed"] == parameters["last"],
     }
     if kind == SCENARIO:
@@ -152,27 +152,27 @@ def _body_to_repeat_run(kind: str, parameters: dict[str, Any]) -> dict[str, Any]
     return {"kind": kind, **{name: value for name, value in parameters.items() if value != ""}}
 
 
-def _percent_done(run_json: dict[str, Any]) -> int | None:
-    progress = run_json["progress"]
-    if not progress or run_json["kind"] == SCENARIO:
+def _percent_done(run: VerdictDetail) -> int | None:
+    progress = run.progress
+    if not progress or run.kind == SCENARIO:
         return None
-    if run_json["kind"] == VERIFY:
-        return min(100, round(100 * float(progress["seconds"]) / float(run_json["parameters"]["duration"])))
+    if run.kind == VERIFY:
+        return min(100, round(100 * float(progress["seconds"]) / float(run.parameters["duration"])))
     return round(100 * int(progress["done"]) / int(progress["of"]))
 
 
-async def _checked(run_json: dict[str, Any]) -> dict[str, Any]:
+async def _checked(run: VerdictDetail) -> dict[str, Any]:
     """What was checked, and under which faults."""
-    layout = findings.fault_layout(run_json)
-    if layout and run_json["kind"] == VERIFY:
+    layout = findings.fault_layout(run)
+    if layout and run.kind == VERIFY:
         counts = {family.look: count for family, count in layout["legend"]}
     else:
-        counts = findings.simulated_faults(run_json)
+        counts = findings.simulated_faults(run)
     sketches = [(*one, counts[one[0]]) for one in findings.FAULT_SKETCHES if one[0] in counts]
     return {
-        "row": run_json,
-        "findings": findings.findings(run_json),
-        "hits": findings.fault_count(run_json),
+        "row": run,
+        "findings": findings.findings(run),
+        "hits": findings.fault_count(run),
         "stall": layout and layout["stall"],
         "lanes": layout and await asyncio.to_thread(_render_timeline, layout | {"sketches": sketches}),
     }
@@ -183,12 +183,12 @@ def _render_timeline(picture: dict[str, Any]) -> SafeString:
     return render_to_string("partials/fault_timeline.html", {"picture": picture})
 
 
-def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:
+def _failures_to_show(run: VerdictDetail) -> list[dict[str, Any]]:
     """The first failures of a simulation, each with two more keys for the template.
 
     ``picture`` is the rendered timeline of its faults, and ``kept`` is the content of its schedule file.
     """
-    if run_json["kind"] != SIMULATION or run_json["result"] is None:
+    if run.kind != SIMULATION or run.result is None:
         return []
     return [
         {
@@ -198,7 +198,7 @@ def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:
             else None,
             "kept": _schedule_file(failure),
         }
-        for failure in run_json["result"]["failures"][:FAILURES_MAX]
+        for failure in run.result["failures"][:FAILURES_MAX]
     ]
 
 
@@ -340,14 +340,14 @@ async def _report_context(form: ReportForm) -> dict[str, Any]:
         "benchmark_count": sum(bool(case.load) for case in CASES),
         "examples": [case for case in planned if case.number in reports.EXAMPLES],
         "row": row,
-        "cases": _cases_of(row) if row and row["result"] else [],
+        "cases": _cases_of(row) if row and row.result else [],
         "seconds": duration_s,
     }
 
 
-def _cases_of(run_json: dict[str, Any]) -> list[reports.CaseState]:
+def _cases_of(run: VerdictDetail) -> list[reports.CaseState]:
     # With another number of accounts, the same sets reach other clusters.
-    parameters = run_json["parameters"]
+    parameters = run.parameters
     has_usual_size = parameters.get("accounts", reports.ACCOUNTS_DEFAULT) == reports.ACCOUNTS_DEFAULT
     is_built_in = has_usual_size and "upload" not in parameters
-    return reports.cases(run_json["progress"], run_json["result"], is_built_in=is_built_in)
+    return reports.cases(run.progress, run.result, is_built_in=is_built_in)

@@ -6,10 +6,11 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 from msgspec import Meta
 
-from bankweb.benchmarks.schemas import RequestedBank, Status
+from bankweb.benchmarks.schemas import RequestedBank
 from bankweb.lab import reports
 from bankweb.lab.lessons import NAME_MAX
-from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, allowed_values, example, page_of
+from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, allowed_values, example
+from bankweb.runs.records import Status
 from consensus.scenarios.checking import STEPS_MAX
 from consensus.simulation.run import STEPS
 from consensus.simulation.scenarios import SCENARIOS
@@ -43,9 +44,9 @@ class Verdict(Body):
     verdict: Annotated[Literal["ok", "violation"] | None, about("Null until the run is over.")]
     error: str | None
     actor: str
-    created: Time
-    started: Time | None
-    ended: Time | None
+    created: IsoTime
+    started: IsoTime | None
+    ended: IsoTime | None
     parameters: Annotated[Document, about("Parameters of the run, with defaults for missing ones.")]
     progress: Annotated[
         Document,
@@ -67,7 +68,7 @@ class VerdictDetail(Verdict):
     result: Annotated[Document | None, about("The document that the command prints with `--json`.")]
 
 
-VerdictPage = page_of(Verdict)
+class VerdictPage(Page[Verdict]): ...
 
 
 def _bounds(name: str) -> Meta:

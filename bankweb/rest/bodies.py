@@ -22,6 +22,8 @@ BodyType = TypeVar("BodyType")
 Document = dict[str, Any]
 """A JSON object whose members vary."""
 Time = Annotated[datetime.datetime, Meta(tz=True)]
+IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
+"""A time as ``isoformat()`` writes it, with ``+00:00`` where a :data:`Time` has ``Z``."""
 Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
 """A Paxos ballot: ``[round, node]``."""
 

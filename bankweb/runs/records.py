@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, Generic, Literal, NamedTuple, TypedDict, TypeVar
 
 from django.db import models
 from django.http import Http404
@@ -13,6 +13,7 @@ from bankweb import store
 from bankweb.decisions import write_and_confirm
 from bankweb.rest.problems import Problem
 
+Status = Literal["queued", "running", "done", "failed", "cancelled"]
 QUEUED: Final = "queued"
 RUNNING: Final = "running"
 DONE: Final = "done"
@@ -29,6 +30,21 @@ def now() -> datetime.datetime:
 
 
 PROCESS_STARTED: Final = now()
+
+
+class RunMembers(TypedDict):
+    """The members that the REST bodies of all kinds of run share, as arguments for their structs."""
+
+    id: int
+    name: str
+    status: Status
+    error: str | None
+    actor: str
+    created: str
+    started: str | None
+    ended: str | None
+    parameters: dict[str, Any]
+    progress: dict[str, Any]
 
 
 class Run(models.Model):
@@ -51,7 +67,7 @@ class Run(models.Model):
     def __str__(self) -> str:
         return f"{self.pk} {self.name} {self.status}"
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self) -> RunMembers:
         return {
             "id": self.pk,
             "name": self.name,
