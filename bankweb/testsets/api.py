@@ -6,17 +6,16 @@ import asyncio
 from typing import Final
 
 import msgspec
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 from msgspec import UNSET
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.rest.bodies import members, read_body
-from bankweb.rest.cursors import page_body
+from bankweb.rest.bodies import Answer, members, read_body
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer, raw_answer
+from bankweb.rest.views import BankView
 from bankweb.testsets import files, schemas
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.run import Run
@@ -31,13 +30,13 @@ _SIZE_FIELDS: Final = ("clusters", "nodes", "accounts", "balance")
 
 
 class Testsets(BankView):
-    @documented("List the runs of test files", schemas.TestsetRunPage)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List the runs of test files")
+    async def get(self, request: HttpRequest) -> schemas.TestsetRunPage:
         """Newest first. The last 20 runs are stored, or fewer if their files are very large."""
-        return answer(page_body(request, [run.summary() for run in runs().newest_first()]))
+        return schemas.TestsetRunPage([run.summary() for run in runs().newest_first()], next=None)
 
-    @documented("Add a test file", schemas.TestsetRun, body=schemas.TestsetFile, errors=(409, 503))
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    @documented("Add a test file", body=schemas.TestsetFile, errors=(409, 503))
+    async def post(self, request: HttpRequest) -> schemas.TestsetRun:
         """Give either `file`, the name of a built-in file, or `content`. No set runs until `next` is called.
 
         A malformed file is rejected with the `line` and `column` of the error. If a set does not fit the
@@ -45,7 +44,7 @@ class Testsets(BankView):
         """
         run = await _add_run(read_body(request, schemas.TestsetFile))
         await action_log.record(actor_of(request), "testset", {"run": run.id, "name": run.name}, "ok")
-        return answer(run.summary())
+        return run.summary()
 
 
 async def _add_run(body: schemas.TestsetFile) -> Run:
@@ -69,48 +68,48 @@ async def _add_run(body: schemas.TestsetFile) -> Run:
 
 
 class TestsetDetail(BankView):
-    @documented("A run with its reports", schemas.TestsetRunDetail, errors=(404,))
-    async def get(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("A run with its reports", errors=(404,))
+    async def get(self, request: HttpRequest, run: int) -> Answer[schemas.TestsetRunDetail]:
         """The progress of the run, and the report of each finished set."""
         test_run = runs().get(run)
-        return raw_answer(await asyncio.to_thread(lambda: msgspec.json.encode(test_run.document())))
+        return Answer(await asyncio.to_thread(lambda: msgspec.json.encode(test_run.document())))
 
 
 class TestsetNext(BankView):
-    @documented("Run the next set", schemas.TestsetRun, errors=(404, 409, 413, 503))
-    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("Run the next set", errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Starts the set and returns immediately. Poll the run until its state is `ready` or `failed`."""
         test_run = runs().get(run)
         runs().next(test_run)
         await action_log.record(actor_of(request), "testset-next", {"run": run}, "begun")
-        return answer(test_run.summary())
+        return test_run.summary()
 
 
 class TestsetAll(BankView):
-    @documented("Run all remaining sets", schemas.TestsetRun, errors=(404, 409, 413, 503))
-    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("Run all remaining sets", errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Returns immediately. Poll the run until it has a `verdict`, or its state is `failed`."""
         test_run = runs().get(run)
         runs().next(test_run, whole=True)
         await action_log.record(actor_of(request), "testset-all", {"run": run}, "begun")
-        return answer(test_run.summary())
+        return test_run.summary()
 
 
 class TestsetSkip(BankView):
-    @documented("Skip the next set", schemas.TestsetRun, errors=(404, 409, 413, 503))
-    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("Skip the next set", errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Advances to the following set without running this one."""
         test_run = runs().get(run)
         skipped_set_number = runs().skip(test_run)
         await action_log.record(
             actor_of(request), "testset-skip", {"run": run, "set": skipped_set_number}, "ok"
         )
-        return answer(test_run.summary())
+        return test_run.summary()
 
 
 class TestsetStop(BankView):
-    @documented("Stop the running set", schemas.TestsetRun, errors=(404, 409, 413, 503))
-    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("Stop the running set", errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Stops the running set, or a running PrintReshard.
 
         Returns once the bank is stopped. Calling `next` then runs the stopped set again.
@@ -118,12 +117,12 @@ class TestsetStop(BankView):
         test_run = runs().get(run)
         await runs().stop(test_run)
         await action_log.record(actor_of(request), "testset-stop", {"run": run}, "ok")
-        return answer(test_run.summary())
+        return test_run.summary()
 
 
 class TestsetReshard(BankView):
-    @documented("PrintReshard", schemas.TestsetRun, errors=(404, 409, 413, 503))
-    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("PrintReshard", errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Move accounts between clusters, based on the transfers that committed in the last set.
 
         Once this has finished, the run's field `resharded` lists the moved accounts.
@@ -131,28 +130,27 @@ class TestsetReshard(BankView):
         test_run = runs().get(run)
         runs().reshard(test_run)
         await action_log.record(actor_of(request), "testset-reshard", {"run": run}, "begun")
-        return answer(test_run.summary())
+        return test_run.summary()
 
 
 class TestsetRelease(BankView):
-    @documented("Release the bank", schemas.TestsetRun, errors=(404, 409, 413, 503))
-    async def post(self, request: HttpRequest, run: int) -> HttpResponse:
+    @documented("Release the bank", errors=(404, 409, 413, 503))
+    async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """A private bank is stopped. The live bank is released, and its faults are healed."""
         test_run = runs().get(run)
         await runs().release(test_run)
         await action_log.record(actor_of(request), "testset-release", {"run": run}, "ok")
-        return answer(test_run.summary())
+        return test_run.summary()
 
 
 class TestsetPrint(BankView):
     @documented(
         "PrintBalance, PrintDB, PrintView, PrintLog, Performance",
-        schemas.Printed,
         params=(FUNCTION_PARAM, ARGUMENT_PARAM),
         errors=(404, 409),
     )
-    async def get(self, request: HttpRequest, run: int) -> HttpResponse:
+    async def get(self, request: HttpRequest, run: int) -> schemas.Printed:
         """Prints the state of the run's bank after its last set. Answers 409 if the run has no bank."""
         query = read_query(request, FUNCTION_PARAM, ARGUMENT_PARAM)
         text = await runs().print(runs().get(run), query["function"], query["argument"])
-        return answer({"text": text})
+        return schemas.Printed(text)

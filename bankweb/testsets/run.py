@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import datetime
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-import msgspec
 from django.urls import reverse
 from django.utils.safestring import SafeString
+from msgspec.structs import asdict
 
 from bankweb.orchestration.experiments import TESTSET, Experiment
 from bankweb.testsets.banks import BankHandle
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
+from bankweb.testsets.schemas import State, TestsetRun, TestsetRunDetail
 from bankweb.testsets.stored_runs import StoredResult, StoredRun
 from consensus.course.testset.agreement import Verdict
 from consensus.course.testset.parser import TestSet
@@ -82,7 +83,7 @@ class Run:
         self.sets = sets
         self.command_count = sum(len(test_set.commands) for test_set in sets)
         self.created = datetime.datetime.now(datetime.UTC)
-        self.state = "ready"
+        self.state: State = "ready"
         self.error = ""
         self.next_index = 0
         self.commands_finished = 0
@@ -140,27 +141,30 @@ class Run:
         """
         return (self.topology, "") if self.on_show else self.sizes.topology_for(test_set)
 
-    def summary(self) -> dict[str, Any]:
+    def summary(self) -> TestsetRun:
         upcoming, verdict = self.upcoming, self.verdict
-        return {
-            "id": self.id,
-            "name": self.name,
-            "created": self.created.isoformat(),
-            **msgspec.structs.asdict(self.sizes),
-            "state": self.state,
-            "error": self.error or None,
-            "sets_total": len(self.sets),
-            "sets_over": self.next_index,
-            "next": upcoming.number if upcoming else None,
-            "commands_over": self.commands_finished,
-            "commands_total": len(upcoming.commands) if upcoming else 0,
-            "bank": self.bank is not None,
-            "on_show": self.on_show,
-            "resharded": self.resharded or None,
-            "verdict": None if verdict is None else verdict.outcome,
-        }
+        return TestsetRun(
+            id=self.id,
+            name=self.name,
+            created=self.created.isoformat(),
+            clusters=self.sizes.clusters,
+            nodes=self.sizes.nodes,
+            accounts=self.sizes.accounts,
+            balance=self.sizes.balance,
+            state=self.state,
+            error=self.error or None,
+            sets_total=len(self.sets),
+            sets_over=self.next_index,
+            next=upcoming.number if upcoming else None,
+            commands_over=self.commands_finished,
+            commands_total=len(upcoming.commands) if upcoming else 0,
+            bank=self.bank is not None,
+            on_show=self.on_show,
+            resharded=self.resharded or None,
+            verdict=None if verdict is None else verdict.outcome,
+        )
 
-    def document(self) -> dict[str, Any]:
+    def document(self) -> TestsetRunDetail:
         results = list(
             self.finished_sets
         )  # copied, since this function runs in a thread and the list may grow
@@ -170,7 +174,7 @@ class Run:
             if result.report is not None
         ]
         skipped_numbers = [result.test_set.number for result in results if result.report is None]
-        return {**self.summary(), "sets": reports, "skipped": skipped_numbers}
+        return TestsetRunDetail(**asdict(self.summary()), sets=reports, skipped=skipped_numbers)
 
     def to_stored(self) -> StoredRun:
         return StoredRun(self.id, self.name, self.created, self.sizes, self.on_show)

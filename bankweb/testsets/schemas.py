@@ -6,19 +6,21 @@ from typing import Annotated, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
-from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, example, page_of
+from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, example
 from bankweb.testsets import files
+
+State = Literal["ready", "starting", "running", "resharding", "stopping", "failed"]
 
 
 class TestsetRun(Body):
     id: int
     name: Annotated[str, about("Name of the file.")]
-    created: Time
+    created: IsoTime
     clusters: int
     nodes: Annotated[int, about("Nodes per cluster.")]
     accounts: int
     balance: Annotated[int, about("Initial balance of each account.")]
-    state: Literal["ready", "starting", "running", "resharding", "stopping", "failed"]
+    state: State
     error: Annotated[str | None, about("Why the last attempt failed.")]
     sets_total: int
     sets_over: Annotated[int, about("How many sets have run or were skipped.")]
@@ -67,4 +69,4 @@ class TestsetFile(RequestBody):
     ] = "private"
 
 
-TestsetRunPage = page_of(TestsetRun)
+class TestsetRunPage(Page[TestsetRun]): ...

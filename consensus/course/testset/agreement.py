@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -142,7 +142,7 @@ class Verdict(NamedTuple):
         return verdict
 
     @property
-    def outcome(self) -> str:
+    def outcome(self) -> Literal["passed", "failed", "incomplete"]:
         return "failed" if self.wrong else "incomplete" if self.unjudged else "passed"
 
     def __str__(self) -> str:
