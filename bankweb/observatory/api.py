@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
+import msgspec
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from drf_spectacular.types import OpenApiTypes
 
@@ -18,17 +19,19 @@ from bankweb.observatory.live import live_feed
 from bankweb.observatory.recording_pages import context_with_clusters
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page, saving
-from bankweb.rest.bodies import checked, read_body
+from bankweb.rest.bodies import Document, checked, read_body
 from bankweb.rest.fields import INT64_MAX, Param, read_query
 from bankweb.rest.parsers import MEDIA_TYPE as JSON_MEDIA_TYPE
 from bankweb.rest.parsers import body_file, decode, read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer, attachment, raw_answer
+from bankweb.rest.views import BankView, attachment
 from consensus.trace.events import KINDS, TraceError
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 from consensus.trace.transactions import OUTCOMES
+
+Result = TypeVar("Result")
 
 EVENTS_MAX: Final = 20_000
 
@@ -73,11 +76,11 @@ async def path_of(recording_id: str) -> Path:
     return path
 
 
-async def described(path: Path) -> dict[str, Any]:
+async def described(path: Path) -> schemas.Recording:
     return await _read_in_thread(recordings.read_summary, path)
 
 
-async def _read_in_thread(function: Any, *arguments: Any) -> Any:
+async def _read_in_thread(function: Callable[..., Result], *arguments: Any) -> Result:
     """Call ``function`` in a thread. If it cannot read its recording, the response is a 409."""
     try:
         return await asyncio.to_thread(function, *arguments)
@@ -86,14 +89,13 @@ async def _read_in_thread(function: Any, *arguments: Any) -> Any:
 
 
 class RecordingList(BankView):
-    @documented("List recordings", schemas.RecordingPage)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List recordings")
+    async def get(self, request: HttpRequest) -> schemas.RecordingPage:
         """All recordings, newest first: those that the site makes automatically, saved ones and uploads."""
-        return answer({"results": await asyncio.to_thread(recordings.list_summaries)})
+        return schemas.RecordingPage(await asyncio.to_thread(recordings.list_summaries))
 
     @documented(
         "Save or upload a recording",
-        schemas.Recording,
         body={
             "application/json": schemas.SaveRecording,
             "application/gzip": OpenApiTypes.BINARY,
@@ -101,7 +103,7 @@ class RecordingList(BankView):
         },
         errors=(404, 409),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Recording:
         """With a JSON body, saves a copy of the recording `id`, by default of the current recording.
 
         Any other body is uploaded as a new recording.
@@ -125,23 +127,22 @@ class RecordingList(BankView):
             raise Problem("conflict", str(error)) from error
         await _read_in_thread(labels.contents, path)  # summarizes the recording, which names it
         body = await described(path)
-        await action_log.record(actor_of(request), "recording", {"id": body["id"]}, "ok")
-        return answer(body)
+        await action_log.record(actor_of(request), "recording", {"id": body.id}, "ok")
+        return body
 
 
 class RecordingDetail(BankView):
-    @documented("A recording", schemas.Recording, errors=(404, 409))
-    async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
+    @documented("A recording", errors=(404, 409))
+    async def get(self, request: HttpRequest, recording: str) -> schemas.Recording:
         """The recording's name, source, time and size."""
-        return answer(await described(await path_of(recording)))
+        return await described(await path_of(recording))
 
     @documented(
         "Rename a recording",
-        schemas.Recording,
         body=schemas.RenameRecording,
         errors=(404, 409),
     )
-    async def patch(self, request: HttpRequest, recording: str) -> HttpResponse:
+    async def patch(self, request: HttpRequest, recording: str) -> schemas.Recording:
         """The recording's id does not change."""
         name = read_body(request, schemas.RenameRecording).name
         path = await path_of(recording)
@@ -150,10 +151,10 @@ class RecordingDetail(BankView):
         except OSError as error:
             raise Problem("conflict", f"the name could not be written: {error.strerror}") from error
         await action_log.record(actor_of(request), "recording-rename", {"id": recording, "name": name}, "ok")
-        return answer(await described(path))
+        return await described(path)
 
-    @documented("Delete a saved recording", schemas.Recording, errors=(404, 409))
-    async def delete(self, request: HttpRequest, recording: str) -> HttpResponse:
+    @documented("Delete a saved recording", errors=(404, 409))
+    async def delete(self, request: HttpRequest, recording: str) -> schemas.Recording:
         """The recordings that the site makes automatically cannot be deleted with this request.
 
         The site deletes the oldest of them itself.
@@ -164,17 +165,16 @@ class RecordingDetail(BankView):
                 "conflict", "only a saved recording can be deleted; the site deletes old runs itself"
             )
         await action_log.record(actor_of(request), "recording-delete", {"id": recording}, "ok")
-        return answer(body)
+        return body
 
 
 class RecordingEvents(BankView):
     @documented(
         "Events of a recording",
-        schemas.RecordedEvents,
         params=(_FROM, _TO, _KINDS, _AFTER, _EVENTS_LIMIT),
         errors=(404, 409),
     )
-    async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
+    async def get(self, request: HttpRequest, recording: str) -> schemas.RecordedEvents:
         """Events in recorded order.
 
         The nodes' clocks differ, so an event's time, `ts`, can be earlier than that of the previous event.
@@ -184,27 +184,23 @@ class RecordingEvents(BankView):
         kinds = frozenset(query["kinds"]) if query["kinds"] else None
         path = await path_of(recording)
 
-        def read_page() -> bytes:
+        def read_page() -> schemas.RecordedEvents:
             end_us = INT64_MAX if query["to"] is None else query["to"]
             events = Recording(path).raw_between(query["from"], end_us, kinds, query["after"])
             page = list(islice(events, query["limit"] + 1))
             has_more = len(page) > query["limit"]
             page = page[: query["limit"]]
-            next_cursor = "null"
-            if has_more:
-                last_sequence_number, _ = page[-1]
-                next_cursor = str(last_sequence_number)
-            joined_events = b",".join(encoded_event for _, encoded_event in page)
-            return b'{"events":[%b],"next":%b}' % (joined_events, next_cursor.encode())
+            last_sequence_number = page[-1][0] if has_more else None
+            # The stored lines are sent as they are, without decoding them.
+            lines = cast("list[Document]", [msgspec.Raw(line) for _, line in page])
+            return schemas.RecordedEvents(lines, next=last_sequence_number)
 
-        return raw_answer(await _read_in_thread(read_page))
+        return await _read_in_thread(read_page)
 
 
 class RecordingState(BankView):
-    @documented(
-        "The state of a recording at a time", schemas.RecordedState, params=(_STATE_TIME,), errors=(404, 409)
-    )
-    async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
+    @documented("The state of a recording at a time", params=(_STATE_TIME,), errors=(404, 409))
+    async def get(self, request: HttpRequest, recording: str) -> schemas.RecordedState:
         """The state of the bank that the site's pages display after all events up to the time `t`."""
         time_us = read_query(request, _STATE_TIME)["t"]
         path = await path_of(recording)
@@ -217,17 +213,16 @@ class RecordingState(BankView):
             return reader.state_at_time(end_us)
 
         state = await _read_in_thread(read_state)
-        return answer({"t": state["ts"], "q": state["q"], "state": state})
+        return schemas.RecordedState(t=state["ts"], q=state["q"], state=state)
 
 
 class RecordingTransactions(BankView):
     @documented(
         "Transactions of a recording",
-        schemas.RecordedTransactions,
         params=(_OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT),
         errors=(404, 409),
     )
-    async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
+    async def get(self, request: HttpRequest, recording: str) -> schemas.RecordedTransactions:
         """Newest first.
 
         The site records every transaction that was sent individually, by a form or a REST call. Of the other
@@ -243,21 +238,22 @@ class RecordingTransactions(BankView):
             and (query["account"] is None or query["account"] in row.accounts)
             and (query["ambient"] or not row.json_fields["ambient"])
         )
-        page = [row.to_json() for row in islice(matching_rows, query["limit"] + 1)]
+        page = [recordings.transaction_summary(row) for row in islice(matching_rows, query["limit"] + 1)]
         has_more = len(page) > query["limit"]
         page = page[: query["limit"]]
-        body = {"transactions": page, "next": page[-1]["q"] if has_more else None, "left_out": left_out_count}
-        return answer(body)
+        return schemas.RecordedTransactions(
+            page, next=page[-1].q if has_more else None, left_out=left_out_count
+        )
 
 
 class RecordingTransaction(BankView):
-    @documented("A transaction of a recording", schemas.RecordedSteps, errors=(404, 409))
-    async def get(self, request: HttpRequest, recording: str, tx_id: str) -> HttpResponse:
+    @documented("A transaction of a recording", errors=(404, 409))
+    async def get(self, request: HttpRequest, recording: str, tx_id: str) -> schemas.RecordedSteps:
         """The transaction's recorded events from all nodes. Its waterfall chart is drawn from them."""
         steps = await _read_in_thread(recordings.transaction_steps, await path_of(recording), tx_id)
         if steps is None:
             raise Problem("not_found", "this recording has no event of a transaction with this id")
-        return answer(steps)
+        return steps
 
 
 class RecordingDownload(BankView):
@@ -297,8 +293,8 @@ async def _html_export_response(
 ) -> HttpResponse:
     context = await context_with_clusters(recording)
     summary = context["recording"]
-    start_us = summary["start"] if start_us is None else max(summary["start"], start_us)
-    end_us = summary["end"] if end_us is None else min(summary["end"], end_us)
+    start_us = summary.start if start_us is None else max(summary.start, start_us)
+    end_us = summary.end if end_us is None else min(summary.end, end_us)
     context["files"] = dict(file for _, file in await saving.asend(None, path=path, last_us=end_us))
     html = await _read_in_thread(saved_page, request, context, path, start_us, end_us)
     return attachment(html, "text/html", f"{recording}.html")

@@ -31,5 +31,5 @@ def write_page(recording: Path, page: Path) -> None:
         description, topology = read_summary(copy_path), Recording(copy_path).header["topology"]
         context = context_from_description(description, topology)  # the template context of a recording
         context["clusters"] = cluster_rows(topology)
-        html = saved_page(None, context, copy_path, description["start"], description["end"])
+        html = saved_page(None, context, copy_path, description.start, description.end)
     page.write_text(html, encoding="utf-8")

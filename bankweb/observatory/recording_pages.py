@@ -17,10 +17,11 @@ from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, JsonResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_POST
+from msgspec.structs import asdict
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.observatory import labels, recordings
+from bankweb.observatory import labels, recordings, schemas
 from bankweb.observatory.live import live_feed
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS
@@ -56,24 +57,24 @@ def drawn_as_hit(label: labels.Label) -> list[int]:
 
 def _list_rows() -> list[dict[str, Any]]:
     rows = []
-    for row in sorted(recordings.list_summaries(), key=lambda row: row["id"] != live_feed().run):
-        path = recordings.find(row["id"])
+    for row in sorted(recordings.list_summaries(), key=lambda row: row.id != live_feed().run):
+        path = recordings.find(row.id)
         if path is None:  # it was deleted just now
             continue
         label = labels.read(path)
-        length_s = round((row["end"] - row["start"]) / 1e6)
+        length_s = round((row.end - row.start) / 1e6)
         rows.append(
             {
-                **row,
-                "is_of_job": recordings.is_of_job(row["id"]),
-                "begun": _to_datetime(row["start"]),
+                **asdict(row),
+                "is_of_job": recordings.is_of_job(row.id),
+                "begun": _to_datetime(row.start),
                 "length": str(timedelta(seconds=length_s)).removeprefix("0:"),
                 "clusters": label.clusters,
                 "hit": drawn_as_hit(label),
                 "faults_at": [
-                    round(100 * (time - row["start"]) / max(1, row["end"] - row["start"]), 1)
+                    round(100 * (time - row.start) / max(1, row.end - row.start), 1)
                     for time in label.fault_times or ()
-                    if row["start"] <= time <= row["end"]
+                    if row.start <= time <= row.end
                 ],
             }
         )
@@ -239,9 +240,9 @@ async def recording_context(recording: str) -> dict[str, Any]:
     return context_from_description(description, topology)
 
 
-def context_from_description(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    is_simulation = about["src"] == "sim"
-    is_judged = about["src"] == JUDGED
+def context_from_description(about: schemas.Recording, topology: dict[str, Any]) -> dict[str, Any]:
+    is_simulation = about.src == "sim"
+    is_judged = about.src == JUDGED
     is_named = any("names" in cluster for cluster in topology["clusters"])
     is_judged_set = is_judged and not is_named
     return {
@@ -249,8 +250,8 @@ def context_from_description(about: dict[str, Any], topology: dict[str, Any]) ->
         "page": "judged" if is_judged_set else "recording",
         "recording": about,
         "topology": topology,
-        "begun": _to_datetime(about["start"]),
-        "ended": _to_datetime(about["end"]),
+        "begun": _to_datetime(about.start),
+        "ended": _to_datetime(about.end),
         "exports": EXPORTS,
         "mode": "sim" if is_simulation else "replay",
         "judged": is_judged,

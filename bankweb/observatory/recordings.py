@@ -29,9 +29,10 @@ from typing import IO, Any, Final
 
 import msgspec
 from django.conf import settings
+from msgspec.structs import asdict
 
 from bankweb.file_ages import newest_first, surplus
-from bankweb.observatory import labels
+from bankweb.observatory import labels, schemas
 from consensus.trace import blocks, checking, index_file, transactions
 from consensus.trace import fold as folding
 from consensus.trace.events import TraceError
@@ -124,7 +125,7 @@ def _last_write_time(path: Path) -> float:
     return newest.stat().st_mtime
 
 
-def list_summaries() -> list[dict[str, Any]]:
+def list_summaries() -> list[schemas.Recording]:
     summaries = []
     for path in paths():
         try:
@@ -150,7 +151,7 @@ def _cached_span(path: Path, recording: Recording) -> _Span:
     return span
 
 
-def read_summary(path: Path) -> dict[str, Any]:
+def read_summary(path: Path) -> schemas.Recording:
     """The summary of a recording, as shown in lists."""
     recording = Recording(path)
     start, end, first_sequence, last_sequence = _cached_span(path, recording)
@@ -158,21 +159,21 @@ def read_summary(path: Path) -> dict[str, Any]:
     header = recording.header
     label = labels.read(path)
     playback_start = start if label.contents is None else max(start, label.contents.opens)
-    return {
-        "id": id_of(path),
-        "name": labels.name_of(label, header),
-        "opens": playback_start,
-        "run": header["run"],
-        "src": header["src"],
-        "saved": not path.is_dir(),
-        "seed": header["seed"],
-        "start": start,
-        "end": end,
-        "first": first_sequence,
-        "last": last_sequence,
-        "truncated": header["truncated"],
-        "bytes": sum(file.stat().st_size for file in files),
-    }
+    return schemas.Recording(
+        id=id_of(path),
+        name=labels.name_of(label, header),
+        opens=playback_start,
+        run=header["run"],
+        src=header["src"],
+        saved=not path.is_dir(),
+        seed=header["seed"],
+        start=start,
+        end=end,
+        first=first_sequence,
+        last=last_sequence,
+        truncated=header["truncated"],
+        bytes=sum(file.stat().st_size for file in files),
+    )
 
 
 _rows_cache: dict[Path, tuple[_Stamp, transactions.Rows]] = {}
@@ -213,7 +214,27 @@ def has_transaction(path: Path, tx: str) -> bool:
     return _read_rows(path, Recording(path)).get(tx) is not None
 
 
-def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
+def transaction_summary(row: transactions.Row) -> schemas.RecordedTransaction:
+    fields = row.json_fields
+    return schemas.RecordedTransaction(
+        id=fields["id"],
+        ts=fields["ts"],
+        q=fields["q"],
+        outcome=fields["outcome"],
+        why=fields["why"],
+        sender=fields["from"],
+        receiver=fields["to"],
+        amt=fields["amt"],
+        parties=len(row.accounts),
+        bulk=fields["bulk"],
+        ms=fields["ms"],
+        kept=fields["kept"],
+        ambient=fields["ambient"],
+        clusters=row.clusters,
+    )
+
+
+def transaction_steps(path: Path, tx: str) -> schemas.RecordedSteps | None:
     """The steps of a transaction for its waterfall chart; None if the recording has no event of it."""
     recording = Recording(path)
     transaction = _read_rows(path, recording).get(tx)
@@ -230,9 +251,9 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
     nodes_by_cluster = {
         cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
     }
-    row = transaction.to_json()
-    clusters = [{"id": cluster, "nodes": nodes_by_cluster[cluster]} for cluster in row["clusters"]]
-    return {**row, "clusters": clusters, "steps": steps}
+    clusters = [schemas.RecordedCluster(id, nodes_by_cluster[id]) for id in transaction.clusters]
+    shared = asdict(transaction_summary(transaction)) | {"clusters": clusters}
+    return schemas.RecordedSteps(**shared, steps=steps)
 
 
 def gzip_pieces(path: Path) -> Iterator[bytes]:

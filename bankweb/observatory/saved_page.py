@@ -118,7 +118,7 @@ def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int
             raise Problem(
                 "conflict", f"This part has more than {EVENTS_MAX:,} events. Choose a shorter one.", "from"
             )
-    summary = {**context["recording"], "start": first, "end": last}
+    summary = msgspec.structs.replace(context["recording"], start=first, end=last)
     files = {Path(name).name: json.loads(_static_text(f"js/{name}")) for name in JSON_FILES}
     files |= context.get("files", {"tales": []})
     payload = msgspec.json.encode(

@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
-
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import documents, exchange, pictures, records, schemas
 from bankweb.redistribution.documents import CELLS_MAX
+from bankweb.redistribution.models import Trigger
 from bankweb.redistribution.reasons import explain_move
 from bankweb.redistribution.records import PLANNED, PLANNING
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.bodies import members, read_body
-from bankweb.rest.cursors import CURSOR, LIMIT, newest_page, page_body
+from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows, next_url
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 
 CELLS = Param(
     "cells", "int", "The maximum number of cells in the shard map.", default=9_000, least=1, most=CELLS_MAX
@@ -30,22 +29,21 @@ AFTER = Param("after", "int", "The number of the first batch.", default=0, least
 NAME = Param("name", "str", "Name of the file.", "partition")
 PARTNERS = Param("limit", "int", "How many.", default=pictures.PARTNERS_MAX, least=1, most=100_000)
 VERTEX_WEIGHTS = Param("vertex_weights", "bool", "Weigh each account by its accesses.", default=True)
-_TRIGGER_SETTINGS: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
 
 
 class Redistributions(BankView):
-    @documented("List redistributions", schemas.RedistributionPage, params=(CURSOR, LIMIT))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List redistributions", params=(CURSOR, LIMIT))
+    async def get(self, request: HttpRequest) -> schemas.RedistributionPage:
         """Newest first."""
-        return answer(await newest_page(request, records.newest, documents.summary))
+        rows, next_page = await newest_rows(request, records.newest)
+        return schemas.RedistributionPage([documents.summary(row) for row in rows], next_page)
 
     @documented(
         "Plan a redistribution",
-        schemas.RedistributionDetail,
         body=schemas.PlanOptions,
         errors=(409, 503),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.RedistributionDetail:
         """Computes a plan from the traffic that the nodes have recorded.
 
         If `dry_run` is false, the plan is carried out immediately.
@@ -61,40 +59,39 @@ class Redistributions(BankView):
         options = {name: value for name, value in members(body).items() if value is not None}
         del options["dry_run"]
         plan = redistributions().begin if options.pop("background", False) else redistributions().plan
-        return answer(documents.detail(await plan(options, actor_of(request), apply=not body.dry_run)))
+        return documents.detail(await plan(options, actor_of(request), apply=not body.dry_run))
 
 
 class UploadedPartition(BankView):
     @documented(
         "Make a plan of your own partition",
-        schemas.RedistributionDetail,
         body={"text/plain": OpenApiTypes.BINARY, "application/gzip": OpenApiTypes.BINARY},
         params=(NAME,),
         errors=(409, 503),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.RedistributionDetail:
         """The body has a line for each account with its block, from 0, as hMETIS and KaHyPar write it.
 
         `predicted` (yours) and `ours` are counted on the transactions that `/api/map/traffic/` holds back.
         """
         name = read_query(request, NAME)["name"]
         row = await redistributions().upload(read_bytes(request), name, actor_of(request))
-        return answer(documents.detail(row))
+        return documents.detail(row)
 
 
 class RedistributionDetail(BankView):
-    @documented("A redistribution", schemas.RedistributionDetail, errors=(404,))
-    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+    @documented("A redistribution", errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> schemas.RedistributionDetail:
         """Its initial, predicted and observed metrics, its progress and its moves."""
         record = await records.find(redistribution)
         if record.status in (PLANNING, PLANNED):
             await gatherer().gather()  # fetch the latest traffic from the nodes
-        return answer(documents.detail(record))
+        return documents.detail(record)
 
 
 class RedistributionCommand(BankView):
-    @documented("Control a redistribution", schemas.Redistribution, errors=(404, 409, 503))
-    async def post(self, request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
+    @documented("Control a redistribution", errors=(404, 409, 503))
+    async def post(self, request: HttpRequest, redistribution: str, command: str) -> schemas.Redistribution:
         """Applies, pauses, resumes, aborts or rolls back a redistribution.
 
         `apply` starts to move the accounts of the plan. `rollback` starts a new redistribution that moves
@@ -105,34 +102,34 @@ class RedistributionCommand(BankView):
             record = await redistributions().rollback(record, actor_of(request))
         else:
             await redistributions().run_command(record, command, actor_of(request))
-        return answer(documents.summary(record))
+        return documents.summary(record)
 
 
 class RedistributionMoves(BankView):
-    @documented("Moves and their reasons", schemas.MovePage, params=(CURSOR, LIMIT), errors=(404,))
-    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+    @documented("Moves and their reasons", params=(CURSOR, LIMIT), errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> schemas.MovePage:
         """Moves in the order in which they are made."""
         query = read_query(request, CURSOR, LIMIT)
         moves = documents.moves(await records.find(redistribution))
         page_start = query["cursor"] or 0
         page_end = page_start + query["limit"]
         next_cursor = page_end if page_end < len(moves) else None
-        return answer(page_body(request, moves[page_start:page_end], next_cursor))
+        return schemas.MovePage(moves[page_start:page_end], next_url(request, next_cursor))
 
 
 class RedistributionMove(BankView):
-    @documented("Why an account moves", schemas.MoveReason, errors=(404,))
-    async def get(self, request: HttpRequest, redistribution: str, account: int) -> HttpResponse:
+    @documented("Why an account moves", errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str, account: int) -> schemas.MoveReason:
         """The account's load, and its trading partners in the old and the new cluster.
 
         The response also says how many cross-cluster transactions the move saves, and what its result was.
         """
-        return answer(await explain_move(await records.find(redistribution), account))
+        return await explain_move(await records.find(redistribution), account)
 
 
 class RedistributionLevels(BankView):
-    @documented("The partitioner's search", schemas.PartitionerLevels, errors=(404,))
-    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+    @documented("The partitioner's search", errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> schemas.PartitionerLevels:
         """The steps by which the graph partitioner found the plan.
 
         `snapshot` is the busiest part of the traffic graph, for drawing. `course` shows how the quality of
@@ -141,50 +138,48 @@ class RedistributionLevels(BankView):
         record = await records.find(redistribution)
         plan = records.unpacked(record.plan)
         events = records.unpacked(record.events) or []
-        return answer(
-            {
-                "method": plan["method"] if plan else None,
-                "events": events,
-                "snapshot": plan.get("snapshot") if plan else None,
-                "course": plan.get("course", []) if plan else [],
-            }
+        return schemas.PartitionerLevels(
+            method=plan["method"] if plan else None,
+            events=events,
+            snapshot=plan.get("snapshot") if plan else None,
+            course=plan.get("course", []) if plan else [],
         )
 
 
 class RedistributionPicture(BankView):
-    @documented("The picture of a redistribution", schemas.StoredPicture, errors=(404,))
-    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+    @documented("The picture of a redistribution", errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> schemas.StoredPicture:
         """The accounts before the first move, their groups, and where the plan takes them."""
-        return answer(await pictures.of(await records.find(redistribution)))
+        return await pictures.of(await records.find(redistribution))
 
 
 class RedistributionBatches(BankView):
-    @documented("The batches of a redistribution", schemas.MoveBatches, params=(AFTER,), errors=(404,))
-    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+    @documented("The batches of a redistribution", params=(AFTER,), errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> schemas.MoveBatches:
         """Which dots of its picture have moved, and when."""
         after = read_query(request, AFTER)["after"]
-        return answer(await pictures.batches(await records.find(redistribution), after))
+        return await pictures.batches(await records.find(redistribution), after)
 
 
 class Map(BankView):
-    @documented("The picture of the bank", schemas.Picture)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("The picture of the bank")
+    async def get(self, request: HttpRequest) -> schemas.Picture:
         """The accounts, their owners, and the groups found in the recent traffic."""
-        return answer(await pictures.live())
+        return await pictures.live()
 
 
 class MapNow(BankView):
-    @documented("The traffic of the last seconds", schemas.TrafficNow)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("The traffic of the last seconds")
+    async def get(self, request: HttpRequest) -> schemas.TrafficNow:
         """Cheap enough to poll."""
-        return answer(await pictures.now())
+        return await pictures.now()
 
 
 class MapAccount(BankView):
-    @documented("An account's partners", schemas.AccountPartners, params=(PARTNERS,), errors=(404,))
-    async def get(self, request: HttpRequest, account: int) -> HttpResponse:
+    @documented("An account's partners", params=(PARTNERS,), errors=(404,))
+    async def get(self, request: HttpRequest, account: int) -> schemas.AccountPartners:
         """Those with the most transactions in the last ten minutes."""
-        return answer(await pictures.account(account, **read_query(request, PARTNERS)))
+        return await pictures.account(account, **read_query(request, PARTNERS))
 
 
 class TrafficFile(BankView):
@@ -205,37 +200,36 @@ class TrafficFile(BankView):
 
 
 class ShardMap(BankView):
-    @documented("The shard map", schemas.ShardMap, params=(CELLS,))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("The shard map", params=(CELLS,))
+    async def get(self, request: HttpRequest) -> schemas.ShardMap:
         """The owner and the recent accesses of each account, and the accounts that are moving."""
         query = read_query(request, CELLS)
         await gatherer().gather()
-        return answer(await documents.shard_map(query["cells"]))
+        return await documents.shard_map(query["cells"])
 
 
 class AccessStats(BankView):
-    @documented("Traffic of the last minutes", schemas.AccessStats)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("Traffic of the last minutes")
+    async def get(self, request: HttpRequest) -> schemas.AccessStats:
         """Statistics of the transactions and reads that the nodes have recorded.
 
         Older transactions and reads have less weight.
         """
         await gatherer().gather()
-        return answer({**await gatherer().stats(), "history": await gatherer().history()})
+        return await gatherer().stats(with_history=True)
 
 
 class Automatic(BankView):
-    @documented("The automatic trigger", schemas.Trigger)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("The automatic trigger")
+    async def get(self, request: HttpRequest) -> schemas.Trigger:
         """The settings of the trigger that starts redistributions, and its decision on the latest traffic."""
-        return answer(trigger_document(await records.trigger()))
+        return trigger_document(await records.trigger())
 
     @documented(
         "Set the automatic trigger",
-        schemas.Trigger,
         body=schemas.TriggerSettings,
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Trigger:
         """Omitted settings do not change."""
         changes = members(read_body(request, schemas.TriggerSettings))
         settings = await records.trigger()
@@ -244,14 +238,17 @@ class Automatic(BankView):
         if settings.low_pct > settings.high_pct:
             raise invalid("low_pct", "must not be above high_pct")
         await trigger().change_settings(settings, actor_of(request), changes)
-        return answer(trigger_document(settings))
+        return trigger_document(settings)
 
 
-def trigger_document(settings: Any) -> dict[str, Any]:
-    """The trigger's settings and state."""
-    return {
-        "on": settings.on,
-        **{name: getattr(settings, name) for name in _TRIGGER_SETTINGS},
-        "armed": trigger().armed,
-        "said": trigger().decision,
-    }
+def trigger_document(settings: Trigger) -> schemas.Trigger:
+    return schemas.Trigger(
+        on=settings.on,
+        high_pct=settings.high_pct,
+        low_pct=settings.low_pct,
+        load_high_pct=settings.load_high_pct,
+        window_s=settings.window_s,
+        cooldown_s=settings.cooldown_s,
+        armed=trigger().armed,
+        said=trigger().decision,
+    )

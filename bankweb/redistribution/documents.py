@@ -5,7 +5,9 @@ from __future__ import annotations
 import math
 from typing import Any, Final
 
-from bankweb.redistribution import records
+from msgspec.structs import asdict
+
+from bankweb.redistribution import records, schemas
 from bankweb.redistribution.execution import Execution, recent_measurements
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.planning import Planning
@@ -18,7 +20,7 @@ CELLS_MAX: Final = 20_000
 """The most cells that a client may request from :func:`shard_map`."""
 
 
-def summary(row: Redistribution) -> dict[str, Any]:
+def summary(row: Redistribution) -> schemas.Redistribution:
     """A redistribution as a list item, without its moves and the details of the partitioner's search."""
     service = redistributions()
     active = service.active
@@ -26,40 +28,42 @@ def summary(row: Redistribution) -> dict[str, Any]:
     planning, execution = (service.planning, service.execution) if is_active else (None, None)
     mover = execution.mover if execution else None
     traffic_wait = planning.observing if planning else None
-    return {
-        "id": row.key,
-        "plan": row.digest,
-        "status": row.status,
-        "reason": row.reason or (execution and execution.obstacle) or None,
-        "origin": row.origin,
-        "undoes": row.undoes or None,
-        "actor": row.actor,
-        "created": row.created.isoformat(),
-        "started": row.started.isoformat() if row.started else None,
-        "ended": row.ended.isoformat() if row.ended else None,
-        "options": row.options,
-        "observing": traffic_wait.document() if traffic_wait is not None else None,
-        "progress": {
-            "moved": len(mover.moved) if mover is not None else row.moved,
-            "total": row.total,
-            "eta_s": mover.eta_s if mover is not None else None,
-        },
-        "before": row.before,
-        "predicted": row.predicted,
-        "observed": row.observed,
-        **dict(zip(("state", "step"), _state_and_step(row, planning, execution), strict=True)),
-        "continues": is_active and row.status == PLANNED,
-        "own_traffic": row.own_traffic or (planning is not None and planning.load.is_running),
-        "method": row.method or None,
-        "cause": row.cause or None,
-        "ours": row.ours,
-        "remarks": remarks(row),
-    }
+    state, step = _state_and_step(row, planning, execution)
+    return schemas.Redistribution(
+        id=row.key,
+        plan=row.digest,
+        status=row.status,
+        reason=row.reason or (execution.obstacle if execution else "") or None,
+        origin=row.origin,
+        undoes=row.undoes or None,
+        actor=row.actor,
+        created=row.created.isoformat(),
+        started=row.started.isoformat() if row.started else None,
+        ended=row.ended.isoformat() if row.ended else None,
+        options=row.options,
+        observing=traffic_wait.document() if traffic_wait is not None else None,
+        progress=schemas.MoveProgress(
+            moved=len(mover.moved) if mover is not None else row.moved,
+            total=row.total,
+            eta_s=mover.eta_s if mover is not None else None,
+        ),
+        before=None if row.before is None else schemas.Figures(**row.before),
+        predicted=None if row.predicted is None else schemas.Prediction(**row.predicted),
+        observed=None if row.observed is None else schemas.Figures(**row.observed),
+        state=state,
+        step=step,
+        continues=is_active and row.status == PLANNED,
+        own_traffic=row.own_traffic or (planning is not None and planning.load.is_running),
+        method=row.method or None,
+        cause=row.cause or None,
+        ours=None if row.ours is None else schemas.OurFigures(**row.ours),
+        remarks=remarks(row),
+    )
 
 
 def _state_and_step(
     row: Redistribution, planning: Planning | None, execution: Execution | None
-) -> tuple[str, str]:
+) -> tuple[schemas.State, schemas.Step]:
     if row.status == PLANNING:
         is_observing = planning is not None and planning.picture is None
         return ("traffic", "observing") if is_observing else ("groups", "searching")
@@ -72,29 +76,30 @@ def _state_and_step(
     return "groups" if row.before and row.cause not in ("too_little", "down") else "traffic", "over"
 
 
-def detail(row: Redistribution) -> dict[str, Any]:
-    """A single redistribution, with the keys of :func:`summary` and four more."""
+def detail(row: Redistribution) -> schemas.RedistributionDetail:
     plan = records.unpacked(row.plan)
-    return {
-        **summary(row),
-        "moves": [move[:3] for move in plan["moves"]] if plan else [],
-        "names": plan.get("names", {}) if plan else {},
-        "table": plan["table"] if plan else [],
-        "series": recent_measurements() if row.status in (PLANNING, PLANNED) else row.series,
-    }
+    return schemas.RedistributionDetail(
+        **asdict(summary(row)),
+        moves=[move[:3] for move in plan["moves"]] if plan else [],
+        names=plan.get("names", {}) if plan else {},
+        table=plan["table"] if plan else [],
+        series=recent_measurements() if row.status in (PLANNING, PLANNED) else row.series,
+    )
 
 
-def moves(row: Redistribution) -> list[dict[str, Any]]:
-    """The moves in order, with the figures that explain each (see :class:`.schemas.Move`)."""
+def moves(row: Redistribution) -> list[schemas.Move]:
+    """The moves in order, with the figures that explain each."""
     plan = records.unpacked(row.plan)
-    field_names = ("account", "from", "to", "saved", "partners_here", "partners_there", "load")
     if not plan:
         return []
     names = plan.get("names", {})
-    return [dict(zip(field_names, move, strict=True), name=names.get(str(move[0]))) for move in plan["moves"]]
+    return [
+        schemas.Move(account, names.get(str(account)), source, target, saved, here, there, load)
+        for account, source, target, saved, here, there, load in plan["moves"]
+    ]
 
 
-async def shard_map(cells: int) -> dict[str, Any]:
+async def shard_map(cells: int) -> schemas.ShardMap:
     """The response of ``/api/shard-map/``: which cluster owns each account, and which accounts are busy.
 
     The map is drawn as a grid of at most ``cells`` cells, each of which covers adjacent accounts. For each
@@ -111,24 +116,24 @@ async def shard_map(cells: int) -> dict[str, Any]:
     heat = np.add.reduceat(recent_accesses, cell_starts)
     moves_in_progress = redistributions().moving()
     account_counts = np.bincount(blocks, minlength=len(placement.clusters))
-    return {
-        "epoch": max(placement.epochs.values(), default=0),
-        "moved": len(placement.epochs),
-        "accounts": placement.accounts,
-        "clusters": [
+    return schemas.ShardMap(
+        epoch=max(placement.epochs.values(), default=0),
+        moved=len(placement.epochs),
+        accounts=placement.accounts,
+        clusters=[
             {"id": cluster, "accounts": int(account_counts[block])}
             for block, cluster in enumerate(placement.clusters)
         ],
-        "ranges": _owner_ranges(blocks, placement.clusters),
-        "per_cell": accounts_per_cell,
-        "cells": [placement.clusters[block] for block in blocks[cell_starts].tolist()],
-        "heat": heat.tolist(),
-        "recent_s": RECENT_S,
-        "moving": [
+        ranges=_owner_ranges(blocks, placement.clusters),
+        per_cell=accounts_per_cell,
+        cells=[placement.clusters[block] for block in blocks[cell_starts].tolist()],
+        heat=heat.tolist(),
+        recent_s=RECENT_S,
+        moving=[
             {"account": account, "from": source, "to": target}
             for account, source, target in moves_in_progress
         ],
-    }
+    )
 
 
 def _owner_ranges(blocks: Any, clusters: list[int]) -> list[list[int]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
@@ -20,7 +20,7 @@ from bankweb.redistribution.forms import TraceForm
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 
 if TYPE_CHECKING:
     from consensus.benchmark.epochs.record import Record
@@ -54,59 +54,62 @@ def _record(benchmark: int) -> Record:
     return record
 
 
-def _document(row: Benchmark, after: int) -> dict[str, Any]:
+def _document(row: Benchmark, after: int) -> schemas.EpochPictures:
     figures = row.result or row.progress
     epochs = figures.get("epochs", [])
     clusters = row.parameters.get("clusters") or len(topology().clusters)
     cast, frames = None, []
     if len(epochs) > after:
         owners, drawn = _record(row.pk).owners, _frames_of(row.pk, row.created)
-        cast = None if after else drawn.cast()
+        cast = None if after else schemas.EpochCast(**drawn.cast())
         last = min(len(epochs), len(owners), after + FRAMES_MAX)
-        frames = [drawn.frame(epoch + 1, owners[epoch], clusters) for epoch in range(after, last)]
-    return {
-        "status": row.status,
-        "error": row.error or None,
-        "epoch_count": row.parameters["epochs"],
-        "epochs": epochs,
-        "baselines": figures.get("baselines", []),
-        "cast": cast,
-        "frames": frames,
-    }
+        frames = [
+            schemas.EpochFrame(**drawn.frame(epoch + 1, owners[epoch], clusters))
+            for epoch in range(after, last)
+        ]
+    return schemas.EpochPictures(
+        status=row.status,
+        error=row.error or None,
+        epoch_count=row.parameters["epochs"],
+        epochs=epochs,
+        baselines=figures.get("baselines", []),
+        cast=cast,
+        frames=frames,
+    )
 
 
-def _card(row: Benchmark, number: int, epoch: int) -> dict[str, Any]:
+def _card(row: Benchmark, number: int, epoch: int) -> schemas.AccountPartners:
     record = _record(row.pk)
     if epoch > len(record.owners) or not 1 <= number <= len(record.names):
         raise Problem("not_found", f"there are {len(record.owners)} epochs and {len(record.names)} names")
     owners, names = record.owners[epoch - 1], record.names
     partners = _frames_of(row.pk, row.created).partners(number - 1, epoch)
-    return {
-        "account": number,
-        "name": names[number - 1],
-        "cluster": int(owners[number - 1]),
-        "partner_count": len(partners),
-        "partners": [
+    return schemas.AccountPartners(
+        account=number,
+        name=names[number - 1],
+        cluster=int(owners[number - 1]),
+        partner_count=len(partners),
+        partners=[
             {"account": other + 1, "name": names[other], "cluster": int(owners[other]), "transactions": count}
             for other, count in partners
         ],
-    }
+    )
 
 
 class Epochs(BankView):
-    @documented("The pictures of a replay in epochs", schemas.EpochPictures, params=(AFTER,), errors=(404,))
-    async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
+    @documented("The pictures of a replay in epochs", params=(AFTER,), errors=(404,))
+    async def get(self, request: HttpRequest, benchmark: int) -> schemas.EpochPictures:
         """Up to ten frames. Names are numbered from 1 by their first transfer, not as the bank's accounts."""
         after = read_query(request, AFTER)["after"]
-        return answer(await asyncio.to_thread(_document, await _find(benchmark), after))
+        return await asyncio.to_thread(_document, await _find(benchmark), after)
 
 
 class EpochsAccount(BankView):
-    @documented("A name's partners in a replay", schemas.AccountPartners, params=(EPOCH,), errors=(404,))
-    async def get(self, request: HttpRequest, benchmark: int, account: int) -> HttpResponse:
+    @documented("A name's partners in a replay", params=(EPOCH,), errors=(404,))
+    async def get(self, request: HttpRequest, benchmark: int, account: int) -> schemas.AccountPartners:
         """All of them. `cluster` is 0 before the name's first transfer."""
         epoch = read_query(request, EPOCH)["epoch"]
-        return answer(await asyncio.to_thread(_card, await _find(benchmark), account, epoch))
+        return await asyncio.to_thread(_card, await _find(benchmark), account, epoch)
 
 
 async def begin(request: HttpRequest) -> HttpResponse:

@@ -38,8 +38,8 @@ def _recorded(path: Path, rows: list[Redistribution], last_us: int | None) -> li
     summary, recording = recordings.read_summary(path), Recording(path)
 
     def is_named(row: Redistribution) -> bool:
-        first = max(summary["start"], _micros(row.started or row.created))
-        last = min(summary["end"], _micros(row.ended or records.now()) + 1_000_000)
+        first = max(summary.start, _micros(row.started or row.created))
+        last = min(summary.end, _micros(row.ended or records.now()) + 1_000_000)
         if first > last or (last_us is not None and _micros(row.created) > last_us):
             return False
         return any(row.key.encode() in line for _, line in recording.raw_between(first, last))
@@ -58,11 +58,11 @@ async def tales_of(path: Path, last_us: int | None = None) -> list[dict[str, Any
     for listed in reversed(rows):
         row = await records.find(listed.key)
         page = await pictures.batches(row)
-        batches = page["batches"]
-        while len(page["batches"]) == pictures.BATCHES_MAX:
-            page = await pictures.batches(row, batches[-1]["number"] + 1)
-            batches = batches + page["batches"]
-        run = page["redistribution"]
+        batches = page.batches
+        while len(page.batches) == pictures.BATCHES_MAX:
+            page = await pictures.batches(row, batches[-1].number + 1)
+            batches = batches + page.batches
+        run = page.redistribution
         tales.append(
             {"picture": await pictures.of(row), "run": run, "batches": batches, "series": row.series}
         )

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import TRANSFERS_PER_TRADER, OwnLoad
+from bankweb.redistribution.schemas import ObservationProgress
 from bankweb.redistribution.traffic import (
     FEW_MAX,
     HALF_LIVES_S,
@@ -24,8 +25,6 @@ from bankweb.redistribution.traffic import (
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
 
-WAIT_MAX_S: Final = 80.0
-"""The longest wait for traffic that a REST client may request."""
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 POLL_S: Final = 0.5
@@ -170,15 +169,15 @@ class Observing:
         )
         return True
 
-    def document(self) -> dict[str, Any] | None:
+    def document(self) -> ObservationProgress | None:
         """None until there is a figure for the transactions needed."""
         if self.outlook is None or not self.outlook.needed:
             return None
-        return {
-            "transactions": min(self.outlook.transactions, self.outlook.needed),
-            "needed": self.outlook.needed,
-            "eta_s": self.outlook.eta_s,
-        }
+        return ObservationProgress(
+            transactions=min(self.outlook.transactions, self.outlook.needed),
+            needed=self.outlook.needed,
+            eta_s=self.outlook.eta_s,
+        )
 
 
 def _outlook_for_a_good_plan(estimate: Outlook) -> Outlook:

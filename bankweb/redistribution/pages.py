@@ -27,6 +27,7 @@ from bankweb.redistribution.service import is_outlived
 from bankweb.redistribution.service import redistributions as service
 from bankweb.redistribution.traffic import gatherer
 from bankweb.redistribution.trigger import trigger
+from bankweb.rest.bodies import members
 from bankweb.rest.problems import Problem
 from bankweb.tasks import start
 
@@ -256,9 +257,9 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
         if plan and account not in accounts_in_plan:
             return {**context, "stays": await explain_staying(row, account)}
         explanation = await explain_move(row, account)
-        took_us = 1_000 * (explanation["took_ms"] or 0)
-        halfway_us = round((explanation["began_us"] or 0) + took_us / 2)
-        return {**context, "why": {**explanation, "halfway_us": halfway_us}}
+        took_us = 1_000 * (explanation.took_ms or 0)
+        halfway_us = round((explanation.began_us or 0) + took_us / 2)
+        return {**context, "why": explanation, "halfway_us": halfway_us}
     except Problem as problem:
         return {**context, "why_error": problem.detail}
 
@@ -292,14 +293,14 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
     figures = {
         "before": row.before,
         "predicted": row.predicted,
-        "predicted for our plan": summary["ours"],
+        "predicted for our plan": row.ours,
         "measured": row.observed,
     }
     known = [(label, values) for label, values in figures.items() if values]
     differs = why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved)
     return {
-        "row": summary,
-        "over": row.ended is not None or (row.status == PLANNED and not summary["continues"]),
+        "row": members(summary),  # the page also embeds it as JSON
+        "over": row.ended is not None or (row.status == PLANNED and not summary.continues),
         "differs": differs,
         "headline": how_it_went(row.before, row.predicted, row.observed),
         "figures": known,

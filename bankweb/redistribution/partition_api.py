@@ -6,7 +6,7 @@ job, not a network partition. It divides the vertices into *parts*.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from django.http import HttpRequest, HttpResponse
 from django.utils.http import content_disposition_header
@@ -17,11 +17,11 @@ from bankweb.redistribution import partitions, schemas
 from bankweb.redistribution.forms import PARAMETER_RANGES
 from bankweb.redistribution.models import Partition
 from bankweb.redistribution.partitions import records
-from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
+from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 
 # NUMBERS supplies the default, the minimum and the maximum of each parameter.
 _NUMERIC_PARAMS: Final = (
@@ -38,46 +38,47 @@ NAME: Final = Param("name", "str", "Name of the file.", "graph.hgr")
 _FILE_BODY: Final = {"text/plain": OpenApiTypes.BINARY, "application/gzip": OpenApiTypes.BINARY}
 
 
-def document(row: Partition) -> dict[str, Any]:
-    """The JSON document of a partition, without the internal name of its stored file."""
+def document(row: Partition) -> schemas.Partition:
+    """A partition, without the internal name of its stored file."""
     row = partitions.partitions().current(row)  # a running job has newer progress in memory
-    parameters = {name: value for name, value in row.parameters.items() if name != "file"}
-    return {**row.to_json(), "parameters": parameters, "result": row.result}
+    partition = schemas.Partition(**row.to_json(), result=row.result)
+    partition.parameters = {name: value for name, value in row.parameters.items() if name != "file"}
+    return partition
 
 
 class PartitionList(BankView):
-    @documented("List partitions", schemas.PartitionPage, params=(CURSOR, LIMIT))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List partitions", params=(CURSOR, LIMIT))
+    async def get(self, request: HttpRequest) -> schemas.PartitionPage:
         """Newest first."""
-        return answer(await newest_page(request, records.newest, document))
+        rows, next_page = await newest_rows(request, records.newest)
+        return schemas.PartitionPage([document(row) for row in rows], next_page)
 
     @documented(
         "Partition a hypergraph",
-        schemas.Partition,
         body=_FILE_BODY,
         params=(*_NUMERIC_PARAMS, NAME),
         errors=(503,),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Partition:
         """The body is the file, in hMETIS format, optionally gzipped. Fetch the result by the returned id."""
         query = read_query(request, *_NUMERIC_PARAMS, NAME)
         file_name = query.pop("name")
         row = await partitions.partitions().begin(read_bytes(request), file_name, query, actor_of(request))
-        return answer(document(row))
+        return document(row)
 
 
 class PartitionDetail(BankView):
-    @documented("A partition", schemas.Partition, errors=(404,))
-    async def get(self, request: HttpRequest, partition: int) -> HttpResponse:
+    @documented("A partition", errors=(404,))
+    async def get(self, request: HttpRequest, partition: int) -> schemas.Partition:
         """The progress of a partition, and its costs."""
-        return answer(document(await records.find(partition)))
+        return document(await records.find(partition))
 
-    @documented("Cancel a partition", schemas.Partition, errors=(404,))
-    async def delete(self, request: HttpRequest, partition: int) -> HttpResponse:
+    @documented("Cancel a partition", errors=(404,))
+    async def delete(self, request: HttpRequest, partition: int) -> schemas.Partition:
         """Stops a running job or removes a waiting one from the queue. A finished job does not change."""
         row = await records.find(partition)
         row = await partitions.partitions().cancel(row, actor_of(request))
-        return answer(document(row))
+        return document(row)
 
 
 class PartitionDownload(BankView):

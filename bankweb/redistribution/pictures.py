@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import time
 from functools import cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
-from bankweb.redistribution import documents, records
+from bankweb.redistribution import documents, records, schemas
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
@@ -17,6 +17,9 @@ from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId
+
+if TYPE_CHECKING:
+    from consensus.redistribution.picture import PictureMembers
 
 REUSE_MIN_S: Final = 2.0
 REUSE_FACTOR: Final = 5
@@ -34,11 +37,11 @@ BATCHES_MAX: Final = 2_000
 class _LivePicture:
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
-        self._document: dict[str, Any] = {}
+        self._document: PictureMembers | None = None
         self._subject: object = None
         self._reused_until = 0.0
 
-    async def document(self) -> dict[str, Any]:
+    async def document(self) -> PictureMembers:
         from consensus.redistribution.picture import Picture  # it needs NumPy
 
         traffic = gatherer()
@@ -61,6 +64,7 @@ class _LivePicture:
                 took_s = time.monotonic() - began
                 reuse_s = max(REUSE_MIN_S, REUSE_FACTOR * took_s, REUSE_PER_TRANSACTION_S * window.count)
                 self._subject, self._reused_until = subject, began + reuse_s
+        assert self._document is not None
         return self._document
 
 
@@ -73,11 +77,11 @@ def _epoch() -> int:
     return sum(gatherer().placement.epochs.values())
 
 
-async def live() -> dict[str, Any]:
-    return await _live_picture().document()
+async def live() -> schemas.Picture:
+    return schemas.Picture(**await _live_picture().document())
 
 
-async def of(row: Redistribution) -> dict[str, Any]:
+async def of(row: Redistribution) -> schemas.StoredPicture:
     from consensus.redistribution.partitioner.traffic import Sample
     from consensus.redistribution.picture import Picture
 
@@ -86,10 +90,9 @@ async def of(row: Redistribution) -> dict[str, Any]:
     if row.picture is None and planning is not None and planning.row.key == row.key:
         row = planning.row
         if row.picture is None:
-            return {**(planning.picture or await live()), "search": []}
+            return schemas.StoredPicture(**(planning.picture or await _live_picture().document()), search=[])
     if row.picture is not None:
-        stored: dict[str, Any] = records.unpacked(row.picture)
-        return stored
+        return schemas.StoredPicture(**records.unpacked(row.picture))
     # It has no plan, or one of an earlier release, of which only the moves are known.
     await gatherer().gather()
     placement = gatherer().placement
@@ -98,33 +101,33 @@ async def of(row: Redistribution) -> dict[str, Any]:
     for account, source, *_ in moves or ():
         blocks[account - 1] = placement.block_of[source]
     picture = Picture(Sample.of(placement.accounts, []), blocks, placement.clusters)
-    return {**await asyncio.to_thread(picture.document, moves), "search": []}
+    return schemas.StoredPicture(**await asyncio.to_thread(picture.document, moves), search=[])
 
 
-async def batches(row: Redistribution, after: int = 0) -> dict[str, Any]:
+async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
     parts = await records.parts_of(row, after, BATCHES_MAX)
-    dot_of = {account: dot for dot, account in enumerate((await of(row))["dots"])} if parts else {}
+    dot_of = {account: dot for dot, account in enumerate((await of(row)).dots)} if parts else {}
     following = parts[-1].number + 1 if parts else after
-    return {
-        "batches": [
-            {
-                "number": part.number,
-                "from": part.source,
-                "to": part.target,
-                "phase": part.phase or "moving",
-                "count": len(part.moved or part.accounts),
-                "dots": [dot_of[account] for account in part.moved or part.accounts if account in dot_of],
-                "began_us": round(part.began_s * 1e6),
-                "took_ms": part.took_ms,
-            }
+    return schemas.MoveBatches(
+        batches=[
+            schemas.MoveBatch(
+                number=part.number,
+                source=part.source,
+                target=part.target,
+                phase=part.phase or "moving",
+                count=len(part.moved or part.accounts),
+                dots=[dot_of[account] for account in part.moved or part.accounts if account in dot_of],
+                began_us=round(part.began_s * 1e6),
+                took_ms=part.took_ms,
+            )
             for part in parts
         ],
-        "next": next((part.number for part in parts if not part.phase and row.ended is None), following),
-        "redistribution": documents.summary(row),
-    }
+        next=next((part.number for part in parts if not part.phase and row.ended is None), following),
+        redistribution=documents.summary(row),
+    )
 
 
-async def now() -> dict[str, Any]:
+async def now() -> schemas.TrafficNow:
     import numpy as np
 
     traffic, service = gatherer(), redistributions()
@@ -136,6 +139,7 @@ async def now() -> dict[str, Any]:
     if sample.count < SPAN_TRANSACTIONS_MIN and ended_ago_s > longer_span_s:  # an ended load is not "now"
         span_s, sample = longer_span_s, traffic.traffic.since(now_ms(), longer_span_s)
     user_count = 0
+    source: schemas.Source
     stage = service.planning or service.resting or service.execution
     if stage is not None and stage.load.is_running:
         source = "own"
@@ -149,22 +153,22 @@ async def now() -> dict[str, Any]:
     is_busy = source in ("own", "load") or (sample is newest and user_count > FEW_MAX)
     few = None if is_busy else traffic.few_transfers()
     crossing = 0 if few is None else int(few.crosses(placement.blocks).sum())
-    return {
-        "ties": traffic.ties_of(newest, TIES_NOW_MAX),
-        "cross_shard_pct": round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
-        "transactions": sample.count,
-        "span_s": span_s,
-        "throughput_tps": watch().tps(span_s),
-        "source": source,
-        "own_window": loads().is_own,
-        "sizes": np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist(),
-        "epoch": _epoch(),
-        "few": {"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
-        "redistribution": documents.summary(service.active) if service.active else None,
-    }
+    return schemas.TrafficNow(
+        ties=traffic.ties_of(newest, TIES_NOW_MAX),
+        cross_shard_pct=round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
+        transactions=sample.count,
+        span_s=span_s,
+        throughput_tps=watch().tps(span_s),
+        source=source,
+        own_window=loads().is_own,
+        sizes=np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist(),
+        epoch=_epoch(),
+        few={"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
+        redistribution=documents.summary(service.active) if service.active else None,
+    )
 
 
-async def account(number: AccountId, limit: int = PARTNERS_MAX) -> dict[str, Any]:
+async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.AccountPartners:
     """Raises a Problem (404) if the bank has no such account."""
     traffic = gatherer()
     placement = traffic.placement
@@ -174,12 +178,12 @@ async def account(number: AccountId, limit: int = PARTNERS_MAX) -> dict[str, Any
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, number - 1, placement.accounts)
     name_of = await asyncio.to_thread(names)
-    return {
-        "account": number,
-        "name": name_of.get(number),
-        "cluster": placement.owner(number),
-        "partner_count": len(partners),
-        "partners": [
+    return schemas.AccountPartners(
+        account=number,
+        name=name_of.get(number),
+        cluster=placement.owner(number),
+        partner_count=len(partners),
+        partners=[
             {
                 "account": vertex + 1,
                 "name": name_of.get(vertex + 1),
@@ -188,4 +192,4 @@ async def account(number: AccountId, limit: int = PARTNERS_MAX) -> dict[str, Any
             }
             for vertex, count in partners[:limit]
         ],
-    }
+    )

@@ -22,6 +22,7 @@ from consensus.redistribution.plans import PlanError, adopt, make_plan, partitio
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
+    from consensus.redistribution.picture import PictureMembers
 
 # The values of the option ``traffic``.
 RECORDED: Final = "recorded"
@@ -70,7 +71,7 @@ class Planning:
         self.load = OwnLoad()
         self.observing: Observing | None = None
         """Set while it waits for traffic."""
-        self.picture: dict[str, Any] | None = None
+        self.picture: PictureMembers | None = None
         """Set as soon as the groups are found."""
         self._locked, self._given = locked or set(), given
         traffic = row.options.get("traffic", RECORDED)
@@ -141,7 +142,8 @@ class Planning:
         picture = await asyncio.to_thread(
             Picture, sample, placement.blocks, placement.clusters, is_few=self._traffic == FEW, names=name_of
         )
-        self.picture = await asyncio.to_thread(picture.document)
+        document = await asyncio.to_thread(picture.document)
+        self.picture = document
         cause = ""
         if self._given is not None:
             plan = await self._plan_given(sample, self._given)
@@ -163,7 +165,8 @@ class Planning:
         is_refused = plan["status"] == "refused"
         set_throughput(plan["before"], plan["predicted"], current_tps)
         plan["before"] |= current_conditions
-        document = self.picture if is_refused else await asyncio.to_thread(picture.document, plan["moves"])
+        if not is_refused:
+            document = await asyncio.to_thread(picture.document, plan["moves"])
         return {
             "status": REFUSED if is_refused else PLANNED,
             "reason": plan["reason"],

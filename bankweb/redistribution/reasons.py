@@ -9,6 +9,7 @@ from typing import Any, Final
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, records
 from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.schemas import Move, MoveReason
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId, ClusterId
@@ -18,29 +19,42 @@ FRESH_S: Final = 2.0
 """Collected traffic is reused for this long, because busy nodes take seconds to report it."""
 
 
-async def explain_move(row: Redistribution, account: AccountId) -> dict[str, Any]:
+async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
     """Explain why the plan of ``row`` moves ``account``.
 
     Raises:
         Problem: the plan does not move that account (404).
     """
     moves = documents.moves(row)
-    index = next((i for i, move in enumerate(moves) if move["account"] == account), None)
+    index = next((i for i, move in enumerate(moves) if move.account == account), None)
     if index is None:
         raise Problem("not_found", f"plan {row.key[:8]} does not move account {account}")
     plan = records.unpacked(row.plan)
     move = moves[index]
-    return {
-        **move,
-        "place": index + 1,
-        "of": len(moves),
-        "window": (row.before or {}).get("window"),
-        "partners": await _describe_partners(plan, moves, index),
-        "from_plan": index < len(plan.get("partners", ())),
-        "load_pct": _load_shares(plan, moves, index),
-        "undoes": row.undoes or None,
-        **await _move_result(row, account),
-    }
+    batch = await records.find_batch_of_account(row, account)
+    return MoveReason(
+        account=account,
+        name=move.name,
+        source=move.source,
+        target=move.target,
+        place=index + 1,
+        of=len(moves),
+        saved=move.saved,
+        partners_here=move.partners_here,
+        partners_there=move.partners_there,
+        load=move.load,
+        window=(row.before or {}).get("window"),
+        partners=await _describe_partners(plan, moves, index),
+        from_plan=index < len(plan.get("partners", ())),
+        load_pct=_load_shares(plan, moves, index),
+        undoes=row.undoes or None,
+        part=batch.number if batch else None,
+        phase=(batch.phase or "moving") if batch else None,
+        moved=batch is not None and account in batch.moved,
+        began_us=(round(batch.began_s * 1e6) or None) if batch else None,
+        took_ms=batch.took_ms if batch and batch.phase else None,
+        together=len(batch.accounts) if batch else 0,
+    )
 
 
 async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
@@ -63,7 +77,7 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
     await traffic.gather(fresh_s=FRESH_S)
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    target_by_account = {move["account"]: move["to"] for move in documents.moves(row)}
+    target_by_account = {move.account: move.target for move in documents.moves(row)}
     count_by_cluster: Counter[int] = Counter()
     for partner, count in partners:
         cluster_after_plan = target_by_account.get(partner + 1, traffic.placement.owner(partner + 1))
@@ -101,22 +115,20 @@ async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]
     return initial_cluster.id, initial_count, current_count
 
 
-async def _describe_partners(
-    plan: dict[str, Any], moves: list[dict[str, Any]], index: int
-) -> list[dict[str, Any]]:
+async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]]:
     """The most frequent partners of the account in ``moves[index]``, and their clusters when it moves.
 
     The plan stores the partners only for its first moves. For later moves they come from the current traffic.
     """
-    account = moves[index]["account"]
-    move_index_of = {move["account"]: move_index for move_index, move in enumerate(moves)}
+    account = moves[index].account
+    move_index_of = {move.account: move_index for move_index, move in enumerate(moves)}
     partners: list[tuple[int, int, int]]  # account, number of shared transactions, cluster
 
     def cluster_at_move_time(partner: AccountId) -> int:
         if partner not in move_index_of:
             return gatherer().placement.owner(partner)
         move_index = move_index_of[partner]
-        return int(moves[move_index]["to" if move_index < index else "from"])
+        return moves[move_index].target if move_index < index else moves[move_index].source
 
     if index < len(plan.get("partners", ())):
         partners = [(partner, count, cluster) for partner, count, cluster in plan["partners"][index]]
@@ -136,7 +148,7 @@ async def _describe_partners(
             # Whether the partner moves to the same cluster later.
             "follows": partner in move_index_of
             and move_index_of[partner] > index
-            and moves[move_index_of[partner]]["to"] == moves[index]["to"],
+            and moves[move_index_of[partner]].target == moves[index].target,
             # Whether the partner moves before this account does.
             "preceded": partner in move_index_of and move_index_of[partner] < index,
         }
@@ -144,9 +156,7 @@ async def _describe_partners(
     ]
 
 
-def _load_shares(
-    plan: dict[str, Any], moves: list[dict[str, Any]], index: int
-) -> list[dict[str, Any]] | None:
+def _load_shares(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]] | None:
     """The percentage of all load on the source and the target cluster, before and after ``moves[index]``.
 
     Returns None if the plan has no ``weights``, which hold each cluster's load before the first move.
@@ -162,35 +172,17 @@ def _load_shares(
     def current_shares() -> dict[int, float]:
         return {
             cluster: round(100 * load_by_cluster[cluster] / total_load, 2)
-            for cluster in (move["from"], move["to"])
+            for cluster in (move.source, move.target)
         }
 
     for earlier_move in moves[:index]:
-        load_by_cluster[earlier_move["from"]] -= earlier_move["load"]
-        load_by_cluster[earlier_move["to"]] += earlier_move["load"]
+        load_by_cluster[earlier_move.source] -= earlier_move.load
+        load_by_cluster[earlier_move.target] += earlier_move.load
     before = current_shares()
-    load_by_cluster[move["from"]] -= move["load"]
-    load_by_cluster[move["to"]] += move["load"]
+    load_by_cluster[move.source] -= move.load
+    load_by_cluster[move.target] += move.load
     after = current_shares()
     return [
         {"cluster": cluster_id, "before": before[cluster_id], "after": after[cluster_id]}
         for cluster_id in before
     ]
-
-
-async def _move_result(row: Redistribution, account: AccountId) -> dict[str, Any]:
-    """What happened to the move of ``account``: its batch, its start time and its duration.
-
-    Accounts move in batches. ``part`` is the number of the batch, and ``together`` is its size.
-    """
-    batch = await records.find_batch_of_account(row, account)
-    if batch is None:
-        return {"part": None, "phase": None, "moved": False, "began_us": None, "took_ms": None, "together": 0}
-    return {
-        "part": batch.number,
-        "phase": batch.phase or "moving",
-        "moved": account in batch.moved,
-        "began_us": round(batch.began_s * 1e6) or None,
-        "took_ms": batch.took_ms if batch.phase else None,
-        "together": len(batch.accounts),
-    }

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType, field
 
-from bankweb.redistribution.observing import WAIT_MAX_S
-from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, example, page_of
+from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, example
+from bankweb.runs.records import Status
+
+WAIT_MAX_S: Final = 80.0
+"""The longest wait for traffic that a REST client may request."""
+
+State = Literal["traffic", "groups", "plan", "move", "result"]
+Step = Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
+Source = Literal["own", "load", "ambient", "other", "none"]
 
 
 class PlanOptions(RequestBody):
@@ -134,17 +141,17 @@ class Redistribution(Body):
     origin: Literal["hand", "automatic", "rollback"]  # "hand": requested by a user
     undoes: Annotated[str | None, about("Id of the redistribution that a rollback undoes.")]
     actor: str
-    created: Time
-    started: Time | None
-    ended: Time | None
+    created: IsoTime
+    started: IsoTime | None
+    ended: IsoTime | None
     options: Document
     observing: Annotated[ObservationProgress | None, about("Set while the plan waits for traffic.")]
     progress: MoveProgress
     before: Figures | None
     predicted: Annotated[Prediction | None, about("Estimated on the newest traffic, which was held out.")]
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
-    state: Annotated[Literal["traffic", "groups", "plan", "move", "result"], about("How far it has come.")]
-    step: Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
+    state: Annotated[State, about("How far it has come.")]
+    step: Step
     continues: Annotated[bool, about("It is planned, and is about to be applied without a request.")]
     own_traffic: Annotated[bool, about("The site sends the transfers that it is planned and measured with.")]
     method: Annotated[str | None, about("What found the placement.")]
@@ -230,9 +237,13 @@ class StoredPicture(Picture):
         list[Document],
         about("Each run of a `method`: its `levels`, and its `cuts` as [level, percent] after each FM pass."),
     ]
-    ties_after: Annotated[
-        list[list[int]], about("Random ones of the transactions that were `observed`, as in `/api/map/now/`.")
-    ] = field(default_factory=list)
+    ties_after: (
+        Annotated[
+            list[list[int]],
+            about("Random ones of the transactions that were `observed`, as in `/api/map/now/`."),
+        ]
+        | UnsetType
+    ) = UNSET
 
 
 class MoveBatch(Body):
@@ -258,7 +269,7 @@ class TrafficNow(Body):
     transactions: int
     span_s: Annotated[float, about("The period of these figures.")]
     throughput_tps: float
-    source: Annotated[Literal["own", "load", "ambient", "other", "none"], about("Who sends the traffic.")]
+    source: Annotated[Source, about("Who sends the traffic.")]
     own_window: Annotated[bool, about("The last load was the site's own, so `auto` would send it again.")]
     sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
     epoch: Annotated[int, about("The number of moves since the last reset.")]
@@ -297,7 +308,7 @@ class EpochFrame(Body):
 
 
 class EpochPictures(Body):
-    status: Literal["queued", "running", "done", "failed", "cancelled"]
+    status: Status
     error: str | None
     epoch_count: int
     epochs: Annotated[list[Document], about("The finished ones, as in the benchmark's result.")]
@@ -372,12 +383,12 @@ class Partition(Body):
 
     id: int
     name: Annotated[str, about("Name of the file.")]
-    status: Literal["queued", "running", "done", "failed", "cancelled"]
+    status: Status
     error: str | None
     actor: str
-    created: Time
-    started: Time | None
-    ended: Time | None
+    created: IsoTime
+    started: IsoTime | None
+    ended: IsoTime | None
     parameters: Annotated[
         Document,
         about("The options (parts, imbalance_pct, seed) and the size of the file (vertices, nets, pins)."),
@@ -401,6 +412,10 @@ class Trigger(Body):
     said: Annotated[str, about("The trigger's decision after its latest check.")]
 
 
-RedistributionPage = page_of(Redistribution)
-MovePage = page_of(Move)
-PartitionPage = page_of(Partition)
+class RedistributionPage(Page[Redistribution]): ...
+
+
+class MovePage(Page[Move]): ...
+
+
+class PartitionPage(Page[Partition]): ...

@@ -18,6 +18,7 @@ from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import best_node
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Reset
+from bankweb.redistribution.schemas import AccessStats
 from bankweb.rest.problems import Problem
 from consensus.node.clock import read_us
 from consensus.protocol.types import NodeId
@@ -226,7 +227,7 @@ class Gatherer:
         """An array with the number of accesses to each account in the last :data:`RECENT_S` seconds."""
         return await asyncio.to_thread(self.traffic.recent, now_ms(), RECENT_S)
 
-    async def stats(self, seen: Sample | None = None) -> dict[str, Any]:
+    async def stats(self, seen: Sample | None = None, *, with_history: bool = False) -> AccessStats:
         """The body of ``/api/access-stats/``. ``seen`` is the window to describe; by default a new one."""
         import numpy as np
 
@@ -238,15 +239,15 @@ class Gatherer:
         total_load = max(1, int(cluster_loads.sum()))
         hottest_indexes = np.argsort(-access_counts, kind="stable")[:HOT_ACCOUNTS_MAX]
         cluster_sizes = np.bincount(placement.blocks, minlength=cluster_count)
-        return {
-            "half_life_s": sample.half_life_s,
-            "transactions": sample.count,
-            "active": len(np.unique(sample.accounts)),
-            "reads": int(sample.reads.sum()),
-            "missed": self.traffic.missed,
-            "silent": self.silent,
-            "cross_shard_pct": round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
-            "clusters": [
+        return AccessStats(
+            half_life_s=sample.half_life_s,
+            transactions=sample.count,
+            active=len(np.unique(sample.accounts)),
+            reads=int(sample.reads.sum()),
+            missed=self.traffic.missed,
+            silent=self.silent,
+            cross_shard_pct=round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
+            clusters=[
                 {
                     "id": cluster,
                     "accounts": int(cluster_sizes[cluster_index]),
@@ -255,8 +256,8 @@ class Gatherer:
                 }
                 for cluster_index, cluster in enumerate(placement.clusters)
             ],
-            "recent_s": RECENT_S,
-            "hot": [
+            recent_s=RECENT_S,
+            hot=[
                 {
                     "account": int(account_index) + 1,
                     "cluster": placement.owner(int(account_index) + 1),
@@ -265,7 +266,8 @@ class Gatherer:
                 for account_index in hottest_indexes
                 if access_counts[account_index]
             ],
-        }
+            history=await self.history() if with_history else {},
+        )
 
     async def history(self) -> dict[str, Any]:
         """Access counts, with a row per time interval (newest first) and a column per range of accounts."""

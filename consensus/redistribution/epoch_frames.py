@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import Any, Final
+from typing import Final, TypedDict
 
 import numpy as np
 
@@ -22,6 +22,28 @@ BUSIEST: Final = 12
 """So many of the busiest accounts are hubs in any case."""
 FOLLOWERS_MIN: Final = 12
 """Any other has so many *followers*: less busy accounts that trade with it more than with anyone else."""
+
+
+class Cast(TypedDict):
+    """What all frames share."""
+
+    accounts: int
+    transfers: int
+    dots: list[int]
+    opened: list[float]
+    first_partners: list[int]
+    hubs: list[int]
+    hub_names: list[str]
+    follows: list[int]
+
+
+class Frame(TypedDict):
+    epoch: int
+    owners: list[int]
+    sizes: list[int]
+    loads: list[int]
+    hub_loads: list[int]
+    ties: list[list[int]]
 
 
 class EpochFrames:
@@ -44,8 +66,7 @@ class EpochFrames:
         self._dot_of = np.full(len(names) + 1, -1)  # the last is for -1
         self._dot_of[self._dots] = np.arange(len(self._dots))
 
-    def cast(self) -> dict[str, Any]:
-        """What all frames share."""
+    def cast(self) -> Cast:
         dots, dot_of, starts = self._dots, self._dot_of, self._starts
         pins = self._rows.ravel()
         first_pin = np.zeros(len(self._names), dtype=np.int64)
@@ -64,7 +85,7 @@ class EpochFrames:
             "follows": dot_of[self._hub_of[dots]].tolist(),
         }
 
-    def frame(self, epoch: int, owners: Ints, clusters: int) -> dict[str, Any]:
+    def frame(self, epoch: int, owners: Ints, clusters: int) -> Frame:
         """``epoch`` counts from 1, and ``owners`` has the cluster of each name during it, or 0."""
         so_far = self._rows[: self._starts[epoch]]
         accesses = so_far[self._starts[epoch - 1] :].ravel()

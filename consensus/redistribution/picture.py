@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, Literal, TypedDict
 
 import numpy as np
 
@@ -25,13 +25,37 @@ GROUPED_MAX: Final = 3_000_000
 HUB_FACTOR: Final = 10
 """Traffic has hubs if the busiest hundredth of its accounts is this many times as busy as the mean."""
 
-# The verdicts on a window.
+Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
+"""What the traffic of a window is like."""
 TOO_LITTLE: Final = "too_little"
 FEW: Final = "few"
 NO_GROUPS: Final = "no_groups"
 HUBS: Final = "hubs"
 TOGETHER: Final = "together"
 SCATTERED: Final = "scattered"
+
+
+class PictureMembers(TypedDict):
+    """The site's OpenAPI document explains them, under ``/api/map/``."""
+
+    accounts: int
+    clusters: list[int]
+    sizes: list[int]
+    dots: list[int]
+    per_dot: int
+    per_idle_dot: int
+    owners: list[int]
+    targets: list[int] | None
+    order: list[int]
+    names: dict[str, str]
+    groups: list[int]
+    loads: list[int]
+    ties: list[list[int]]
+    group_count: int
+    inside_pct: float | None
+    transactions: int
+    cross_shard_pct: float | None
+    verdict: Verdict
 
 
 class Picture:
@@ -55,10 +79,10 @@ class Picture:
             self.groups = connected_groups(sample)
         elif is_enough:
             self.groups = find_groups(sample.select(np.arange(sample.count) >= sample.count - GROUPED_MAX))
-        self.verdict = FEW if is_few else self._verdict() if is_enough else TOO_LITTLE
+        self.verdict: Verdict = FEW if is_few else self._verdict() if is_enough else TOO_LITTLE
         self._dots, self._per_dot, self._per_idle_dot = _choose_dots(uses, self.groups)
 
-    def _verdict(self) -> str:
+    def _verdict(self) -> Verdict:
         share_pct = self._sample.cross_shard_pct(self._blocks)
         if self.groups.max() < 0 and share_pct >= SETTLED_PCT:
             busiest = np.sort(self._uses[self._uses > 0])[::-1]
@@ -72,8 +96,8 @@ class Picture:
         sample = self._sample
         return ~sample.crosses(self.groups) & (self.groups[sample.accounts[sample.start[:-1]]] >= 0)
 
-    def document(self, moves: Sequence[Sequence[int]] | None = None) -> dict[str, Any]:
-        """The body of ``/api/map/``. Each of the ``moves`` begins with its account, source and target."""
+    def document(self, moves: Sequence[Sequence[int]] | None = None) -> PictureMembers:
+        """Each of the ``moves`` begins with its account, source and target."""
         sample, dots, has_groups = self._sample, self._dots, self.groups.max() >= 0
         owners = self._clusters[self._blocks]
         targets = owners.copy()

@@ -121,9 +121,7 @@ async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -
         local_gatherer.traffic.add(node, report)
     assert not coverage_of(local_gatherer.traffic.window(at_ms, HALF_LIFE_S)).is_enough
     assert coverage_of(await local_gatherer.window()).is_enough
-    assert (await local_gatherer.stats())["half_life_s"] > HALF_LIFE_S, (
-        "the stats report the half-life in use"
-    )
+    assert (await local_gatherer.stats()).half_life_s > HALF_LIFE_S, "the stats report the half-life in use"
 
 
 class FakeTraffic:
