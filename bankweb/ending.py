@@ -16,7 +16,14 @@ from bankweb.benchmarks.service import benchmarks
 from bankweb.identity import action_log
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.orchestration.experiments import BENCHMARK, REDISTRIBUTION, SCENARIO, Experiment, experiments
+from bankweb.orchestration.experiments import (
+    BENCHMARK,
+    REDISTRIBUTION,
+    SCENARIO,
+    TESTSET,
+    Experiment,
+    experiments,
+)
 from bankweb.redistribution import records as redistribution_records
 from bankweb.redistribution.service import redistributions
 from bankweb.rest.problems import Problem
@@ -59,6 +66,7 @@ async def _end(experiment: Experiment, actor: str) -> None:
     elif experiment.what == REDISTRIBUTION:
         await redistributions().run_command(await redistribution_records.find(key), "abort", actor)
     else:
+        assert experiment.what == TESTSET, experiment.what
         run = runs().get(key)
         action, end = ("testset-stop", runs().stop) if run.busy else ("testset-release", runs().release)
         await end(run)

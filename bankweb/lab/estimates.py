@@ -9,7 +9,7 @@ from django.urls import reverse
 
 from bankweb.benchmarks.progress import fraction_completed as completed_fraction
 from bankweb.benchmarks.service import benchmarks
-from bankweb.lab.models import REPORT, SIMULATION, VERIFY, Verdict
+from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict
 from bankweb.lab.service import CLICK_TIMEOUT_S, is_step_by_step, lab, runs_on_live_bank
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.runs.records import now
@@ -96,4 +96,4 @@ def _estimated_duration_s(kind: str, parameters: dict[str, Any]) -> float:
         first_seed, last_seed = int(parameters["seed"]), int(parameters["last"])
         seed_count = last_seed - first_seed + 1
         return SEED_S * seed_count
-    return REPORT_S if kind == REPORT else SCENARIO_S
+    return {REPORT: REPORT_S, SCENARIO: SCENARIO_S}[kind]

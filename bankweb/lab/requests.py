@@ -41,7 +41,7 @@ async def start(request: VerdictRequest, actor: str) -> Verdict:
             raise invalid(name, f"cannot be used with kind {kind}")
     if kind == REPORT:
         return await queue(kind, await reports.parameters_of(fields), actor)
-    parameters = _simulation_parameters(fields) if kind == SIMULATION else _verify_parameters(fields)
+    parameters = {SIMULATION: _simulation_parameters, VERIFY: _verify_parameters}[kind](fields)
     return await queue(kind, parameters, actor)
 
 
@@ -124,6 +124,7 @@ def name_of(kind: str, parameters: dict[str, Any]) -> str:
         return f"the course's report form{suffix}"[:_RUN_NAME_CHARS_MAX]
     if kind == VERIFY:
         return f"{parameters['duration']} s of {', '.join(parameters['faults'])}"[:_RUN_NAME_CHARS_MAX]
+    assert kind == SIMULATION, kind
     first_seed, last_seed = parameters["seed"], parameters["last"]
     seeds = f"seed {first_seed}" if first_seed == last_seed else f"seeds {first_seed} to {last_seed}"
     return f"{parameters['scenario'] or 'mixed faults'}, {seeds}"

@@ -79,6 +79,7 @@ class Lab(Processes[Verdict]):
             ]
         if row.kind == REPORT:
             return ["report", *reports.options(row.parameters), "--json", "--progress"]
+        assert row.kind == SIMULATION, row.kind
         options = ["simulate", *_simulate_options(row.parameters), "--json", "--progress"]
         if "schedule" in row.parameters:
             path = _run_file(row, "schedule.json")
@@ -145,6 +146,7 @@ class Lab(Processes[Verdict]):
         if row.kind == REPORT:
             row.progress = line["progress"]
             return
+        assert row.kind == SIMULATION, row.kind
         # A simulation prints one line per seed.
         seed_result = line["progress"]
         failed_seeds = previous_progress.get("failed", [])
@@ -199,7 +201,8 @@ def verdict_of(kind: str, result: dict[str, Any]) -> str:
         has_passed = result["ok"]
     elif kind == REPORT:
         has_passed = result["passed"] == len(result["cases"])
-    else:  # a simulation
+    else:
+        assert kind == SIMULATION, kind
         has_passed = not result["failures"]
     return OK if has_passed else VIOLATION
 
@@ -301,6 +304,7 @@ def shell_line(row: Verdict) -> str:
         return f"{project.command('scenario')} {scenario}{site_options}{by_step_option}"
     if row.kind == REPORT:
         return reports.shell_line(row.parameters)
+    assert row.kind == SIMULATION, row.kind
     command = " ".join([project.command("simulate"), *_simulate_options(row.parameters)])
     return f"{command} --schedule schedule.json" if "schedule" in row.parameters else command
 

@@ -74,6 +74,7 @@ class Param(NamedTuple):
             return _BOOLEANS[text]
         if self.kind == "list":
             return [self._read_choice(part) for part in text.split(",")]
+        assert self.kind == "str", self.kind
         if self.choices:
             return self._read_choice(text)
         if len(text) > TEXT_MAX or "\x00" in text:

@@ -31,6 +31,7 @@ def drawn(topology: Topology, options: BenchOptions, seed: int) -> Callable[[], 
     if options.population == ANYBODY:
         pairs = _any_pairs(topology, options, rng)
     else:
+        assert options.population == "communities", options.population
         traffic = Traffic("planted", topology.accounts, seed=options.seed)
         traffic.reseed(seed)
 

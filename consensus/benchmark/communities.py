@@ -29,7 +29,6 @@ from numpy.typing import NDArray
 from consensus.benchmark.generator import LoadError, Mix
 from consensus.protocol.types import AccountId, ClusterId
 
-KINDS: Final = ("uniform", "zipf", "planted", "planted-zipf", "lfr", "multi")
 COMMUNITY_SIZE: Final = 30
 INSIDE_SHARE: Final = 0.9
 LFR_INSIDE_SHARE: Final = 0.85
@@ -38,6 +37,16 @@ LFR_EXPONENT: Final = 1.5
 ZIPF_EXPONENT: Final = 0.99
 ACTIVITY_EXPONENT: Final = 0.6
 """The Zipf exponent inside a community. A higher one would put all load on a few accounts."""
+_EXPONENT_BY_KIND: Final = {
+    "uniform": 0.0,
+    "zipf": ZIPF_EXPONENT,
+    "planted": 0.0,
+    "planted-zipf": ACTIVITY_EXPONENT,
+    "lfr": ACTIVITY_EXPONENT,
+    "multi": 0.0,
+}
+KINDS: Final = tuple(_EXPONENT_BY_KIND)
+"""A kind's place in this order is part of its seed."""
 PAYEES_MAX: Final = 7
 PICK_ATTEMPTS_MAX: Final = 8
 SEED_MODULUS: Final = 2**64
@@ -78,15 +87,9 @@ class Traffic:
         default_inside_share = LFR_INSIDE_SHARE if kind == "lfr" else INSIDE_SHARE
         self._inside_share = default_inside_share if inside is None else inside
         self.community: NDArray[np.int32] = self._assign_communities()
-        if kind == "zipf":
-            exponent = ZIPF_EXPONENT
-        elif kind in ("lfr", "planted-zipf"):
-            exponent = ACTIVITY_EXPONENT
-        else:
-            exponent = 0.0
         rank = self._rng.permutation(accounts) + 1
         # An account's activity is its weight when a payer or payee is picked.
-        self._activity = rank.astype(np.float64) ** -exponent
+        self._activity = rank.astype(np.float64) ** -_EXPONENT_BY_KIND[kind]
         self._sort_by_community()
 
     def reseed(self, seed: int) -> None:

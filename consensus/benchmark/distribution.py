@@ -6,12 +6,11 @@ import random
 from bisect import bisect_right
 from collections.abc import Callable
 from itertools import accumulate
-from typing import Final
+from typing import Final, NamedTuple
 
 UNIFORM: Final = "uniform"
 ZIPF: Final = "zipf"
 HOTSPOT: Final = "hotspot"
-DISTRIBUTIONS: Final = (UNIFORM, ZIPF, HOTSPOT)
 
 SKEWNESS: Final = 1.0
 HOT_ACCOUNT_SHARE: Final = 0.1
@@ -29,25 +28,12 @@ def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: s
     clients of a run favour the same accounts.
     """
     assert count >= 1
-    assert distribution in DISTRIBUTIONS
-    if distribution == UNIFORM:
-        return lambda draw: int(draw() * count)
-    by_popularity = _by_popularity(count, seed)
-    if distribution == HOTSPOT:
-        return _hotspot_picker(by_popularity)
-    return _zipf_picker(by_popularity, skewness)
+    return _kind(distribution).picker(count, skewness, seed)
 
 
 def shares(distribution: str, count: int, skewness: float, seed: str) -> list[float]:
     """How likely the :func:`picker` of the same arguments is to pick each index."""
-    hot_count = max(1, int(count * HOT_ACCOUNT_SHARE))
-    if distribution == UNIFORM or count == 1:
-        return [1 / count] * count
-    if distribution == HOTSPOT:
-        weights = [HOT_ACCESS_SHARE / hot_count] * hot_count
-        weights += [(1 - HOT_ACCESS_SHARE) / (count - hot_count)] * (count - hot_count)
-    else:
-        weights = [rank**-skewness for rank in range(1, count + 1)]
+    weights = _kind(distribution).weights(count, skewness)
     total = sum(weights)
     return [weight / total for _, weight in sorted(zip(_by_popularity(count, seed), weights, strict=True))]
 
@@ -58,9 +44,26 @@ def _by_popularity(count: int, seed: str) -> list[int]:
     return indexes
 
 
-def _hotspot_picker(by_popularity: list[int]) -> Picker:
-    count = len(by_popularity)
-    hot_count = max(1, int(count * HOT_ACCOUNT_SHARE))
+def _uniform_weights(count: int, skewness: float) -> list[float]:
+    return [1.0] * count
+
+
+def _uniform_picker(count: int, skewness: float, seed: str) -> Picker:
+    return lambda draw: int(draw() * count)
+
+
+def _hot_count(count: int) -> int:
+    return max(1, int(count * HOT_ACCOUNT_SHARE))
+
+
+def _hotspot_weights(count: int, skewness: float) -> list[float]:
+    hot_count = _hot_count(count)
+    cold = [(1 - HOT_ACCESS_SHARE) / (count - hot_count) for _ in range(hot_count, count)]
+    return [HOT_ACCESS_SHARE / hot_count] * hot_count + cold
+
+
+def _hotspot_picker(count: int, skewness: float, seed: str) -> Picker:
+    by_popularity, hot_count = _by_popularity(count, seed), _hot_count(count)
 
     def pick(draw: Draw) -> int:
         if hot_count == count or draw() < HOT_ACCESS_SHARE:
@@ -70,14 +73,40 @@ def _hotspot_picker(by_popularity: list[int]) -> Picker:
     return pick
 
 
-def _zipf_picker(by_popularity: list[int], skewness: float) -> Picker:
+def _zipf_weights(count: int, skewness: float) -> list[float]:
+    return [rank**-skewness for rank in range(1, count + 1)]
+
+
+def _zipf_picker(count: int, skewness: float, seed: str) -> Picker:
     """Inverts the CDF by binary search, which is exact for any exponent and takes 0.3 µs per sample."""
-    cumulative_weights = list(accumulate([rank**-skewness for rank in range(1, len(by_popularity) + 1)]))
+    by_popularity = _by_popularity(count, seed)
+    cumulative_weights = list(accumulate(_zipf_weights(count, skewness)))
     total_weight = cumulative_weights[-1]
-    last_position = len(by_popularity) - 1
+    last_position = count - 1
 
     def pick(draw: Draw) -> int:
         position = bisect_right(cumulative_weights, draw() * total_weight)
         return by_popularity[min(position, last_position)]
 
     return pick
+
+
+class _Kind(NamedTuple):
+    """The ``weights`` are those of the most popular account, of the next, and so on."""
+
+    picker: Callable[[int, float, str], Picker]
+    weights: Callable[[int, float], list[float]]
+
+
+_KINDS: Final = {
+    UNIFORM: _Kind(_uniform_picker, _uniform_weights),
+    ZIPF: _Kind(_zipf_picker, _zipf_weights),
+    HOTSPOT: _Kind(_hotspot_picker, _hotspot_weights),
+}
+DISTRIBUTIONS: Final = tuple(_KINDS)
+
+
+def _kind(distribution: str) -> _Kind:
+    if distribution not in _KINDS:
+        raise ValueError(f"distribution {distribution!r:.40} is none of {', '.join(DISTRIBUTIONS)}")
+    return _KINDS[distribution]

@@ -216,7 +216,8 @@ class FloorNode:
                 rows_by_destination.setdefault((peer, M_DECISION), []).append(
                     (number, request, sender, receiver, amount)
                 )
-            else:  # APPLIED
+            else:
+                assert kind == APPLIED, kind
                 rows_by_destination.setdefault((client, M_FINISHED), []).append(number)
         for (outbox, message_type), rows in rows_by_destination.items():
             outbox.send((message_type, rows))

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from consensus.benchmark.generator import Accounts, Generator, LoadError
 from consensus.benchmark.operations import branches
+from consensus.benchmark.options import ANYBODY, BenchOptions
 from consensus.benchmark.options import SMALLBANK as SMALLBANK  # "X as X" re-exports X
 from consensus.benchmark.options import TRANSFERS as TRANSFERS
-from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.stream import Client, StepClient, Stream
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.protocol.topology import Topology
@@ -45,6 +45,7 @@ class Population:
             return lambda stream: StepClient(stream, operations)
         if self._options.population == "communities":
             return self._community_client_factory(cluster, seed)
+        assert self._options.population == ANYBODY, self._options.population
         generator = Generator(self._accounts, cluster, self._mix, str(seed))
         return lambda stream: Client(stream, generator)
 

@@ -94,7 +94,7 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
         async with program_engine(command, topology, memory_limit_gb()) as program:
             yield program
         return
-    engine_context = _run_postgres(topology, bench) if engine == POSTGRES else _run_etcd(topology)
+    engine_context = {POSTGRES: _run_postgres(topology, bench), ETCD: _run_etcd(topology)}[engine]
     try:
         async with engine_context as running_engine:
             yield running_engine

@@ -26,7 +26,7 @@ from consensus.cli.command import (
 from consensus.cli.judged_program import PAGE_SUFFIX, WritePage, memory_limit_gb, own_files, resolve_command
 from consensus.course.judge.isolation import SandboxError, sandbox, why_unavailable
 from consensus.course.maelstrom.nemesis import FAULTS, PARTITION
-from consensus.course.maelstrom.network import CONSTANT, EXPONENTIAL, TOPOLOGIES, UNIFORM, Conditions, Message
+from consensus.course.maelstrom.network import CONSTANT, DELAYS, TOPOLOGIES, Conditions, Message
 from consensus.course.maelstrom.run import WORKLOADS, Plan, run_plan
 from consensus.course.maelstrom.services import services
 from consensus.course.maelstrom.verdict import Result
@@ -130,7 +130,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--latency-dist",
-        choices=(CONSTANT, UNIFORM, EXPONENTIAL),
+        choices=tuple(DELAYS),
         default=CONSTANT,
         help="delay distribution",
     )

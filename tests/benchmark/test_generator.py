@@ -14,7 +14,7 @@ from statistics import mean, pstdev
 
 import pytest
 
-from consensus.benchmark.distribution import picker
+from consensus.benchmark.distribution import DISTRIBUTIONS, picker, shares
 from consensus.benchmark.due import Due
 from consensus.benchmark.generator import Accounts, Generator, LoadError, Mix
 from consensus.benchmark.metrics import Latencies, RunMetrics
@@ -103,6 +103,22 @@ def test_hotspot_sends_80_percent_of_accesses_to_hot_accounts() -> None:
     access_counts = count_accesses("hotspot", 100)
     assert sum(access_counts[:10]) / 20_000 == pytest.approx(0.8, abs=0.02)
     assert len(access_counts) == 100
+
+
+@pytest.mark.parametrize("count", [1, 20])
+@pytest.mark.parametrize("distribution", DISTRIBUTIONS)
+def test_shares_are_those_of_the_picker(distribution: str, count: int) -> None:
+    pick, draw = picker(distribution, count, skewness=1.2, seed="1"), random.Random(1).random
+    picked = Counter(pick(draw) for _ in range(20_000))
+    seen = [picked[index] / 20_000 for index in range(count)]
+    assert seen == pytest.approx(shares(distribution, count, 1.2, "1"), abs=0.01)
+
+
+def test_unknown_distribution_is_not_taken_for_another() -> None:
+    with pytest.raises(ValueError, match="latest"):
+        shares("latest", 10, 1.0, "")
+    with pytest.raises(ValueError, match="latest"):
+        picker("latest", 10)
 
 
 def test_same_seed_gives_same_hot_accounts() -> None:

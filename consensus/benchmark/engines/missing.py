@@ -52,10 +52,8 @@ def require(engine: str) -> None:
             f"the Python client of {TITLES[engine]} is not installed here: "
             f"pip install {' '.join(missing_packages)}"
         )
-    if engine == POSTGRES:
-        postgres_bin_folder()
-    else:
-        etcd_path()
+    find_server = {POSTGRES: postgres_bin_folder, ETCD: etcd_path}[engine]
+    find_server()
 
 
 def _is_importable(module: str) -> bool:

@@ -18,6 +18,11 @@ from consensus.protocol.faults import LinkFault
 
 IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 CONSTANT, UNIFORM, EXPONENTIAL = "constant", "uniform", "exponential"
+DELAYS: Final[dict[str, Callable[[random.Random, float], float]]] = {
+    CONSTANT: lambda _, mean_s: mean_s,
+    UNIFORM: lambda rng, mean_s: rng.uniform(0, 2 * mean_s),
+    EXPONENTIAL: lambda rng, mean_s: mean_s and rng.expovariate(1 / mean_s),
+}
 
 
 class MessageError(Exception):
@@ -51,11 +56,7 @@ class Conditions(msgspec.Struct, frozen=True):
 
     def delay_s(self, rng: random.Random) -> float:
         mean_s = self.latency_ms / 1e3
-        if self.distribution == UNIFORM:
-            return rng.uniform(0, 2 * mean_s)
-        if self.distribution == EXPONENTIAL and mean_s:
-            return rng.expovariate(1 / mean_s)
-        return mean_s
+        return DELAYS[self.distribution](rng, mean_s)
 
 
 class Observer(Protocol):

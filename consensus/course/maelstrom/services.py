@@ -58,6 +58,7 @@ def value_after(request: Request, stored_value: bytes | None) -> bytes | None:
         raise Refused(KEY_MISSING, "key does not exist")
     if request.type == "read":
         return stored_value
+    assert request.type == "cas", request.type
     if stored_value is not None and stored_value != _canonical(request.expected):
         raise Refused(PRECONDITION_FAILED, f"the value is {stored_value[:80].decode(errors='replace')}")
     return _canonical(request.to)

@@ -99,6 +99,7 @@ class Oracle:
                     outcome = "ok"
                     balance_read = cluster_balances[touched_clusters[0]].get(accounts[0], self.balance)
                 else:
+                    assert kind == "transfer", kind
                     sender_cluster, receiver_cluster = touched_clusters
                     outcome = self._apply_transfer(
                         cluster_balances[sender_cluster], cluster_balances[receiver_cluster], *arguments

@@ -138,6 +138,7 @@ def _apply(operation: Operation, state: tuple[Any]) -> tuple[Any] | None:
         return state if state == (operation.reply.get("value"),) else None
     if operation.kind == "write":
         return (request["value"],)
+    assert operation.kind == "cas", operation.kind
     return (request["to"],) if state == (request["from"],) else None
 
 
