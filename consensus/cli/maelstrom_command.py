@@ -44,7 +44,7 @@ EXIT_STATUSES: Final = {"ok": 0, "failed": EXIT_FAILED, "unknown": EXIT_USAGE}
 UNSUPPORTED_COMMANDS: Final = {
     "serve": "add --save FILE to a test, and open the page that it writes",
     "demo": "no nodes come with this command; name one with test --bin",
-    "doc": "the workloads are described in docs/howto/maelstrom.md",
+    "doc": "the workloads are described in docs/reference/maelstrom.md",
     "analyze": "no history is stored; run the test again",
 }
 UNSUPPORTED_OPTIONS: Final = {

@@ -1,4 +1,4 @@
-"""Marks the links that students have handed in for exercises (docs/howto/exercises.md).
+"""Marks the links that students have handed in for exercises (docs/reference/marking.md).
 
 * ``links``: finds a link in what a student has handed in.
 * ``unpacking``, ``table``, ``headings``: from a course system's file to rows and columns.

@@ -1,7 +1,7 @@
 """The sandbox: the real replicas in simulated time, at the pace of beats, with a visitor's hand on them.
 
 One function, :func:`~consensus.simulation.sandbox.play.play`, leads from moves to beats. It needs no process,
-file or Django. The modules are internal; a sandbox's link is the stable format (docs/howto/sandbox.md).
+file or Django. The modules are internal; a sandbox's link is the stable format (docs/reference/sandbox.md).
 
 * ``shape``: which clusters, nodes and accounts there are.
 * ``network``, ``client``, ``bank``: messages on their links, requests and their retries, and time.

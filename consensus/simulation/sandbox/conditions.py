@@ -1,4 +1,4 @@
-"""The conditions of an exercise's goal, such as "Y is chosen". docs/howto/exercises.md lists them.
+"""The conditions of an exercise's goal, such as "Y is chosen". docs/reference/exercises.md lists them.
 
 A condition is one or more claims, joined by "and" or "while". A claim is a row of a table here, or its
 negation. It is about a state, such as "n2 is down", or about an event, such as "n2 crashes".

@@ -1,4 +1,4 @@
-"""What a visitor can do, as it is written in a link (docs/howto/sandbox.md lists the moves).
+"""What a visitor can do, as it is written in a link (docs/reference/sandbox.md lists the moves).
 
 Each move changes the bank, and returns the facts that say so.
 """

@@ -1,6 +1,6 @@
 /**
  * A sandbox's link. All of it is in the URL's fragment, so that it opens wherever a sandbox is served
- * (docs/howto/sandbox.md has the format).
+ * (docs/reference/sandbox.md has the format).
  *
  * @typedef {object} Link
  * @property {string[]} moves those of the branch that is shown, at its beat `at`; `tried` has the other branches

@@ -1,6 +1,6 @@
 /**
  * Says how a beat of a real bank is rebuilt in the sandbox: a bank with the same nodes, leaders, accounts and balances,
- * the same request and faults, and the step of the protocol to play up to (docs/howto/sandbox.md has the notation).
+ * the same request and faults, and the step of the protocol to play up to (docs/reference/sandbox.md has the notation).
  */
 
 import { entryOf } from "./storyscene.js";

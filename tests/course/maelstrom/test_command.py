@@ -146,3 +146,13 @@ def test_invalid_option_is_named_in_the_error(
 ) -> None:
     assert run_command(tmp_path, "echo", sys.executable, *arguments.split()) == 2
     assert capfd.readouterr().err.startswith(f"maelstrom: {invalid_option}")
+
+
+@pytest.mark.process
+def test_the_guides_node_passes_without_faults(tmp_path: Path) -> None:
+    guide = (Path(__file__).parents[3] / "docs" / "howto" / "maelstrom.md").read_text(encoding="utf-8")
+    node = tmp_path / "node.py"
+    node.write_text(guide.partition("```python\n")[2].partition("```")[0], encoding="utf-8")
+    node.chmod(0o755)
+    quickly = ("--node-count", "2", "--time-limit", "1", "--rate", "50", "--recovery-time", "1")
+    assert run_command(tmp_path, "broadcast", str(node), *quickly) == 0

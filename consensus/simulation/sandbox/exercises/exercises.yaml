@@ -1,4 +1,4 @@
-# The exercises of Learn, in the order of its chapters. docs/howto/exercises.md has the format.
+# The exercises of Learn, in the order of its chapters. docs/reference/exercises.md has the format.
 - name: one-is-missing
   title: One node is missing
   level: easy

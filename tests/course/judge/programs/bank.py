@@ -2,8 +2,8 @@
 """A small correct bank for testing the judge.
 
 One process simulates all nodes. Every node has its own store, and a cluster decides only with a majority.
-The bank speaks the protocol in docs/howto/judge.md. Each faulty program in this folder overrides a few of its
-methods.
+The bank speaks the protocol in docs/reference/judge.md. Each faulty program in this folder overrides a few of
+its methods.
 """
 
 from __future__ import annotations
