@@ -46,7 +46,7 @@ from consensus.simulation.small_limits import tightened
 from consensus.storage import checkpoint, files, writer
 from consensus.storage.segments import SEGMENT_BYTES_MIN
 from tests.virtual.disk import Disk, Queue, Thread
-from tests.virtual.loop import Loop, Process
+from tests.virtual.loop import Loop, Process, current_process
 from tests.virtual.network import Network
 
 SECRET = "virtual"
@@ -74,6 +74,8 @@ class Setup:
     limits: dict = field(default_factory=dict)
     constants: dict = field(default_factory=dict)
     """Values by ``module:NAME``."""
+    skews_s: dict = field(default_factory=dict)
+    """How far the wall clocks of processes are ahead, by name."""
 
     def topology(self):
         return replace(
@@ -222,12 +224,17 @@ class Alarm(logging.Handler):
 
 def _install(patch, bank, seed):
     loop, network, sync_s = bank.loop, bank.network, bank.setup.sync_s
+
+    def wall_ns():
+        skew_s = bank.setup.skews_s.get(current_process.get(loop.kernel).name, 0)
+        return EPOCH_S * 10**9 + int((loop.now + skew_s) * 1e9)
+
     # Clocks.
     patch.setattr(time, "monotonic", loop.time)
     patch.setattr(time, "monotonic_ns", lambda: int(loop.now * 1e9))
     patch.setattr(time, "clock_gettime_ns", lambda clock: int(loop.now * 1e9))
-    patch.setattr(time, "time", lambda: EPOCH_S + loop.now)
-    patch.setattr(time, "time_ns", lambda: EPOCH_S * 10**9 + int(loop.now * 1e9))
+    patch.setattr(time, "time", lambda: wall_ns() / 1e9)
+    patch.setattr(time, "time_ns", wall_ns)
     # Chance, which includes the order of a set of objects.
     entropy, numbered = random.Random(f"entropy {seed}"), {}
     patch.setattr(os, "urandom", entropy.randbytes)

@@ -26,6 +26,9 @@ class Traffic:
         first, last = topology.clusters[0], topology.clusters[-1]
         self._employers = (first.first_account, first.first_account + 1)
         self._staff = range(last.first_account + 2, last.last_account + 1)[:20]
+        self._buyers = range(first.first_account, first.last_account + 1)
+        middle = topology.clusters[len(topology.clusters) // 2]
+        self._shops = range(middle.last_account, middle.first_account, -1)[: random.choice((2, 2, 3, 8))]
         self.hub, self.employee = self._ranked[0], self._staff[0]
 
     def zipf(self, count):
@@ -46,7 +49,20 @@ class Traffic:
                 pair = random.choice(self._ranked), hub
             case "hub":
                 pair = self.pair(random.choice(("from hub", "to hub", "from hub", "to hub", "zipf")))
+            case "market":
+                pair = self._market_pair()
         return pair if pair[0] != pair[1] else self.pair(pattern)
+
+    def _market_pair(self):
+        """Most buyers pay only the first shop. The last cluster deals with the rest of the market."""
+        loyal, others = self._buyers[6:], self._buyers[:6]
+        pairs = (
+            (loyal, self._shops[:1]),
+            (others, self._shops),
+            (self._staff, self._shops[1:]),
+            (self._buyers[-1:], self._staff),
+        )
+        return tuple(map(self._random.choice, *self._random.choices(pairs, (10, 12, 1, 0.3))))
 
     def payroll(self):
         employer = self._random.choice(self._employers)
@@ -67,11 +83,12 @@ class Customers:
     # --- single transfers ---
 
     async def teller(self):
-        async with self._world.bank.client() as client:
+        async with self._world.bank.client() as client, asyncio.TaskGroup() as group:
             await client.ready()
             while self._world.is_open:
                 count = self._random.choice((3, self._plan.wave, self._plan.wave))
-                await asyncio.gather(*(self._pay_with_retry(client) for _ in range(count)))
+                wave = [group.create_task(self._pay_with_retry(client)) for _ in range(count)]
+                await asyncio.wait(wave, timeout=self._plan.wave_wait_s)
                 await asyncio.sleep(self._random.choice((0, 0.02, 0.1)))
 
     async def _pay_with_retry(self, client):

@@ -4,6 +4,7 @@ import asyncio
 
 from consensus.client.exclusive import BankBusyError
 from consensus.client.rollout import rollout
+from tests.virtual.bank import until
 
 KINDS = (
     "kill",
@@ -17,21 +18,29 @@ KINDS = (
     "reset",
     "kill_client",
 )
+OF_PROGRAMS = ("kill_client",)
 SPANS_S = (0.02, 0.3, 1.2, 3.5)
 """Shorter than a heartbeat, and longer than an election, a two-phase commit and a client's deadline."""
 
 
 class Faults:
-    """``programs`` has the process of each client program, by name."""
+    """``programs`` has the process of each client program, by name.
+
+    ``struck_s`` says when a fault first struck each cluster.
+    """
 
     def __init__(self, bank, random, programs, seen):
         self._bank, self._random, self._programs, self._seen = bank, random, programs, seen
+        self.struck_s = {}
         self._wiped_clusters = set()
         self._down = set()
         self._has_rolled_out = False
 
     async def run(self, kinds, gap_s, end_s):
         bank, random = self._bank, self._random
+        if kinds == ("dead_coordinator",):
+            await self.dead_coordinator(end_s)
+            return
         async with asyncio.TaskGroup() as group:
             while kinds and bank.loop.now + (wait_s := random.uniform(0, 2 * gap_s)) < end_s:
                 await asyncio.sleep(wait_s)
@@ -39,6 +48,8 @@ class Faults:
                 leader = bank.leader(cluster.id)
                 node = leader.me if leader and random.random() < 0.7 else random.choice(cluster.members)
                 self._seen[f"fault {kind}"] += 1
+                if kind not in OF_PROGRAMS:
+                    self.struck_s.setdefault(cluster.id, bank.loop.now)
                 group.create_task(getattr(self, kind)(node, *random.choices(SPANS_S, (12, 12, 5, 1))))
 
     async def kill(self, node, span_s):
@@ -118,6 +129,7 @@ class Faults:
         if self._has_rolled_out:
             return
         self._has_rolled_out = True
+        self.struck_s = dict.fromkeys(bank.topology.cluster_by_id, bank.loop.now) | self.struck_s
         async with bank.admin() as admin:
             command = asyncio.create_task(rollout(admin, report=lambda line: None))
             while not command.done():
@@ -128,6 +140,19 @@ class Faults:
                 command.result()
             except BankBusyError:
                 self._has_rolled_out = False
+
+    async def dead_coordinator(self, end_s):
+        """Kill the last cluster while another one holds a lock for it. It stays down until the load ends."""
+        bank, (*others, last) = self._bank, self._bank.topology.clusters
+
+        def has_a_lock_elsewhere():
+            states = (leader.replica.machine.state for each in others if (leader := bank.leader(each.id)))
+            return any(tx.coordinator == last.id for state in states for tx in state.cross.prepared.values())
+
+        await until(lambda: has_a_lock_elsewhere() or bank.loop.now > end_s, every_s=0.001)
+        self._seen["fault dead_coordinator"] += 1
+        self.struck_s[last.id] = bank.loop.now
+        await asyncio.gather(*(self.kill(node, end_s - bank.loop.now) for node in last.members))
 
     def _some_program(self):
         return self._random.choice(list(self._programs.values()) or [None])

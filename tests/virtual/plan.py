@@ -4,7 +4,7 @@ Each seed leaves out some kinds of load and fault altogether, because one kind c
 another: a single transfer interrupts the stream of bulks that would have starved a read.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, SESSIONS_MAX
@@ -26,6 +26,7 @@ THRESHOLDS = {
     "consensus.redistribution.mover:BASELINE_WAIT_S": (0.1,),
 }
 """Each has one of these values in half of the seeds, and its own in the others."""
+SKEWS_S = (0, 0, 0.05, 2, -2, 3_600)
 
 
 @dataclass(frozen=True)
@@ -36,6 +37,8 @@ class Plan:
     tellers: int
     """Programs that send single transfers, up to ``wave`` at a time."""
     wave: int
+    wave_wait_s: float | None
+    """After this time, a teller sends its next wave although the last one has not ended."""
     teller_pattern: str
     payers: int
     """Programs that call ``transfer_many``."""
@@ -64,12 +67,13 @@ def draw_plan(seed):
     faults = tuple(random.sample(KINDS, pick((0, 0, 1, 3, len(KINDS)))))
     if random.random() < 0.05:
         faults = ("rollout",)
-    return Plan(
+    plan = Plan(
         setup,
         load_s=1.5 if faults or not tellers else 0.8,
         amount_max=pick((3, min(AMOUNT_MAX, setup.balance // 2))),
         tellers=tellers,
         wave=pick((8, 12, 20)),
+        wave_wait_s=None,
         teller_pattern=pick(("hub", "hub", "from hub", "to hub", "zipf", "zipf", "few")),
         payers=payers,
         payer_pattern="payroll" if is_payroll else pick(("uniform", "zipf", "hub")),
@@ -77,6 +81,39 @@ def draw_plan(seed):
         backups=random.random() < 0.3,
         faults=faults,
         fault_gap_s=pick((0.1, 0.4)),
+    )
+    if random.random() < 0.3:
+        plan = replace(plan, setup=replace(setup, skews_s=_draw_skews(random, plan)))
+    if tellers and setup.clusters > 2 and random.random() < 0.3:
+        return _as_stream(plan, pick(("market", "market", "market", "hub")), ("dead_coordinator",))
+    if tellers and setup.clusters > 1 and plan.setup.skews_s and random.random() < 0.3:
+        return _as_stream(replace(plan, setup=replace(plan.setup, far_s=0.015)), "hub", ())
+    return plan
+
+
+def _draw_skews(random, plan):
+    """The nodes of a cluster share a clock."""
+    skews_s = {
+        f"{kind} {number}": random.choice(SKEWS_S) for kind in ("teller", "payer") for number in (0, 1)
+    }
+    for cluster in plan.setup.topology().clusters:
+        skews_s |= dict.fromkeys(cluster.members, random.choice(SKEWS_S))
+    return skews_s
+
+
+def _as_stream(plan, pattern, faults):
+    """The tellers wait for no answers, and go on for longer than a transfer may wait behind convoys."""
+    return replace(
+        plan,
+        setup=replace(plan.setup, balance=max(plan.setup.balance, 10**6)),
+        load_s=1.5,
+        amount_max=3,
+        tellers=2,
+        wave=12,
+        wave_wait_s=0.02,
+        teller_pattern=pattern,
+        payers=0,
+        faults=faults,
     )
 
 

@@ -14,6 +14,7 @@ from consensus.client.formation import form
 from consensus.client.results import FORGOTTEN, SESSION_EXPIRED, UNKNOWN
 from consensus.supervisor.audit import audit
 from consensus.verification.checker.history import AUDIT
+from tests.virtual.aborts import Aborts
 from tests.virtual.bank import run, until
 from tests.virtual.books import Books, current_payment
 from tests.virtual.customers import Customers, Traffic
@@ -68,7 +69,9 @@ class World:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(bulk_call, "Run", self.books.new_run)
             self.waits.watch_copies(patch)
-            await self._load(self._programs(), self.plan.load_s)
+            with Aborts(self.bank).watching() as aborts:
+                await self._load(self._programs(), self.plan.load_s)
+            self.seen += aborts.check(self._faults.struck_s)
             if self.plan.setup.init:
                 assert not await form(self.bank.topology, self.bank.secret), "the bank was formed twice"
             await self._settle()
