@@ -154,6 +154,16 @@ def test_transfers_on_free_accounts_overtake_one_that_waits_for_a_dead_participa
     assert statuses(bank) == [None] * 4 + [0] * 3
 
 
+def test_a_transfer_that_shares_only_its_receiver_with_a_waiter_commits():
+    bank = bank_with((1, 21))
+    for node in (7, 8, 9):
+        bank.crash(node)
+    bank.hop()
+    bank.pay(1, 12), bank.pay(2, 12)
+    bank.hop(25)
+    assert statuses(bank) == [None, Status.LOCK_TIMEOUT, 0]
+
+
 def test_the_oldest_possible_members_and_the_session_of_a_convoy_do_no_harm():
     bank = DistantBank()
     items = [Item(number, (1, -1, 11, 1), age_us=-(2**63)) for number in (1, 2)]
@@ -172,6 +182,45 @@ def test_a_receiver_that_stays_locked_fails_only_its_own_transfers():
         bank.pay(*transfer)
     bank.hop(80)
     assert statuses(bank) == [None, Status.LOCK_TIMEOUT, 0, 0, Status.LOCK_TIMEOUT]
+
+
+def test_a_receiver_that_stays_locked_does_not_stop_the_payments_to_another():
+    bank = bank_with((21, 13))
+    bank.hop()
+    for node in (7, 8, 9):
+        bank.crash(node)
+    innocent = []
+    for _ in range(40):
+        bank.pay(2, 13), bank.pay(2, 11)
+        innocent.append(bank.pay(1, 11))
+        bank.hop(8)
+    assert {bank.client.status_by_number.get(number) for number in innocent[:-8]} == {0}
+
+
+@pytest.mark.parametrize("skew_s", [-2, 2])
+def test_members_that_give_way_run_again_although_the_clock_of_their_leader_is_wrong(skew_s):
+    bank = DistantBank()
+    age_us = bank.replica(1).ctx.wall_us + 3_000_000
+    for node, skew_us in ((1, skew_s * 1_000_000), (4, 0)):
+        bank.replica(node).ctx.wall_offset_us += 3_000_000 + skew_us
+    bank.pay(11, 1), bank.pay(11, 1)
+    bank.request(1, Submit(SESSION, 0, [Item(number, (1, -1, 11, 1), (), age_us + 9) for number in (3, 4)]))
+    bank.hop(12)
+    assert bank.client.status_by_number == dict.fromkeys((1, 2, 3, 4), 0)
+
+
+def test_the_next_convoy_outlasts_a_slow_round_of_a_coordinator_whose_clock_is_ahead():
+    bank = DistantBank()
+    bank.replica(1).ctx.wall_offset_us += 2_000_000
+    for _ in range(3):
+        bank.pay(1, 11)
+    bank.hop()
+    bank.pay(1, 11), bank.pay(1, 11)
+    bank.stuck.update((1, 2, 3))
+    bank.hop(24)
+    bank.stuck.clear()
+    bank.hop(12)
+    assert statuses(bank) == [0] * 5
 
 
 @pytest.mark.parametrize("cycle", [[(1, 11), (11, 1)], [(1, 11), (11, 21), (21, 1)]], ids=["two", "three"])

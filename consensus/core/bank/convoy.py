@@ -32,10 +32,11 @@ _UNKNOWN: Final = (-1, -1)
 
 
 class Disbanded(NamedTuple):
-    """The members that a convoy has left without an outcome, and why."""
+    """The members that a convoy has left without an outcome, and the receivers at which it timed out."""
 
+    convoy: TxId
     transfers: list[tuple[SessionId, Item]]
-    status: int
+    locked: list[AccountId]
 
 
 class Funds:
@@ -78,14 +79,14 @@ def prepare(
     """Prepare all members or none: the participant has already been asked for exactly these credits."""
     state, members, (whole,) = rules.state, convoy.members, convoy.items
     state.level = max(state.level, CONVOY_LEVEL)
-    funds = Funds(state)
+    tx, funds = TxId(convoy.session, whole.number), Funds(state)
     if len({(member.session, member.number) for member in members}) < len(members) or not all(
         is_new(state, member.session, member.number) and funds.spend(payer, amount)
         for member, payer, amount in zip(members, whole.legs[::4], whole.legs[3::4], strict=True)
     ):
         transfers = [_transfer_of(member, whole.legs, i) for i, member in enumerate(members)]
-        return Disbanded(transfers, Status.LOCK_CONFLICT)
-    tx, (debits, _) = TxId(convoy.session, whole.number), local_part(whole, rules.own)
+        return Disbanded(tx, transfers, [])
+    debits, _ = local_part(whole, rules.own)
     prepared = Prepared(
         *tx, rules.own, slot, whole.age_us, debits, rules.apply_legs(debits), slot, index, ballot,
         whole.legs, whole.homes, members=members,
@@ -146,11 +147,13 @@ def answer_members(
 ) -> tuple[list[CrossAnswer], Disbanded]:
     """After the decision, give each member the outcome that it would have had right after the one before."""
     answers: dict[SessionId, CrossAnswer] = {}
-    rest = Disbanded([], decision.status)
+    rest = Disbanded(convoy.tx, [], [])
     for i, member in enumerate(convoy.members):
         if decision.status and not holds_for(decision, i):
             rest.transfers.append(_transfer_of(member, convoy.all_legs, i))
             continue
+        if decision.status == Status.LOCK_TIMEOUT:
+            rest.locked.append(convoy.all_legs[4 * i + 2])
         session = state.sessions.get(member.session)
         if (answer := answers.get(member.session)) is None:
             answer = answers[member.session] = CrossAnswer(member.session, [], [], [])

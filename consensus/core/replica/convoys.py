@@ -8,17 +8,19 @@ docs/protocol/convoys.md has the rules, and ``bank/convoy.py`` applies a convoy.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final, NamedTuple
 
-from consensus.core.bank.convoy import Funds, is_new
+from msgspec.structs import replace
+
+from consensus.core.bank.convoy import Disbanded, Funds, is_new
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context
 from consensus.core.lock_queues import Age, ItemWait, Waiting
 from consensus.core.proposal_queue import ProposalQueue, convoy_members_max
 from consensus.core.tracing import id_traced_like
-from consensus.protocol.messages.entries import Convoy, CrossItem, Member
+from consensus.protocol.messages.entries import Convoy, CrossItem, Item, Member
 from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, Slot, TxId
 
 MEMBERS_MIN: Final = 2
@@ -31,6 +33,7 @@ class _Transfer(NamedTuple):
     session: SessionId
     settled_below: int
     item: CrossItem
+    arrived_us: int
 
 
 def is_transfer(item: CrossItem) -> bool:
@@ -47,6 +50,10 @@ class Convoys:
         self._formed = 0
         self.unfunded: set[tuple[SessionId, int]] = set()
         """Queued transfers that are expected to abort. A vote is asked for only if one does get prepared."""
+        self._arrivals: dict[TxId, dict[TxId, int]] = {}
+        """For each open convoy, when its members first arrived at this leader."""
+        self._locked_until_us: dict[AccountId, int] = {}
+        """The receivers at which a convoy has lately timed out."""
 
     def hand_over(self, state: BankState, slot: Slot, being_read: set[AccountId]) -> list[AccountId]:
         """Free the accounts of the commits that are about to be proposed in ``slot``, and return them."""
@@ -64,17 +71,19 @@ class Convoys:
         """Call this just before a batch is taken from the queue, so that latecomers can still join."""
         waiting = self._waiting
         for row in self._queue.prepares_on(waiting.awaited_accounts):
-            first = _Transfer(*row)
-            if not is_transfer(first.item):
+            session, _, item = row
+            if not is_transfer(item):
                 continue
-            claim = waiting.claims.get(first.item.legs[2])
-            if claim is not None and claim.tx == (first.session, first.item.number):
-                transfers = self._gather(state, first)
+            claim = waiting.claims.get(item.legs[2])
+            if claim is not None and claim.tx == (session, item.number):
+                wait = waiting.claimants[claim.tx]
+                first = _Transfer(*row, wait.arrived_us)
+                transfers = self._gather(state, first, self._company(item, wait))
                 if len(transfers) >= MEMBERS_MIN:
                     waiting.unclaim(first.item.legs[::2], claim.tx)
                     self._queue.replace_by_convoy(row, self._claim_for(transfers))
 
-    def _gather(self, state: BankState, first: _Transfer) -> list[_Transfer]:
+    def _gather(self, state: BankState, first: _Transfer, company: object) -> list[_Transfer]:
         """``first``, the transfers that wait for its accounts, those that wait for theirs, and so on."""
         waiting, accounts = self._waiting, list(first.item.legs[::2])
         funds = Funds(state, waiting.unlocking)
@@ -87,8 +96,8 @@ class Convoys:
             further = [each for each in waiter.accounts if each not in held]
             if wait.cross.legs[2] not in waiter.accounts or not waiting.is_next(waiter, further):
                 continue
-            transfer = _Transfer(waiter.tx.session, wait.settled_below, wait.cross)
-            fits = 0 < len(transfers) < self._members_max and wait.cross.homes == first.item.homes
+            transfer = _Transfer(waiter.tx.session, wait.settled_below, wait.cross, wait.arrived_us)
+            fits = 0 < len(transfers) < self._members_max and self._company(wait.cross, wait) == company
             if fits and _can_pay(state, funds, transfer):
                 waiting.leave(waiter)
                 transfers.append(transfer)
@@ -97,15 +106,37 @@ class Convoys:
             elif _lacks_funds(funds, wait.cross):  # it will abort without a lock, so it needs no claim
                 waiting.withdraw(waiter)
                 self.unfunded.add(waiter.tx)
-                self._queue.add_cross(*transfer, self._ctx.now_us)
+                self._queue.add_cross(*transfer[:3], self._ctx.now_us)
         return transfers
+
+    def _company(self, item: CrossItem, wait: ItemWait) -> object:
+        """Transfers share a convoy only if this is equal, so that they do not suffer each other's trouble."""
+        is_locked = self._locked_until_us.get(item.legs[2], 0) > self._ctx.now_us
+        return item.homes, is_locked, wait.has_returned
+
+    def returning(self, convoy: Disbanded) -> Iterator[tuple[SessionId, Item, int]]:
+        """The members that run again, each with the time of its first arrival."""
+        now_us, patience_us = self._ctx.now_us, self._ctx.patience_us
+        if convoy.locked:
+            recent = {account: due for account, due in self._locked_until_us.items() if due > now_us}
+            self._locked_until_us = recent | dict.fromkeys(convoy.locked, now_us + patience_us)
+        arrivals = self._arrivals.pop(convoy.convoy, {})
+        for session, item in convoy.transfers:
+            since_us = arrivals.get(TxId(session, item.number), now_us)
+            # An age from a clock that is ahead would make it give way again and again.
+            yield session, item if now_us - since_us < patience_us else replace(item, age_us=1), since_us
+
+    def clear(self) -> None:
+        self.unfunded.clear()
+        self._arrivals.clear()
 
     def _claim_for(self, transfers: list[_Transfer]) -> Convoy:
         members = tuple(
-            [Member(session, item.number, below, item.age_us) for session, below, item in transfers]
+            [Member(session, item.number, below, item.age_us) for session, below, item, _ in transfers]
         )
         legs = tuple(chain.from_iterable([transfer.item.legs for transfer in transfers]))
         tx = self._next_id(members)
+        self._arrivals[tx] = {TxId(each.session, each.item.number): each.arrived_us for each in transfers}
         # Older than each member. If ids broke that tie, two convoys could give way to each other's members
         # for ever.
         age = Age(max(min(member.age_us for member in members) - 1, _INT64_MIN), tx)

@@ -33,10 +33,12 @@ class Patience:
         """A request that holds nothing outlasts the convoy before it, even one whose participant is down."""
         if isinstance(waiter.payload, PartWait) and self._ctx.has_convoys:
             # After a hand-over, a prepare arrives before the commit that its coordinator is still logging.
-            is_young = abs(self._ctx.wall_us - waiter.payload.row.age_us) < self._ctx.patience_us
+            is_young = self._ctx.now_us - waiter.payload.arrived_us < self._ctx.patience_us
             return is_young and self._participant.awaits_own_coordinator(waiter)
         if not isinstance(waiter.payload, ItemWait):
             return False
+        if self._ctx.has_convoys and not self._is_own_account_held(waiter):
+            return True
         if self._ctx.now_us - waiter.payload.arrived_us >= self._ctx.patience_us:
             return False
         holders = self._participant.holder_ages(waiter.accounts)
@@ -47,9 +49,15 @@ class Patience:
         return waiter.is_patient
 
     def may_overtake(self, waiter: Waiter) -> bool:
-        """A request whose time is up does not wait on for accounts that a patient one has merely reserved."""
+        """A request whose time is up does not wait on for accounts that others have merely reserved."""
         is_held = bool(self._participant.holder_ages(waiter.accounts))
-        return isinstance(waiter.payload, ItemWait) and not is_held and self._is_behind_patient(waiter)
+        return isinstance(waiter.payload, ItemWait) and not is_held and self._ctx.has_convoys
+
+    def _is_own_account_held(self, waiter: Waiter) -> bool:
+        """A claim on the receiver in another cluster is no lock."""
+        cross = waiter.payload.cross
+        is_plain = cross is not None and len(cross.legs) == 4 and cross.legs[1] < 0
+        return bool(self._participant.holder_ages(cross.legs[:1] if is_plain else waiter.accounts))
 
     def _is_behind_patient(self, waiter: Waiter) -> bool:
         return any(head.is_patient for head in self._waiting.heads(waiter.accounts))
