@@ -17,8 +17,8 @@ from typing import Final
 
 from consensus.core.bank.audit import AuditReport
 from consensus.core.bank.state import BankState
-from consensus.core.lock_queues import Turn
 from consensus.core.replica.replica import Replica
+from consensus.core.scheduler import TurnRequest
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Level, Outcome, ReadItem, ReadResult, Status
@@ -369,7 +369,7 @@ class Checker(ReplyChecker):
             self._check_leader(node, life, replica)
         if observed.damaged and not acceptor.learner:
             self._check_rebuilt(node, replica)
-        if replica.waiting.waiters and not replica.frozen and replica.wake_at_us > replica.ctx.now_us:
+        if replica.scheduler.waiters and not replica.frozen and replica.wake_at_us > replica.ctx.now_us:
             _check_waiters(node, replica)
 
     def _check_log(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
@@ -525,12 +525,14 @@ def _check_waiters(node: NodeId, replica: Replica) -> None:
     For a turn, a bulk in flight counts as a claim.
     """
     has_bulk_in_flight = replica.admission.bulks.proposed_slot > replica.applied
-    locks, taken = replica.machine.state.cross.locks, set(replica.waiting.claims)
-    for waiter in sorted(replica.waiting.waiters.values(), key=attrgetter("place")):
-        if has_bulk_in_flight and isinstance(waiter.payload, Turn):
+    locks, taken = replica.machine.state.cross.locks, set(replica.scheduler.claims)
+    for waiter in sorted(replica.scheduler.waiters.values(), key=attrgetter("place")):
+        if has_bulk_in_flight and isinstance(waiter.request, TurnRequest):
             taken.update(waiter.accounts)
         if taken.isdisjoint(waiter.accounts) and not any(account in locks for account in waiter.accounts):
-            raise Violation("nobody waits in vain", f"n{node}: {waiter.tx} could have {waiter.accounts}")
+            raise Violation(
+                "nobody waits in vain", f"n{node}: {waiter.request.tx} could have {waiter.accounts}"
+            )
         taken.update(waiter.accounts)
 
 

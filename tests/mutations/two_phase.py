@@ -117,10 +117,10 @@ def acknowledged_before_it_is_chosen(patch: Patch) -> None:
     """A participant's leader acknowledges a decision on receipt, before it is chosen in the log."""
     original_on_decision = Participant.on_decision
 
-    def acknowledge_on_receipt(self: Participant, message: TxDecision) -> list[int]:
+    def acknowledge_on_receipt(self: Participant, message: TxDecision) -> None:
         for row in message.rows:
             self._ack(message.coordinator, row)
-        return original_on_decision(self, message)
+        original_on_decision(self, message)
 
     patch.setattr(Participant, "on_decision", acknowledge_on_receipt)
 

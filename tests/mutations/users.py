@@ -1,14 +1,8 @@
 """Mutations that leave the logs valid, and harm only the bank's users. The virtual bank detects them."""
 
 from consensus.client import canaries
-from consensus.core.lock_queues import Waiting
 from consensus.core.replica.reads import Reads
 from consensus.protocol.messages.client import Open
-
-
-def a_new_head_is_never_woken(patch):
-    """A transaction that enters a lock queue at its head waits, although its account is free."""
-    patch.setattr(Waiting, "_recheck_if_first", lambda *_: None)
 
 
 def a_read_waits_for_every_later_lock(patch):

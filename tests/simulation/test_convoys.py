@@ -33,13 +33,13 @@ def commits_begun(bank):
 
 
 def test_each_member_has_its_own_versions_balances_and_positions():
-    bank = bank_with((1, 11, 1), (1, 12, 2), (2, 12, 3), (3, 13, 4))
+    bank = bank_with((1, 11, 1), (1, 12, 2), (2, 11, 3), (3, 13, 4))
     bank.hop(2)
     outcomes = [bank.client.outcome(number) for number in (1, 2, 3, 4)]
     assert [each.legs for each in outcomes] == [
         (1, 99, 1, 101),
         (2, 97, 1, 102),
-        (1, 97, 2, 105),
+        (1, 97, 2, 104),
         (1, 96, 1, 104),
     ]
     assert len({(each.slot, each.index) for each in outcomes}) == len({each.parts for each in outcomes}) == 4
@@ -75,7 +75,7 @@ def test_nobody_gives_way_to_a_transfer_whose_commit_is_being_logged():
         bank.hold(1, follower)
     bank.hop(5)
     assert statuses(bank) == [None, None]
-    assert list(bank.replica(4).waiting.waiters) == [(SESSION, 2)]
+    assert list(bank.replica(4).scheduler.waiters) == [(SESSION, 2)]
 
 
 def test_the_next_convoy_outlasts_a_slow_round_of_its_coordinator():

@@ -5,8 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from consensus.core.twophase.participant import Participant
-from consensus.protocol.messages.txn import TxPending, TxRow
+from consensus.core.scheduler import Scheduler
 from consensus.simulation.config import Config
 from consensus.simulation.network import QUIET
 from consensus.simulation.run import play
@@ -36,15 +35,14 @@ def test_no_lock_abort(seed: int) -> None:
 
 
 def test_dying_without_asking_the_coordinator_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    def presume_pending(self: Participant, request: object) -> None:
-        rows = [TxRow(*tx, 0) for tx in self._state().cross.prepared]
-        self.on_pending(TxPending(0, rows))
+    def presume_pending(self: Scheduler, *_: object, **__: object) -> None:
+        self.give_way_to(self._state().cross.prepared)
 
-    monkeypatch.setattr(Participant, "_ask_whether_decided", presume_pending)
+    monkeypatch.setattr(Scheduler, "_judge", presume_pending)
     assert broken_invariant(scenario_config("lone-client", 1)) == INVARIANT
 
 
 def test_the_wait_for_a_decided_transaction_does_not_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     assert broken_invariant(slow_disks_config(), 6_000) is None
-    monkeypatch.setattr(Participant, "awaits_only_decisions", lambda self, waiter: False)
+    monkeypatch.setattr(Scheduler, "_has_lasted_too_long", lambda *_: True)
     assert broken_invariant(slow_disks_config(), 6_000) == INVARIANT

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.core.lock_queues import Waiting
 from consensus.core.step_io import Cut, Move
 from consensus.protocol.messages import bulk
-from consensus.protocol.messages.client import ReadRefused, Refusal, Status, Submit
+from consensus.protocol.messages.client import ReadRefused, Refusal, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Limits
 from consensus.simulation.invariants import Violation
+from tests.mutations.scheduler import a_new_head_is_never_woken
 from tests.simulation.bank import SESSION
 from tests.simulation.distant import READER, DistantBank
 from tests.simulation.test_bulks import packed
@@ -25,18 +25,18 @@ def test_a_retry_that_goes_to_the_head_of_a_queue_starts():
 
 
 def test_the_simulator_objects_to_a_waiter_that_could_run(monkeypatch):
-    monkeypatch.setattr(Waiting, "_recheck_if_first", lambda *_: None)
+    a_new_head_is_never_woken(monkeypatch)
     with pytest.raises(Violation, match="nobody waits in vain"):
         test_a_retry_that_goes_to_the_head_of_a_queue_starts()
 
 
-def test_a_deadlock_behind_a_local_transfer_ends_without_a_timeout():
+def test_a_deadlock_behind_a_local_transfer_ends_without_an_abort():
     bank = DistantBank()
     for transfer in ((11, 1), (11, 12), (1, 12)):
         bank.pay(*transfer)
         bank.run(1)
-    bank.hop(5)
-    assert bank.client.status_by_number == {1: 0, 2: 0, 3: Status.LOCK_CONFLICT}
+    bank.hop(8)
+    assert bank.client.status_by_number == {1: 0, 2: 0, 3: 0}
 
 
 @pytest.fixture

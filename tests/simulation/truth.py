@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
+from consensus.core.scheduler import Prepare
 from consensus.core.step_io import Receive
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import client, entries, migration, paxos, txn
@@ -792,14 +793,16 @@ class Claims:
         return any(not row.commit for _, row in self.w.rows(self.node, txn.TxDecision, self.tx))
 
     def waits_for_lock(self):
-        waiter = self.replica.waiting.waiters[_tx(self.tx)]
+        waiter = self.replica.scheduler.waiters[_tx(self.tx)]
         account = self.w.bank.shape.account_named(self.f.accounts[0])
-        claim = self.replica.waiting.claims.get(account)
+        claim = self.replica.scheduler.claims.get(account)
         holder = self.replica.machine.state.cross.locks.get(account) or claim.tx
         return account in waiter.accounts and holder == _tx(self.f.word)
 
     def older_waits(self):
-        return self.waits_for_lock() and self.replica.waiting.waiters[_tx(self.tx)].holds
+        return self.waits_for_lock() and isinstance(
+            self.replica.scheduler.waiters[_tx(self.tx)].request, Prepare
+        )
 
     def _statuses(self):
         return [row.status for tx in self.f.txs for _, row in self.w.rows(self.node, txn.TxVote, tx)]

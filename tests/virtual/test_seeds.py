@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutations import users
+from tests.mutations import scheduler, users
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
@@ -60,7 +60,7 @@ def test_a_seed_gives_the_same_history_in_another_process():
 
 # The filters only save time: they skip the seeds that lack the load in question.
 DETECTIONS = {
-    users.a_new_head_is_never_woken: (
+    scheduler.a_new_head_is_never_woken: (
         "standstill:",
         lambda plan: not (plan.faults or plan.payers or plan.moves),
     ),

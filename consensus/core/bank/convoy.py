@@ -42,16 +42,16 @@ class Disbanded(NamedTuple):
 class Funds:
     """What is left in the payers' accounts while transfers join a convoy."""
 
-    def __init__(self, state: BankState, unlocking: Container[AccountId] = ()) -> None:
+    def __init__(self, state: BankState, handed_over: Container[AccountId] = ()) -> None:
         self._state = state
-        self._unlocking = unlocking
+        self._handed_over = handed_over
         self._spent: dict[AccountId, int] = {}
 
     def balance(self, payer: AccountId) -> int | None:
         """The balance before the convoy; None if the account is locked, migrating or elsewhere."""
         state = self._state
         place = state.accounts.places.get(payer)
-        is_locked = payer in state.cross.locks and payer not in self._unlocking
+        is_locked = payer in state.cross.locks and payer not in self._handed_over
         if place is None or is_locked or payer in state.moves.migrating:
             return None
         return state.accounts.balances[place]
@@ -122,16 +122,14 @@ def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRo
     return list(convoys.values())
 
 
-def free_receivers(state: BankState, row: PrepareRow) -> tuple[int, ...]:
-    """For the vote of a convoy that has timed out: the version and balance of each unlocked receiver."""
+def free_receivers(state: BankState, row: PrepareRow, locked: Container[AccountId]) -> tuple[int, ...]:
+    """For the vote of a convoy that has timed out: the version and balance of each receiver not to blame."""
     if not row.session.endswith(CONVOY_SUFFIX):
         return ()
     values: list[int] = []
     for id in row.legs[::2]:
         account = state.accounts.get(id)
-        values += (
-            _UNKNOWN if account is None or id in state.cross.locks else (account.version, account.balance)
-        )
+        values += _UNKNOWN if id in locked else (account.version, account.balance) if account else (0, 0)
     return tuple(values)
 
 

@@ -1,51 +1,34 @@
 """Forms convoys at the leader: a transfer that is about to be proposed takes along those that wait for it.
 
-Transfers to one account of another cluster would wait there, each holding its payer. So that they meet here
-instead, a transfer also claims its receiver in this leader's lock queues, until it is decided.
-
 docs/protocol/convoys.md has the rules, and ``bank/convoy.py`` applies a convoy.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec.structs import replace
 
 from consensus.core.bank.convoy import Disbanded, Funds, is_new
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context
-from consensus.core.lock_queues import Age, ItemWait, Waiting
 from consensus.core.proposal_queue import ProposalQueue, convoy_members_max
+from consensus.core.scheduler import Scheduler, Transaction, is_transfer
 from consensus.core.tracing import id_traced_like
 from consensus.protocol.messages.entries import Convoy, CrossItem, Item, Member
-from consensus.protocol.types import CONVOY_SUFFIX, AccountId, SessionId, Slot, TxId
+from consensus.protocol.types import CONVOY_SUFFIX, AccountId, ClusterId, SessionId, TxId
 
 MEMBERS_MIN: Final = 2
-PREPARED_PER_WAITER_MAX: Final = 4
-"""With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
 _INT64_MIN: Final = -(1 << 63)
 
 
-class _Transfer(NamedTuple):
-    session: SessionId
-    settled_below: int
-    item: CrossItem
-    arrived_us: int
-
-
-def is_transfer(item: CrossItem) -> bool:
-    """Whether the first account pays the second, and nothing else. No balance of the receiver can fail it."""
-    return len(item.legs) == 4 and item.legs[1] < 0 and not item.conditions
-
-
 class Convoys:
-    def __init__(self, ctx: Context, queue: ProposalQueue, waiting: Waiting) -> None:
+    def __init__(self, ctx: Context, queue: ProposalQueue, scheduler: Scheduler) -> None:
         self._ctx = ctx
         self._queue = queue
-        self._waiting = waiting
+        self._scheduler = scheduler
         self._members_max = convoy_members_max(ctx.limits)
         self._formed = 0
         self.unfunded: set[tuple[SessionId, int]] = set()
@@ -55,64 +38,49 @@ class Convoys:
         self._locked_until_us: dict[AccountId, int] = {}
         """The receivers at which a convoy has lately timed out."""
 
-    def hand_over(self, state: BankState, slot: Slot, being_read: set[AccountId]) -> list[AccountId]:
-        """Free the accounts of the commits that are about to be proposed in ``slot``, and return them."""
-        if PREPARED_PER_WAITER_MAX * len(self._waiting.waiters) < len(state.cross.prepared):
-            return []
-        waiting, freed = self._waiting, []
-        for tx in self._queue.commits():
-            prepared = state.cross.prepared.get(tx)
-            if prepared and tx not in state.cross.bulks and being_read.isdisjoint(prepared.legs[::2]):
-                waiting.unlocking.update(dict.fromkeys(prepared.legs[::2], slot))
-                freed += [*prepared.legs[::2], *waiting.release_kept([tx])]
-        return freed
-
     def form(self, state: BankState) -> None:
         """Call this just before a batch is taken from the queue, so that latecomers can still join."""
-        waiting = self._waiting
-        for row in self._queue.prepares_on(waiting.awaited_accounts):
+        for row in self._queue.prepares_on(self._scheduler.awaited):
             session, _, item = row
-            if not is_transfer(item):
-                continue
-            claim = waiting.claims.get(item.legs[2])
-            if claim is not None and claim.tx == (session, item.number):
-                wait = waiting.claimants[claim.tx]
-                first = _Transfer(*row, wait.arrived_us)
-                transfers = self._gather(state, first, self._company(item, wait))
+            first = self._scheduler.claims.get(item.legs[2]) if is_transfer(item) else None
+            if isinstance(first, Transaction) and first.tx == (session, item.number):
+                transfers = self._gather(state, first)
                 if len(transfers) >= MEMBERS_MIN:
-                    waiting.unclaim(first.item.legs[::2], claim.tx)
                     self._queue.replace_by_convoy(row, self._claim_for(transfers))
 
-    def _gather(self, state: BankState, first: _Transfer, company: object) -> list[_Transfer]:
+    def _gather(self, state: BankState, first: Transaction) -> list[Transaction]:
         """``first``, the transfers that wait for its accounts, those that wait for theirs, and so on."""
-        waiting, accounts = self._waiting, list(first.item.legs[::2])
-        funds = Funds(state, waiting.unlocking)
+        scheduler, accounts, company = self._scheduler, list(first.accounts), self._company(first)
+        funds = Funds(state, scheduler.handed_over)
         transfers = [first] if _can_pay(state, funds, first) else []
         held = set(accounts)
-        for waiter in chain.from_iterable(map(waiting.queue_of, accounts)):  # ``accounts`` grows
-            wait = waiter.payload
-            if not isinstance(wait, ItemWait) or wait.cross is None or not is_transfer(wait.cross):
+        for waiter in chain.from_iterable(map(scheduler.queue_of, accounts)):  # ``accounts`` grows
+            transfer = waiter.request
+            if not isinstance(transfer, Transaction) or not isinstance(transfer.item, CrossItem):
                 continue
             further = [each for each in waiter.accounts if each not in held]
-            if wait.cross.legs[2] not in waiter.accounts or not waiting.is_next(waiter, further):
+            has_both_accounts = is_transfer(transfer.item) and len(waiter.accounts) == 2
+            if not has_both_accounts or (further and any(scheduler.waits_for(waiter, further))):
                 continue
-            transfer = _Transfer(waiter.tx.session, wait.settled_below, wait.cross, wait.arrived_us)
-            fits = 0 < len(transfers) < self._members_max and self._company(wait.cross, wait) == company
+            fits = 0 < len(transfers) < self._members_max and self._company(transfer) == company
             if fits and _can_pay(state, funds, transfer):
-                waiting.leave(waiter)
+                scheduler.withdraw(waiter)
                 transfers.append(transfer)
                 accounts += further
                 held.update(further)
-            elif _lacks_funds(funds, wait.cross):  # it will abort without a lock, so it needs no claim
-                waiting.withdraw(waiter)
-                self.unfunded.add(waiter.tx)
-                self._queue.add_cross(*transfer[:3], self._ctx.now_us)
+            elif _lacks_funds(funds, transfer.item):  # it will abort without a lock, so it needs no claim
+                scheduler.withdraw(waiter)
+                self.unfunded.add(transfer.tx)
+                self._queue.add_cross(
+                    transfer.tx.session, transfer.settled_below, transfer.item, self._ctx.now_us
+                )
         return transfers
 
-    def _company(self, item: CrossItem, wait: ItemWait) -> object:
+    def _company(self, transfer: Transaction) -> tuple[tuple[ClusterId, ...], bool, bool]:
         """Transfers share a convoy only if this is equal, so that they do not suffer each other's trouble."""
-        is_locked = self._locked_until_us.get(item.legs[2], 0) > self._ctx.now_us
-        return item.homes, is_locked, wait.has_returned
+        assert isinstance(transfer.item, CrossItem)
+        is_locked = self._locked_until_us.get(transfer.item.legs[2], 0) > self._ctx.now_us
+        return transfer.item.homes, is_locked, transfer.is_wary
 
     def returning(self, convoy: Disbanded) -> Iterator[tuple[SessionId, Item, int]]:
         """The members that run again, each with the time of its first arrival."""
@@ -130,32 +98,25 @@ class Convoys:
         self.unfunded.clear()
         self._arrivals.clear()
 
-    def _claim_for(self, transfers: list[_Transfer]) -> Convoy:
-        members = tuple(
-            [Member(session, item.number, below, item.age_us) for session, below, item, _ in transfers]
-        )
+    def _claim_for(self, transfers: list[Transaction]) -> Convoy:
+        members = tuple([Member(*each.tx, each.settled_below, each.age_us) for each in transfers])
         legs = tuple(chain.from_iterable([transfer.item.legs for transfer in transfers]))
-        tx = self._next_id(members)
-        self._arrivals[tx] = {TxId(each.session, each.item.number): each.arrived_us for each in transfers}
+        # The session is random for each process, as a client's is.
+        self._formed += 1
+        tx = id_traced_like(members, self._ctx.first_nonce.to_bytes(10) + CONVOY_SUFFIX, self._formed)
+        self._arrivals[tx] = {each.tx: each.arrived_us for each in transfers}
         # Older than each member. If ids broke that tie, two convoys could give way to each other's members
         # for ever.
-        age = Age(max(min(member.age_us for member in members) - 1, _INT64_MIN), tx)
-        accounts: Iterable[AccountId] = dict.fromkeys(legs[::2])
-        self._waiting.claim(accounts, age)
-        self._waiting.give_way_to(age, accounts)
+        age_us = max(min(member.age_us for member in members) - 1, _INT64_MIN)
+        self._scheduler.claim(replace(transfers[0], tx=tx, accounts=legs[::2], age_us=age_us))
         self._ctx.counters["convoys"] += 1
-        whole = CrossItem(tx.number, age.arrived_us, legs, transfers[0].item.homes * len(members))
-        return Convoy(tx.session, 0, [whole], members)
-
-    def _next_id(self, members: tuple[Member, ...]) -> TxId:
-        """The session is random for each process, as a client's is."""
-        self._formed += 1
-        return id_traced_like(members, self._ctx.first_nonce.to_bytes(10) + CONVOY_SUFFIX, self._formed)
+        homes, _, _ = self._company(transfers[0])
+        return Convoy(tx.session, 0, [CrossItem(tx.number, age_us, legs, homes * len(members))], members)
 
 
-def _can_pay(state: BankState, funds: Funds, transfer: _Transfer) -> bool:
+def _can_pay(state: BankState, funds: Funds, transfer: Transaction) -> bool:
     payer, _, _, amount = transfer.item.legs
-    return is_new(state, transfer.session, transfer.item.number) and funds.spend(payer, amount)
+    return is_new(state, *transfer.tx) and funds.spend(payer, amount)
 
 
 def _lacks_funds(funds: Funds, item: CrossItem) -> bool:

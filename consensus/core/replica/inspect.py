@@ -12,8 +12,8 @@ from msgspec import Struct
 from consensus.core.bank.accounts import Account
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
-from consensus.core.lock_queues import Turn
 from consensus.core.replica.replica import Replica
+from consensus.core.scheduler import TurnRequest
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
 from consensus.protocol.messages.migration import Step
@@ -223,9 +223,9 @@ def locks(replica: Replica) -> dict[str, Any]:
         for account, tx in sorted(cross_state.locks.items())[:LOCKS_MAX]
     ]
     waiting_txs = [
-        {"tx": str(waiter.tx), "accounts": list(waiter.accounts)}
-        for waiter in replica.waiting.waiters.values()
-        if not isinstance(waiter.payload, Turn)
+        {"tx": str(tx), "accounts": list(waiter.accounts)}
+        for tx, waiter in replica.scheduler.waiters.items()
+        if not isinstance(waiter.request, TurnRequest)
     ]
     return {"locks": held_locks, "waiting": waiting_txs}
 

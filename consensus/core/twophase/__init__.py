@@ -7,8 +7,8 @@ volatile. What an entry does to accounts and locks is in ``bank/twophase.py``.
 A transaction that commits::
 
     Coordinator.begin          CrossPrepare is proposed                 TxPrepare ->
-    Participant.on_prepare     repeat a vote, wait for locks, or go on
-    Participant.admit          queue PartPrepare
+    Participant.on_prepare     repeat a vote, or go on
+    Scheduler.request          once its accounts are free: queue PartPrepare
     Participant.on_prepared    it is applied: locked                    <- TxVote
     Coordinator.on_prepared    CrossPrepare is applied: locked
     Coordinator.on_votes
@@ -26,5 +26,5 @@ When something is lost::
     Coordinator.adopt          a new leader carries on from the applied state
     Participant.adopt
 
-docs/protocol/two-phase-commit.md states the rules. ``patience.py`` matters only beside convoys; read it last.
+docs/protocol/two-phase-commit.md states the rules. Who waits for a lock is up to ``scheduler.py``.
 """

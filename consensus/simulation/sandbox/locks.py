@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from consensus.core.lock_queues import Age
 from consensus.core.replica.replica import Replica
+from consensus.core.scheduler import Prepare
 from consensus.protocol.types import AccountId
 from consensus.simulation.scene import letter_of
 
@@ -20,13 +20,12 @@ class Wait(NamedTuple):
 
 
 def waits_in(leader: Replica) -> list[Wait]:
-    cross, queues = leader.machine.state.cross, leader.waiting
     waits = []
-    for waiter in queues.waiters.values():
-        for account in waiter.accounts:
-            tx = cross.locks.get(account)
-            holder = queues.claims.get(account) if tx is None else Age(cross.prepared[tx].age_us, tx)
-            if holder is not None:
-                is_older = waiter.holds and waiter.place < holder
-                waits.append(Wait(letter_of(*waiter.tx), account, letter_of(*holder.tx), is_older))
+    for tx, waiter in leader.scheduler.waiters.items():
+        holders = {each.account: each.party for each in leader.scheduler.waits_for(waiter) if each.holds}
+        for account, holder in holders.items():
+            assert holder is not None
+            request = waiter.request
+            is_older = isinstance(request, Prepare) and (request.age_us, tx) < (holder.age_us, holder.tx)
+            waits.append(Wait(letter_of(*tx), account, letter_of(*holder.tx), is_older))
     return waits

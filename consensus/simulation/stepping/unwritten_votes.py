@@ -14,7 +14,7 @@ from consensus.core.bank.twophase import PartPrepared
 from consensus.core.twophase.participant import Participant
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxDecision, VoteRow
-from consensus.protocol.types import BALLOT_NONE, AccountId, ClusterId, TxId
+from consensus.protocol.types import BALLOT_NONE, ClusterId, TxId
 from consensus.simulation.stepping.unsafe import Patch
 
 
@@ -36,10 +36,10 @@ def yes_only_in_memory(patch: Patch) -> None:
     original_on_decision, original_on_prepared = Participant.on_decision, Participant.on_prepared
     original_flush, original_clear = Participant.flush, Participant.clear
 
-    def on_decision(self: Participant, message: TxDecision) -> list[AccountId]:
+    def on_decision(self: Participant, message: TxDecision) -> None:
         rows = [row for row in message.rows if not _postpone(self, row)]
         _prepare_committed(self)
-        return original_on_decision(self, msgspec.structs.replace(message, rows=rows))
+        original_on_decision(self, msgspec.structs.replace(message, rows=rows))
 
     def on_prepared(self: Participant, result: PartPrepared) -> None:
         votes = [vote for vote in result.votes if not _log_postponed(self, TxId(vote.session, vote.number))]
@@ -80,8 +80,8 @@ def _postpone(self: Participant, decision: DecisionRow) -> bool:
 
 def _prepare_committed(self: Participant) -> None:
     for tx, yes in unwritten_votes(self).items():
-        if yes.commit is not None and tx not in self._proposed and self._lock_queues.free(yes.row.legs[::2]):
-            self.admit(yes.coordinator, yes.row)
+        if yes.commit is not None and tx not in self._proposed and self._scheduler.is_free(yes.row.legs[::2]):
+            self._request_locks(yes.coordinator, tx, yes.row)
 
 
 def _log_postponed(self: Participant, tx: TxId) -> bool:

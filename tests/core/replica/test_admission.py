@@ -408,7 +408,7 @@ def test_transaction_that_finds_a_lock_when_applied_waits_and_is_proposed_again(
     node = LeaderHarness(Limits(window_slots=4))
     node.followers_reply = False
     node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 900, attempt_slot=5, age_us=100, legs=(1, 1))]))
-    node.replica.waiting.claims.clear()  # the leader forgets that the prepare needs account 1
+    node.replica.scheduler.claims.clear()  # the leader forgets that the prepare needs account 1
     node.submit(Item(0, pay(1, 2, 1)))
     node.wait_ms(5)
     assert proposed_numbers(node) == [0]
@@ -460,12 +460,12 @@ def test_younger_transaction_aborts_and_unblocks_the_waiters_behind_it() -> None
     node.submit(Item(0, pay(1, 11, 5), (), age_us=10**17))
     node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 0, 9, age_us=100, legs=(1, 4, 2, -4))]))
     node.submit(Item(1, pay(2, 3, 1)), Item(2, pay(1, 12, 5), (), age_us=50))
-    assert len(node.replica.waiting.waiters) == 3
+    assert len(node.replica.scheduler.waiters) == 3
     node.sent.clear()
     receive_vote(node)
     votes = [vote for send in node.sent if isinstance(send.message, TxVote) for vote in send.message.rows]
     assert [(vote.session, vote.status) for vote in votes] == [(BOB, Status.LOCK_CONFLICT)]
-    assert node.take_outcomes()[1].status == Status.COMMITTED and not node.replica.waiting.waiters
+    assert node.take_outcomes()[1].status == Status.COMMITTED and not node.replica.scheduler.waiters
 
 
 def test_prepare_is_not_resent_after_its_log_entry_is_refused() -> None:
@@ -482,7 +482,7 @@ def test_prepare_is_not_resent_after_its_log_entry_is_refused() -> None:
     node.sent.clear()
     node.wait_ms(200)
     assert [send.message for send in node.sent if isinstance(send.message, TxPrepare)] == []
-    assert not node.replica.coordinator.busy and node.replica.waiting.idle()
+    assert not node.replica.coordinator.busy and node.replica.scheduler.is_idle()
 
 
 # --- resolve: a client demands a final outcome -----------------------------------------

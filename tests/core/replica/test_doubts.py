@@ -195,7 +195,7 @@ def test_transaction_prepared_by_an_earlier_leader_is_not_proposed_again() -> No
     prepare_count = len(proposed_entries(node, CrossPrepare))
     node.sent.clear()
     node.submit(Item(0, LEGS))
-    assert not node.replica.waiting.waiters
+    assert not node.replica.scheduler.waiters
     ((_, prepared),) = node.replica.machine.state.cross.prepared.items()
     node.receive_from(4, yes_vote(prepared.attempt_slot))
     assert node.take_outcomes()[0].status == 0  # committed

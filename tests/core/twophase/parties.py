@@ -10,18 +10,18 @@ from typing import TypeVar
 from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.twophase import Decided, PartDecided, PartPrepared
 from consensus.core.context import Context, Groups
-from consensus.core.lock_queues import Waiting
 from consensus.core.proposal_queue import ProposalQueue
+from consensus.core.scheduler import Scheduler
 from consensus.core.step_io import Outputs, Send
 from consensus.core.twophase.coordinator import Coordinator
-from consensus.core.twophase.participant import Participant, PartWait
+from consensus.core.twophase.participant import Participant
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.entries import CrossPrepare, DecideRow, Entry
-from consensus.protocol.messages.txn import PrepareRow, TxPrepare, TxRow
+from consensus.protocol.messages.entries import Batch, CrossPrepare, DecideRow, Entry
+from consensus.protocol.messages.txn import TxPrepare, TxRow
 from consensus.protocol.shard_map import ShardMap
-from consensus.protocol.types import ClusterId, NodeId, TxId
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.simulation.config import topology_of
-from tests.core.bank.batches import apply, cross_prepare_entry, make_machine
+from tests.core.bank.batches import BALLOT, apply, cross_prepare_entry, make_machine
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
 MessageT = TypeVar("MessageT", bound=Message)
@@ -104,15 +104,21 @@ class ParticipantHarness(Party):
     def __init__(self, machine: Machine | None = None) -> None:
         super().__init__(node=4, cluster=2, machine=machine)
         self.queue = ProposalQueue(TOPOLOGY.limits)
-        self.waiting = Waiting(lambda: self.machine.state.cross.locks)
-        self.participant = Participant(
-            self.ctx, self.groups, lambda: self.machine.state, self.waiting, self.queue
+        self.scheduler = Scheduler(
+            self.ctx,
+            lambda: self.machine.state,
+            is_open=lambda tx: True,
+            is_decided=lambda party: self.participant.is_decided(party),
+            ask=lambda party: self.participant.ask(party),
         )
-        self.waiting.on_give_way = lambda waiter: self.participant.give_way(waiter.payload)
+        self.participant = Participant(
+            self.ctx, self.groups, lambda: self.machine.state, self.scheduler, self.queue
+        )
 
     def receive_prepare(self, message: TxPrepare) -> None:
         """Deliver a coordinator's prepare message, and send any immediate reply."""
         self.participant.on_prepare(message)
+        self.scheduler.dispatch()
         self.participant.flush()
 
     def apply_next_batch(self) -> list[Entry]:
@@ -123,37 +129,19 @@ class ParticipantHarness(Party):
         return self.queue.next_batch(self.ctx.now_us)[0]
 
     def apply_batch(self, entries: list[Entry]) -> list[Entry]:
-        freed_accounts: list[int] = []
-        for result in apply(self.machine, *entries):
+        results = apply(self.machine, *entries)
+        self.scheduler.on_applied(Batch(BALLOT, 0, entries), results)
+        for result in results:
             if isinstance(result, PartPrepared):
-                for entry in entries:
-                    for row in getattr(entry, "rows", []):
-                        if hasattr(row, "legs"):  # a PrepareRow
-                            accounts = row.legs[::2]  # legs are flattened (account, delta) pairs
-                            self.waiting.unclaim(accounts, _tx_id(row))
-                            freed_accounts += accounts
                 self.participant.on_prepared(result)
             elif isinstance(result, PartDecided):
                 self.participant.on_decided(result)
-                freed_accounts += result.freed
-        self.resume_waiters(freed_accounts)
+        self.scheduler.dispatch()
         self.participant.flush()
         return entries
-
-    def resume_waiters(self, freed_accounts: list[int]) -> None:
-        """Admit the waiting transactions that can run now that ``freed_accounts`` are released."""
-        while (waiter := self.waiting.next_runnable(freed_accounts)) is not None:
-            freed_accounts = [*freed_accounts, *waiter.accounts]
-            assert isinstance(waiter.payload, PartWait)
-            self.participant.admit(waiter.payload.coordinator, waiter.payload.row)
 
     def wait(self, ms: float) -> None:
         self.advance_clock_ms(ms)
         self.participant.on_timer()
-        for waiter in self.waiting.pop_expired(self.ctx.now_us):
-            self.participant.timed_out(waiter.payload)
+        self.scheduler.expire()
         self.participant.flush()
-
-
-def _tx_id(row: PrepareRow) -> TxId:
-    return TxId(row.session, row.number)

@@ -162,8 +162,7 @@ def test_prepared_transaction_aborts_when_votes_time_out() -> None:
 
 def test_dropped_prepare_is_neither_resent_nor_decided() -> None:
     leader = CoordinatorHarness()
-    leader.begin(0, LEGS)
-    leader.coordinator.drop(TX)
+    leader.coordinator.cancel_unprepared(leader.begin(0, LEGS))
     leader.coordinator.flush()
     leader.take_sends()
     leader.coordinator.on_votes(vote(2))

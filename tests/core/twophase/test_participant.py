@@ -180,7 +180,7 @@ def test_older_transaction_waits_for_a_younger_lock_holder() -> None:
 def test_younger_transaction_is_refused_if_the_holder_is_undecided(age: int, number: int) -> None:
     leader = prepared_leader(11, 20, age=100)
     leader.receive_prepare(prepare_message(prepare_row(number, 11, 5, age=age)))
-    assert votes_after_pending(leader) == [(number, Status.LOCK_CONFLICT)] and not leader.waiting.waiters
+    assert votes_after_pending(leader) == [(number, Status.LOCK_CONFLICT)] and not leader.scheduler.waiters
 
 
 @pytest.mark.parametrize("is_decision_here", [True, False])
@@ -191,8 +191,9 @@ def test_younger_transaction_waits_for_a_decided_holder(is_decision_here: bool) 
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=101), coordinator=3))
     queries = [] if is_decision_here else [((1,), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
     assert leader.take_messages(TxResolve) == queries
-    (waiter,) = leader.waiting.waiters.values()
-    assert leader.participant.awaits_only_decisions(waiter) is is_decision_here
+    if is_decision_here:
+        leader.wait(250)
+    assert list(leader.scheduler.waiters) == [TxId(ALICE, 1)]
     leader.participant.on_decision(decision(0, commit=True))
     leader.participant.on_pending(TxPending(1, [TxRow(ALICE, 0, 5)]))  # overtaken by the decision
     leader.apply_next_batch()
@@ -229,7 +230,7 @@ def test_decision_of_an_earlier_attempt_does_not_count_for_the_holder() -> None:
 def test_transaction_id_breaks_ties_in_age() -> None:
     leader = prepared_leader(11, 20, number=7, age=100)
     leader.receive_prepare(prepare_message(prepare_row(6, 11, 5, age=100)))
-    assert leader.take_sends() == [] and TxId(ALICE, 6) in leader.waiting.waiters
+    assert leader.take_sends() == [] and TxId(ALICE, 6) in leader.scheduler.waiters
     leader.receive_prepare(prepare_message(prepare_row(8, 11, 5, age=100)))
     assert votes_after_pending(leader) == [(8, Status.LOCK_CONFLICT)]
 
@@ -245,14 +246,14 @@ def test_queued_prepares_and_waiters_count_as_lock_holders() -> None:
         "account 12 is free, but an older transaction waits for it"
     )
     leader.receive_prepare(prepare_message(prepare_row(4, 12, 5, age=20)))
-    assert leader.take_sends() == [] and TxId(ALICE, 4) in leader.waiting.waiters
+    assert leader.scheduler.claims[12].tx == TxId(ALICE, 4), "the oldest goes ahead of that waiter"
 
 
 def test_lock_timeout_gets_a_no_vote() -> None:
     leader = prepared_leader(11, 20, age=100)
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
-    assert len(leader.waiting.waiters) == 1
+    assert len(leader.scheduler.waiters) == 1
     leader.wait(99)
     assert leader.take_sends() == []
     leader.wait(1)
@@ -266,8 +267,8 @@ def test_prepare_that_hits_a_lock_when_applied_goes_through_wait_die_again() -> 
     apply(leader.machine, PartPrepare(1, 0, [prepare_row(0, 11, 20, 12, 20, age=100)]))
     leader.apply_next_batch()
     assert votes_after_pending(leader) == [(2, Status.LOCK_CONFLICT)], "the younger transaction is refused"
-    assert list(leader.waiting.waiters) == [TxId(ALICE, 1)], "the older transaction waits"
-    assert leader.waiting.claims == {}
+    assert list(leader.scheduler.waiters) == [TxId(ALICE, 1)], "the older transaction waits"
+    assert leader.scheduler.claims == {}
 
 
 # --- decisions ---------------------------------------------------------------------------
@@ -313,7 +314,7 @@ def test_decision_that_arrives_before_its_prepare_cancels_the_prepare() -> None:
     assert [type(send.message) for send in leader.take_sends()] == [TxAck]
     leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
     assert not leader.queue.pending and balances(leader.machine)[0] == 100
-    assert leader.waiting.idle()
+    assert leader.scheduler.is_idle()
 
 
 def test_prepare_overtaken_by_its_decision_leaves_no_state_behind() -> None:
@@ -333,12 +334,13 @@ def test_prepare_overtaken_by_its_decision_leaves_no_state_behind() -> None:
 def test_decision_removes_a_waiter_and_unblocks_the_waiters_behind_it() -> None:
     leader = prepared_leader(11, 20, age=100)
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, 12, 5, age=50)))
-    leader.receive_prepare(prepare_message(prepare_row(2, 12, 5, age=20)))
-    assert len(leader.waiting.waiters) == 2
-    leader.resume_waiters(leader.participant.on_decision(decision(1, commit=False)))
+    leader.receive_prepare(prepare_message(prepare_row(2, 12, 5, age=60)))
+    assert len(leader.scheduler.waiters) == 2
+    leader.participant.on_decision(decision(1, commit=False))
+    leader.scheduler.dispatch()
     leader.apply_next_batch()
     assert TxId(ALICE, 2) in leader.machine.state.cross.prepared, "account 12 was never locked"
-    assert not leader.waiting.waiters
+    assert not leader.scheduler.waiters
 
 
 # --- in doubt: prepared, but without a decision --------------------------------------------

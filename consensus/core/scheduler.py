@@ -1,0 +1,530 @@
+"""Decides at a leader who gets an account next, who waits, and who gives up. All of it is volatile.
+
+An account is *held* while a prepared transaction has locked it in the replicated state, or while a request
+has *claimed* it, from its start until its entry is applied. A request starts with all its accounts or none.
+Until then it is a *waiter*, with a *place* in the queue of each account, oldest first. Safety depends on none
+of this, since every entry checks the locks when it is applied. ``waits_for`` says what is in a waiter's way::
+
+    dispatch   it waits for nothing: it starts. A transaction within the cluster needs no claim for that
+    _judge     it is a prepare, and waits for an older transaction: it gives way (``lock_conflict``)
+    expire     it still waits after ``lock_wait_ms``: it times out (``lock_timeout``)
+
+**Wait-die** (Rosenkrantz, Stearns and Lewis, 1978). A client's transaction holds nothing while it waits at
+its coordinator, so it may wait for anybody. A *prepare* comes from another cluster, and holds locks there.
+It may wait for a younger transaction. If it waited for an older one that needs those locks, the two would
+deadlock, so it gives way. It does so at once if this cluster coordinates the older one. Otherwise that one
+may be decided already, and need no further lock: the prepare waits while we ask, and gives way to "pending".
+The next in line does not time out behind a prepare whose decision is being logged here.
+
+**Turns.** Bulks and moves leave out the accounts that they find locked, and would never get a busy one. So
+they can take a *turn*, the first place in its queue. A turn that times out goes on without its account.
+
+That is all for the sandbox, and for a bank with older nodes. **With convoys** (feature level 6), an account
+can serve hundreds of waiters at once, and these rules are added. docs/protocol/convoys.md has the reasons.
+
+* A place is no lock. It keeps a free account for at most ``lock_wait_ms``, and transactions within the
+  cluster overtake it. A prepare gives way only to holders, and a waiter times out only if one of its accounts
+  was held throughout the last ``lock_wait_ms``.
+* Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
+* A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
+  account gather here. Places in that queue count for nothing, and nobody times out behind that claim.
+* A commit *hands over* its accounts when it is proposed. A prepare can thus arrive before the commit that it
+  follows, so it outwaits a holder of its own coordinator, for up to ``patience_us`` (by default a second).
+* A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
+  transaction waits there for up to ``patience_us``. A prepare gives way to an older transaction of this
+  cluster only once that is *stuck*: it has reported that it waits at a participant. Every member of a cycle
+  is stuck, so the one behind the oldest gives way, or overtakes if only places lead there.
+* A convoy has one participant. Once it holds accounts there it waits no more, so nobody gives way to it.
+"""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Sequence
+from itertools import takewhile
+from operator import attrgetter
+from typing import Any, Final
+
+from msgspec import Struct
+
+from consensus.core.bank.machine import Result
+from consensus.core.bank.migration_rules import BatchEnded
+from consensus.core.bank.state import BankState
+from consensus.core.bank.twophase import ANY_ACCOUNT, Decided, PartDecided
+from consensus.core.bank.twophase_state import Prepared
+from consensus.core.context import FAR_US, Context
+from consensus.protocol.messages.bulk import AnyBulk
+from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.entries import Batch, CrossItem, CrossPrepare, Item, PartPrepare
+from consensus.protocol.messages.txn import PrepareRow
+from consensus.protocol.types import CONVOY_SUFFIX, AccountId, ClusterId, Slot, TxId, tx_id
+
+WAITERS_MAX: Final = 20_000
+PREPARED_PER_WAITER_MAX: Final = 4
+"""With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
+
+
+class Request(Struct, eq=False):
+    """``coordinator`` is 0 without two-phase commit. ``abort`` gets a status, and the accounts to blame."""
+
+    tx: TxId
+    accounts: Sequence[AccountId]
+    age_us: int
+    coordinator: ClusterId
+    attempt_slot: Slot
+    arrived_us: int
+    run: Callable[[Any], object]
+    abort: Callable[[Any, int, list[AccountId]], object]
+
+
+class Transaction(Request):
+    """A client's. ``is_wary`` says that its last convoy timed out at the receiver of another member."""
+
+    item: Item | CrossItem
+    settled_below: int
+    is_wary: bool
+
+
+class Prepare(Request):
+    row: PrepareRow
+
+
+class TurnRequest(Request):
+    pass
+
+
+Party = Request | Prepared
+
+
+class Waiter(Struct, eq=False):
+    request: Request
+    accounts: list[AccountId]
+    place: tuple[int, int, TxId]
+    deadline_us: int
+    respects_places: bool
+
+
+class Obstacle(Struct):
+    """``party`` holds ``account``, or else has an earlier place there. None stands for an entry in flight."""
+
+    account: AccountId
+    party: Party | None
+    holds: bool
+
+
+class _Queue(Struct):
+    waiters: list[Waiter]
+    since_us: int
+    """Since when the account has been held, or free, without a break. For a receiver, a commit is a break."""
+    is_held: bool = False
+    is_patient: bool = False
+
+
+_age = attrgetter("age_us", "tx")
+"""The smaller is the older."""
+_place = attrgetter("place")
+_holds = attrgetter("holds")
+
+
+def _is_convoy(party: Party) -> bool:
+    return party.tx.session.endswith(CONVOY_SUFFIX)
+
+
+def is_transfer(item: Item | CrossItem) -> bool:
+    """Whether the first account pays the second, and nothing else. No balance of the receiver can fail it."""
+    return len(item.legs) == 4 and item.legs[1] < 0 and not item.conditions
+
+
+class Scheduler:
+    """Others may read its public fields, and write none.
+
+    ``is_open``: this cluster collects the transaction's votes. ``is_decided``: it logs another's decision.
+    ``ask`` sends a TxResolve, which both asks the coordinator and tells it that the transaction is stuck.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        state: Callable[[], BankState],
+        is_open: Callable[[TxId], bool],
+        is_decided: Callable[[Party], bool],
+        ask: Callable[[Party], None],
+    ) -> None:
+        self._ctx, self._state = ctx, state
+        self._is_open, self._is_decided, self._ask = is_open, is_decided, ask
+        self._wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
+        self.clear()
+
+    def clear(self) -> None:
+        self.claims: dict[AccountId, Request] = {}
+        self.waiters: dict[TxId, Waiter] = {}
+        """In the order of their deadlines."""
+        self.handed_over: dict[AccountId, Slot] = {}
+        """Locked accounts that count as free, each with the proposed slot that commits its holder."""
+        self.paused: frozenset[AccountId] = frozenset()
+        self._postponed: dict[TxId, Request] = {}
+        self._queues: dict[AccountId, _Queue] = {}
+        self._prepares: dict[TxId, Waiter] = {}
+        self._turns: dict[TxId, TurnRequest] = {}
+        self._kept: dict[TxId, Sequence[AccountId]] = {}
+        """The claims of the transactions that this cluster coordinates. They last until the decision."""
+        self._stuck: set[TxId] = set()
+        self._has_new_waits = False
+        self._changed: list[AccountId] = []
+        """The accounts whose waiters :meth:`dispatch` has yet to look at."""
+        self._bulk_slot: Slot = 0
+
+    # --- what a waiter waits for -----------------------------------------------------------
+
+    def _holders(self, account: AccountId) -> list[Party]:
+        cross = self._state().cross
+        holders: list[Party] = []
+        if account in cross.locks and account not in self.handed_over:
+            holders.append(cross.prepared[cross.locks[account]])
+        if account in self.claims:
+            holders.append(self.claims[account])
+        return holders
+
+    def waits_for(self, waiter: Waiter, accounts: Collection[AccountId] | None = None) -> Iterator[Obstacle]:
+        """The obstacles at its accounts, or at ``accounts``: first the holders, and then the places."""
+        accounts = waiter.accounts if accounts is None else accounts
+        own, now_us = self._state().accounts.places, self._ctx.now_us
+        for account in accounts:
+            # If a receiver's claims bring no commit, each waiter may try, and learn the reason for itself.
+            if account in own or now_us - self._queues[account].since_us < self._ctx.patience_us:
+                for holder in self._holders(account):
+                    yield Obstacle(account, holder, True)
+        for account in accounts if waiter.respects_places else ():
+            queue = self._queues[account]
+            if account in own and (queue.is_held or now_us - queue.since_us < self._wait_us):
+                for ahead in queue.waiters:
+                    if ahead.place >= waiter.place:
+                        break
+                    yield Obstacle(account, ahead.request, False)
+            # Bulks and moves look at the applied locks, and a bulk takes its own without a claim.
+            if type(waiter.request) is TurnRequest and (self._bulk_slot or account in self.handed_over):
+                yield Obstacle(account, None, False)
+
+    def _waits_indirectly_for(self, waiter: Waiter) -> Iterator[Obstacle]:
+        """Its obstacles, then those at the other accounts of the waiters ahead of it, and so on."""
+        seen: set[AccountId] = set()
+        accounts = set(waiter.accounts)
+        while accounts:
+            seen |= accounts
+            obstacles = list(self.waits_for(waiter, accounts))
+            yield from obstacles
+            ahead = {each.party for each in obstacles if isinstance(each.party, Request) and not each.holds}
+            accounts = {account for request in ahead for account in request.accounts} - seen
+
+    # --- starting --------------------------------------------------------------------------
+
+    def is_idle(self) -> bool:
+        return not self.claims and not self._queues and not self._state().cross.locks
+
+    def is_free(self, accounts: Iterable[AccountId]) -> bool:
+        """Whether nobody locks, claims or awaits any of them: the usual case, which needs no waiter."""
+        locks, claims, queues = self._state().cross.locks, self.claims, self._queues
+        for account in accounts:  # noqa: SIM110  (faster than a generator for the usual single account)
+            if account in locks or account in claims or account in queues:
+                return False
+        return True
+
+    def is_log_clear(self) -> bool:
+        """Whether only packed bulks hold accounts, whose decisions precede any entry that is queued now."""
+        cross = self._state().cross
+        if cross.single_locks or self.claims or self.waiters:
+            return False
+        bulks = [cross.prepared[tx] for tx in cross.bulks]
+        return all(not self._is_open(b.tx) if b.coordinates else self._is_decided(b) for b in bulks)
+
+    def accounts_of(self, item: CrossItem) -> Sequence[AccountId]:
+        """What a transaction across clusters needs at its coordinator."""
+        if self._ctx.has_convoys and is_transfer(item):
+            return item.legs[::2]
+        return [a for a, home in zip(item.legs[::2], item.homes, strict=True) if home == self._ctx.cluster.id]
+
+    def request(self, request: Request, is_bulk: bool = False) -> bool:
+        """Start it, or let it wait. Returns False if the queues are full, or if its transaction waits."""
+        if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
+            self._start(request)
+            return True
+        return self._enqueue(request)
+
+    def _enqueue(self, request: Request) -> bool:
+        tx, now_us = request.tx, self._ctx.now_us
+        if len(self.waiters) >= WAITERS_MAX or tx in self.waiters:
+            return False
+        place_us, respects_places = request.age_us - self._ctx.wall_offset_us, True
+        if self._ctx.has_convoys and type(request) is not TurnRequest:
+            place_us = min(now_us, max(place_us, now_us - self._wait_us // 2))
+            respects_places = bool(request.coordinator)
+        accounts = sorted(set(request.accounts))
+        waiter = Waiter(
+            request, accounts, (place_us, *_age(request)), now_us + self._wait_us, respects_places
+        )
+        self.waiters[tx] = waiter
+        self._has_new_waits = True
+        for account in accounts:
+            if account not in self._queues:
+                self._queues[account] = _Queue([], now_us)
+                self._note_holders(account)
+            insort(self._queues[account].waiters, waiter, key=_place)
+        if type(request) is Prepare:
+            self._prepares[tx] = waiter
+            for account in accounts if _is_convoy(request) else ():
+                self._queues[account].is_patient = True
+        if not any(self.waits_for(waiter)):  # no release will wake it
+            self._changed += accounts
+        elif type(request) is Prepare:
+            self._judge(waiter)
+        return True
+
+    def _note_holders(self, account: AccountId) -> None:
+        queue, holders = self._queues[account], self._holders(account)
+        if bool(holders) != queue.is_held:
+            queue.is_held, queue.since_us = bool(holders), self._ctx.now_us
+        if holders and not queue.is_patient:
+            queue.is_patient = any(map(_is_convoy, holders))
+
+    def dispatch(self) -> None:
+        """Start the waiters that wait for nothing any more."""
+        queues = self._queues
+        while self._changed:
+            accounts, self._changed = dict.fromkeys(filter(queues.__contains__, self._changed)), []
+            waiters = list(
+                dict.fromkeys([w for a in accounts if not self._holders(a) for w in queues[a].waiters])
+            )
+            if self._ctx.has_convoys:  # not all places count, so the queues alone do not order them
+                waiters.sort(key=attrgetter("respects_places", "place"))
+            for waiter in waiters:
+                if waiter.request.tx in self.waiters and not any(self.waits_for(waiter)):
+                    self._start(self.withdraw(waiter))
+            for account in filter(queues.__contains__, accounts):
+                self._note_holders(account)
+
+    def _start(self, request: Request) -> None:
+        if request.coordinator or type(request) is TurnRequest:
+            self.claim(request)
+        if self.paused and type(request) is Prepare and not self.paused.isdisjoint(request.accounts):
+            self._postponed[request.tx] = request
+        else:
+            request.run(request)
+
+    def claim(self, request: Request) -> None:
+        """A convoy calls this itself, and so takes over the claims of its first member."""
+        claims = self.claims
+        for account in request.accounts:
+            claims[account] = request
+        if self._queues:
+            self._on_taken(request.tx, request.accounts)
+
+    def withdraw(self, waiter: Waiter) -> Request:
+        del self.waiters[waiter.request.tx]
+        self._prepares.pop(waiter.request.tx, None)
+        for account in waiter.accounts:
+            self._queues[account].waiters.remove(waiter)
+            if self._queues[account].waiters:
+                self._changed.append(account)
+            else:
+                del self._queues[account]
+        return waiter.request
+
+    # --- giving way ------------------------------------------------------------------------
+
+    def _on_taken(self, tx: TxId, accounts: Sequence[AccountId]) -> None:
+        if awaited := self._queues.keys() & accounts:
+            self._changed += awaited
+            for waiter in [w for w in self._prepares.values() if not awaited.isdisjoint(w.accounts)]:
+                self._judge(waiter, among=(tx,))
+
+    def _judge(self, waiter: Waiter, among: Container[TxId] | None = None) -> None:
+        """Apply wait-die to a prepare that has just met its obstacles, or those ``among`` them."""
+        rivals = self._older_rivals(waiter, among)
+        foreign = [rival for rival in rivals if rival.coordinator != self._ctx.cluster.id]
+        if len(foreign) < len(rivals) and not self._is_patient(waiter):
+            waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
+            return
+        for rival in foreign:
+            self._ask(rival)
+        if self._is_beside_convoys(waiter) and any(map(self._may_wait, self._waits_indirectly_for(waiter))):
+            self._ask(waiter.request)
+
+    def _is_patient(self, waiter: Waiter) -> bool:
+        return any(self._queues[account].is_patient for account in waiter.accounts)
+
+    def _is_beside_convoys(self, waiter: Waiter) -> bool:
+        """A convoy can arrive before this leader has learnt of the feature level."""
+        return self._ctx.has_convoys or self._is_patient(waiter)
+
+    def _older_rivals(self, waiter: Waiter, among: Container[TxId] | None) -> list[Party]:
+        obstacles = self.waits_for(waiter)
+        if self._ctx.has_convoys:
+            obstacles = takewhile(_holds, obstacles)
+        rivals = [each.party for each in obstacles if self._may_wait(each)]
+        return [
+            r for r in rivals if r and _age(r) < _age(waiter.request) and (among is None or r.tx in among)
+        ]
+
+    def _may_wait(self, obstacle: Obstacle) -> bool:
+        """Whether its transaction may yet wait for a lock in another cluster."""
+        party = obstacle.party
+        if party is None or not party.coordinator:
+            return False
+        is_done = _is_convoy(party) or self._is_decided(party)
+        return party.coordinator == self._ctx.cluster.id or not is_done
+
+    def give_way_to(self, undecided: Container[TxId]) -> None:
+        for waiter in list(self._prepares.values()):
+            if self._older_rivals(waiter, undecided):
+                waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
+
+    def on_stuck(self, txs: Iterable[TxId]) -> None:
+        self._stuck.update(txs)
+        self._has_new_waits = True
+
+    def break_cycles(self) -> None:
+        if not (self._stuck and self._has_new_waits):
+            return
+        self._has_new_waits = False
+        stuck = self._stuck = set(filter(self._is_open, self._stuck))
+        self.give_way_to(stuck)
+        for waiter in self._prepares.values():
+            if waiter.respects_places and self._is_beside_convoys(waiter):
+                parties = (each.party for each in self._waits_indirectly_for(waiter))
+                if any(p and p.tx in stuck and _age(p) < _age(waiter.request) for p in parties):
+                    waiter.respects_places = False
+                    self._changed += waiter.accounts
+
+    # --- timing out ------------------------------------------------------------------------
+
+    def wake_us(self) -> int:
+        if not self.waiters:
+            return FAR_US
+        return 0 if self._changed else next(iter(self.waiters.values())).deadline_us
+
+    def expire(self) -> None:
+        """Each waiter whose ``lock_wait_ms`` are over times out, or gets as many again."""
+        now_us = self._ctx.now_us
+        for waiter in list(takewhile(lambda each: each.deadline_us <= now_us, self.waiters.values())):
+            holds = list(takewhile(_holds, self.waits_for(waiter)))
+            blamed = [hold.account for hold in holds if self._has_lasted_too_long(waiter, hold)]
+            if blamed or not (holds or self._is_beside_convoys(waiter)):
+                waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, blamed)
+            else:
+                waiter.deadline_us = now_us + self._wait_us
+                self.waiters[waiter.request.tx] = self.waiters.pop(waiter.request.tx)
+                self._changed += waiter.accounts  # a place ahead of it may have lapsed
+        self.dispatch()
+
+    def _has_lasted_too_long(self, waiter: Waiter, hold: Obstacle) -> bool:
+        ctx, request, queue, holder = self._ctx, waiter.request, self._queues[hold.account], hold.party
+        assert holder is not None
+        is_long = queue.is_held and ctx.now_us - queue.since_us >= self._wait_us
+        if self._is_beside_convoys(waiter) and not (
+            is_long and hold.account in self._state().accounts.places
+        ):
+            return False
+        places = (each.party for each in self.waits_for(waiter) if not each.holds)
+        if self._is_decided(holder) and not any(party and party.coordinator for party in places):
+            return False
+        if ctx.now_us - request.arrived_us >= ctx.patience_us:
+            return True
+        if type(request) is Prepare:
+            return not (ctx.has_convoys and holder.coordinator == request.coordinator)
+        return type(request) is TurnRequest or not queue.is_patient
+
+    # --- what the log does -----------------------------------------------------------------
+
+    def on_applied(self, batch: Batch, results: list[Result]) -> None:
+        """Call :meth:`dispatch` once the requests that must run again have been made."""
+        slot, prepared = self._state().slot, self._state().cross.prepared
+        if self.handed_over:
+            self.handed_over = {account: due for account, due in self.handed_over.items() if due > slot}
+        if slot == self._bulk_slot:
+            self._bulk_slot = 0
+            self._wake(self.accounts_of_turns())
+        for entry in batch.entries if self.claims or self._queues else ():
+            if isinstance(entry, CrossPrepare):
+                for item in entry.items:
+                    tx = tx_id((entry.session, item.number))
+                    if tx in prepared and prepared[tx].coordinates:
+                        self._kept[tx] = item.legs[::2]
+                    else:
+                        self._release(tx, item.legs[::2])
+            elif type(entry) is PartPrepare:
+                for row in entry.rows:
+                    self._release(tx_id((row.session, row.number)), row.legs[::2])
+            elif isinstance(entry, AnyBulk) and (bulk := prepared.get(TxId(entry.session, entry.number))):
+                self._on_taken(bulk.tx, bulk.legs[::2] if self._queues else ())
+        for result in results:
+            if type(result) is Decided:
+                for tx, decision in result.decided:
+                    self._release(tx, self._kept.pop(tx, ()), decision.commit)
+            if isinstance(result, (Decided, PartDecided)):
+                self._wake(self._queues if ANY_ACCOUNT in result.freed else result.freed)
+            elif type(result) is BatchEnded:
+                self._wake(result.accounts)
+
+    def _release(self, tx: TxId, accounts: Iterable[AccountId], is_commit: bool = False) -> None:
+        claims, queues = self.claims, self._queues
+        for account in accounts:
+            claim = claims.get(account)
+            if claim is not None and claim.tx == tx:
+                del claims[account]
+            if account in queues:
+                self._changed.append(account)
+                if is_commit and account not in self._state().accounts.places:
+                    queues[account].since_us = self._ctx.now_us
+
+    def _wake(self, accounts: Iterable[AccountId]) -> None:
+        self._changed += filter(self._queues.__contains__, accounts)
+
+    def hand_over(self, slot: Slot, commits: Iterable[TxId], being_read: set[AccountId]) -> None:
+        """Free the accounts of the ``commits`` that go into ``slot``, unless a read needs a slot between."""
+        cross = self._state().cross
+        if self._ctx.has_convoys and PREPARED_PER_WAITER_MAX * len(self.waiters) >= len(cross.prepared):
+            for tx in commits:
+                prepared = cross.prepared.get(tx)
+                if prepared and tx not in cross.bulks and being_read.isdisjoint(prepared.legs[::2]):
+                    self.handed_over.update(dict.fromkeys(prepared.legs[::2], slot))
+                    self._release(tx, self._kept.pop(tx, ()), is_commit=True)
+                    self._wake(prepared.legs[::2])
+            self.dispatch()
+
+    # --- convoys, bulks, moves and reads -----------------------------------------------------
+
+    @property
+    def awaited(self) -> KeysView[AccountId]:
+        return self._queues.keys()
+
+    def queue_of(self, account: AccountId) -> list[Waiter]:
+        return list(self._queues[account].waiters) if account in self._queues else []
+
+    def is_pending(self, tx: TxId) -> bool:
+        return tx in self.waiters or tx in self._postponed
+
+    def on_bulk_proposed(self, slot: Slot) -> None:
+        self._bulk_slot = slot
+
+    def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
+        """``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`."""
+        turn = TurnRequest(name, [account], 0, 0, 0, 0, lambda _: start(), lambda *_: start())
+        if self._turns.setdefault(name, turn) is turn and not self._enqueue(turn):
+            start()
+
+    def end_turn(self, name: TxId) -> None:
+        if name in self.waiters:
+            self.withdraw(self.waiters[name])
+        if turn := self._turns.pop(name, None):
+            self._release(name, turn.accounts)
+
+    def accounts_of_turns(self, besides: TxId | None = None) -> list[AccountId]:
+        return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
+
+    def pause(self, accounts: frozenset[AccountId]) -> None:
+        """For the sake of a read, prepares claim ``accounts`` but do not run. The empty set ends that."""
+        self.paused = accounts
+        if not accounts:
+            postponed, self._postponed = self._postponed, {}
+            for request in postponed.values():
+                request.run(request)

@@ -1,0 +1,264 @@
+"""The scheduler of cluster 2, which owns the accounts 11 to 20. A smaller age is older."""
+
+from __future__ import annotations
+
+import pytest
+
+from consensus.core import scheduler as scheduler_module
+from consensus.core.context import FAR_US, Context
+from consensus.core.scheduler import Prepare, Scheduler, Transaction
+from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.entries import Batch
+from consensus.protocol.types import CONVOY_SUFFIX, TxId
+from tests.core.bank.batches import ALICE, BALLOT, make_machine
+from tests.core.twophase.parties import TOPOLOGY
+
+HERE, THERE = 2, 1
+TIMEOUT, CONFLICT = Status.LOCK_TIMEOUT, Status.LOCK_CONFLICT
+
+
+class Leader:
+    """Requests have letters. One that has started holds its accounts until it ends."""
+
+    def __init__(self, has_convoys=False):
+        self.ctx = Context(4, TOPOLOGY, seed=1)
+        self.ctx.now_us, self.ctx.has_convoys = 10_000_000, has_convoys
+        state = self.state = make_machine(HERE).state
+        self.requests, self.started, self.aborted, self.asked, self.blamed = {}, "", {}, "", []
+        self.scheduler = Scheduler(self.ctx, lambda: state, lambda tx: True, lambda party: False, self._ask)
+
+    def _ask(self, party):
+        self.asked += chr(party.tx.number)
+
+    def _run(self, request):
+        self.started += chr(request.tx.number)
+
+    def _abort(self, request, status, blamed):
+        self.aborted[chr(request.tx.number)] = status
+        self.blamed += blamed
+
+    def _request(self, kind, letter, accounts, coordinator, *rest, older_ms=0, is_convoy=False):
+        self.ctx.now_us += 1
+        tx = TxId(bytes(10) + CONVOY_SUFFIX if is_convoy else ALICE, ord(letter))
+        age_us = self.ctx.now_us - 1_000 * older_ms
+        request = kind(tx, accounts, age_us, coordinator, 0, self.ctx.now_us, self._run, self._abort, *rest)
+        self.requests[letter] = request
+        is_taken = self.scheduler.request(request)
+        self.scheduler.break_cycles()
+        self.scheduler.dispatch()
+        return is_taken
+
+    def local(self, letter, *accounts):
+        return self._request(Transaction, letter, accounts, 0, None, 0, False)
+
+    def cross(self, letter, *accounts, **options):
+        return self._request(Transaction, letter, accounts, HERE, None, 0, False, **options)
+
+    def prepare(self, letter, *accounts, coordinator=THERE, **options):
+        return self._request(Prepare, letter, accounts, coordinator, None, **options)
+
+    def end(self, letter, is_commit=True):
+        self.scheduler._release(self.requests[letter].tx, self.requests[letter].accounts, is_commit)
+        self.scheduler.dispatch()
+
+    def stuck(self, letter):
+        self.scheduler.on_stuck([self.requests[letter].tx])
+        self.scheduler.break_cycles()
+        self.scheduler.dispatch()
+
+    def wait(self, ms):
+        until_us = self.ctx.now_us + 1_000 * ms
+        while self.scheduler.wake_us() <= until_us:
+            self.ctx.now_us = self.scheduler.wake_us()
+            self.scheduler.expire()
+        self.ctx.now_us = until_us
+
+
+@pytest.fixture(params=[False, True], ids=["plain", "with convoys"])
+def leader(request):
+    return Leader(request.param)
+
+
+def test_the_oldest_waiter_goes_first_and_holds_the_next_back(leader):
+    leader.cross("A", 11)
+    for letter, older_ms in zip("BCD", (10, 30, 20), strict=True):
+        leader.cross(letter, 11, older_ms=older_ms)
+    for count, letter in enumerate("ACDB", 1):
+        assert leader.started == "ACDB"[:count]
+        leader.end(letter)
+    assert leader.scheduler.is_idle() and leader.scheduler.wake_us() == FAR_US
+
+
+def test_local_transactions_claim_nothing(leader):
+    leader.cross("A", 11), leader.local("B", 11, 12), leader.local("C", 11, 13)
+    leader.end("A")
+    assert leader.started == "ABC" and leader.scheduler.is_idle()
+
+
+def test_a_waiter_gets_all_its_accounts_or_none_and_keeps_its_places(leader):
+    leader.cross("A", 11), leader.cross("B", 11, 12), leader.cross("C", 12)
+    assert leader.started == "A" and 12 not in leader.scheduler.claims
+    leader.end("A")
+    assert leader.started == "AB"
+
+
+def test_only_the_claimant_can_release_an_account(leader):
+    leader.cross("A", 11)
+    leader.scheduler._release(TxId(ALICE, 0), [11])
+    assert not leader.scheduler.is_free([11])
+
+
+def test_a_waiter_times_out_behind_a_holder_and_the_one_behind_it_runs(leader):
+    leader.cross("A", 11), leader.cross("B", 11, 12)
+    leader.wait(1)
+    leader.cross("C", 12)
+    leader.wait(98)
+    assert (leader.started, leader.aborted) == ("A", {})
+    leader.wait(1)
+    assert (leader.started, leader.aborted, leader.blamed) == ("AC", {"B": TIMEOUT}, [11])
+
+
+def test_holders_that_follow_each_other_count_as_one_wait(leader):
+    leader.cross("A", 11), leader.cross("B", 11), leader.cross("C", 11)
+    leader.wait(60)
+    leader.end("A")
+    leader.wait(40)
+    assert leader.aborted == {"C": TIMEOUT}
+
+
+@pytest.mark.parametrize(("has_convoys", "timeout_ms"), [(False, 100), (True, 200)])
+def test_the_time_behind_a_place_counts_only_without_convoys(has_convoys, timeout_ms):
+    leader = Leader(has_convoys)
+    leader.cross("A", 11), leader.cross("B", 11, 12), leader.cross("C", 12)
+    leader.wait(90)
+    leader.end("A")
+    leader.wait(timeout_ms - 91)
+    assert (leader.started, leader.aborted) == ("AB", {})
+    leader.wait(1)
+    assert leader.aborted == {"C": TIMEOUT}
+
+
+def test_a_younger_prepare_gives_way_when_an_older_transaction_gets_its_account(leader):
+    leader.cross("A", 11), leader.prepare("B", 11, older_ms=10), leader.cross("C", 11, older_ms=20)
+    assert leader.aborted == {}
+    leader.end("A")
+    assert (leader.started, leader.aborted) == ("AC", {"B": CONFLICT})
+
+
+@pytest.mark.parametrize(("has_convoys", "aborted"), [(False, {"C": CONFLICT}), (True, {})])
+def test_a_prepare_gives_way_to_an_older_place_only_without_convoys(has_convoys, aborted):
+    leader = Leader(has_convoys)
+    leader.cross("A", 11), leader.cross("B", 11, 12), leader.prepare("C", 12)
+    assert leader.aborted == aborted
+
+
+def test_the_queues_are_bounded_and_nobody_waits_twice(leader, monkeypatch):
+    monkeypatch.setattr(scheduler_module, "WAITERS_MAX", 2)
+    leader.cross("A", 11)
+    assert [leader.cross(letter, 11) for letter in "BBC"] == [True, False, True]
+    assert not leader.cross("D", 11, 15) and leader.scheduler.is_free([15])
+
+
+def test_a_turn_goes_first_but_not_while_a_bulk_is_in_flight(leader):
+    turns = []
+    leader.cross("A", 11), leader.cross("B", 11)
+    leader.scheduler.take_turn(TxId(b"move", -1), 11, lambda: turns.append(dict(leader.scheduler.claims)))
+    leader.scheduler.on_bulk_proposed(leader.state.slot)
+    leader.end("A")
+    assert (leader.started, turns) == ("A", [])
+    leader.scheduler.on_applied(Batch(BALLOT, 0, []), [])
+    leader.scheduler.dispatch()
+    assert (leader.started, [*turns[0]]) == ("A", [11])
+    leader.scheduler.end_turn(TxId(b"move", -1))
+    leader.scheduler.dispatch()
+    assert leader.started == "AB"
+
+
+def test_a_turn_that_times_out_goes_on_without_its_account(leader):
+    holders = []
+    leader.cross("A", 11)
+    leader.scheduler.take_turn(TxId(b"move", -1), 11, lambda: holders.append(leader.scheduler.claims[11]))
+    leader.wait(100)
+    assert holders == [leader.requests["A"]]
+
+
+# --- with convoys; account 1 is a receiver in another cluster ---------------------------------
+
+
+def test_a_place_keeps_a_free_account_for_one_lock_wait():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12), leader.cross("C", 12)
+    leader.wait(100)
+    assert (leader.started, leader.aborted) == ("AC", {})
+    leader.wait(900)
+    assert leader.aborted == {"B": TIMEOUT}
+
+
+def test_places_at_a_receiver_and_before_local_transactions_count_for_nothing():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11), leader.cross("B", 11, 1), leader.cross("C", 12, 1)
+    leader.local("D", 11, 13), leader.local("E", 13, 14)
+    assert leader.started == "ACE"
+
+
+@pytest.mark.parametrize(("is_commit", "started"), [(True, "AB"), (False, "ABC")])
+def test_the_claims_on_a_receiver_abort_nobody_and_lapse_if_they_bring_no_commit(is_commit, started):
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, 1), leader.cross("B", 12, 1), leader.cross("C", 13, 1)
+    leader.wait(500)
+    leader.end("A", is_commit)
+    leader.wait(550)
+    assert (leader.started, leader.aborted) == (started, {})
+
+
+def test_a_convoy_that_times_out_blames_only_the_accounts_that_were_held_all_the_time():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11), leader.prepare("B", 11, 12, 13, is_convoy=True)
+    leader.wait(20)
+    leader.cross("C", 12, older_ms=40)
+    leader.wait(80)
+    assert (leader.started, leader.aborted, leader.blamed) == ("AC", {"B": TIMEOUT}, [11])
+
+
+def test_a_patient_prepare_reports_that_it_is_stuck_and_gives_way_to_a_stuck_holder():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.prepare("B", 11)
+    assert (leader.asked, leader.aborted) == ("B", {})
+    leader.stuck("A")
+    assert leader.aborted == {"B": CONFLICT}
+
+
+def test_a_prepare_overtakes_the_places_that_lead_to_a_stuck_holder():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11), leader.local("B", 11, 12), leader.prepare("C", 12)
+    assert leader.started == "A"
+    leader.stuck("A")
+    assert (leader.started, leader.aborted) == ("AC", {})
+
+
+def test_prepares_that_only_seem_old_overtake_a_waiter_for_half_a_lock_wait():
+    leader = Leader(has_convoys=True)
+    leader.prepare("A", 11, is_convoy=True), leader.cross("B", 11)
+    leader.wait(40)
+    leader.prepare("C", 11, older_ms=2_000)
+    leader.wait(20)
+    leader.prepare("D", 11, older_ms=2_000)
+    leader.end("A"), leader.end("C")
+    assert leader.started == "ACB"
+
+
+def test_the_work_of_looking_past_a_waiting_bulk_is_linear_in_its_accounts():
+    class Accounts(tuple):
+        passes = 0
+
+        def __iter__(self):
+            self.passes += 1
+            return super().__iter__()
+
+    leader, accounts = Leader(has_convoys=True), Accounts(range(11, 21))
+    leader.cross("A", 11)
+    leader._request(Prepare, "B", accounts, THERE, None, older_ms=10)
+    leader.stuck("A")
+    accounts.passes = 0
+    leader.prepare("C", *range(12, 21))
+    assert (leader.started, accounts.passes) == ("AC", 1)
