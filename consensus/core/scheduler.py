@@ -43,7 +43,7 @@ from bisect import insort
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Sequence
 from itertools import takewhile
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 
@@ -87,6 +87,12 @@ class Transaction(Request):
 
 class Prepare(Request):
     row: PrepareRow
+
+
+class Turn(NamedTuple):
+    """``start`` is called when the turn has claimed its account, or has waited too long."""
+
+    start: Callable[[], object]
 
 
 class TurnRequest(Request):
@@ -196,7 +202,8 @@ class Scheduler:
                     yield Obstacle(account, holder, True)
         for account in accounts if waiter.respects_places else ():
             queue = self._queues[account]
-            if account in own and (queue.is_held or now_us - queue.since_us < self._wait_us):
+            has_lapsed = not queue.is_held and now_us - queue.since_us >= self._wait_us
+            if not self._ctx.has_convoys or (account in own and not has_lapsed):
                 for ahead in queue.waiters:
                     if ahead.place >= waiter.place:
                         break
@@ -506,11 +513,11 @@ class Scheduler:
     def on_bulk_proposed(self, slot: Slot) -> None:
         self._bulk_slot = slot
 
-    def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
+    def take_turn(self, name: TxId, account: AccountId, turn: Turn) -> None:
         """``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`."""
-        turn = TurnRequest(name, [account], 0, 0, 0, 0, lambda _: start(), lambda *_: start())
-        if self._turns.setdefault(name, turn) is turn and not self._enqueue(turn):
-            start()
+        request = TurnRequest(name, [account], 0, 0, 0, 0, lambda _: turn.start(), lambda *_: turn.start())
+        if self._turns.setdefault(name, request) is request and not self._enqueue(request):
+            turn.start()
 
     def end_turn(self, name: TxId) -> None:
         if name in self.waiters:

@@ -6,7 +6,7 @@ import pytest
 
 from consensus.core import scheduler as scheduler_module
 from consensus.core.context import FAR_US, Context
-from consensus.core.scheduler import Prepare, Scheduler, Transaction
+from consensus.core.scheduler import Prepare, Scheduler, Transaction, Turn
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Batch
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
@@ -162,7 +162,9 @@ def test_the_queues_are_bounded_and_nobody_waits_twice(leader, monkeypatch):
 def test_a_turn_goes_first_but_not_while_a_bulk_is_in_flight(leader):
     turns = []
     leader.cross("A", 11), leader.cross("B", 11)
-    leader.scheduler.take_turn(TxId(b"move", -1), 11, lambda: turns.append(dict(leader.scheduler.claims)))
+    leader.scheduler.take_turn(
+        TxId(b"move", -1), 11, Turn(lambda: turns.append(dict(leader.scheduler.claims)))
+    )
     leader.scheduler.on_bulk_proposed(leader.state.slot)
     leader.end("A")
     assert (leader.started, turns) == ("A", [])
@@ -177,7 +179,9 @@ def test_a_turn_goes_first_but_not_while_a_bulk_is_in_flight(leader):
 def test_a_turn_that_times_out_goes_on_without_its_account(leader):
     holders = []
     leader.cross("A", 11)
-    leader.scheduler.take_turn(TxId(b"move", -1), 11, lambda: holders.append(leader.scheduler.claims[11]))
+    leader.scheduler.take_turn(
+        TxId(b"move", -1), 11, Turn(lambda: holders.append(leader.scheduler.claims[11]))
+    )
     leader.wait(100)
     assert holders == [leader.requests["A"]]
 
