@@ -19,6 +19,7 @@ from django.views.decorators.http import require_safe
 from bankweb.ledger import history as stored_transactions
 from bankweb.ledger.account_history import Change, History, chart_of, history_of
 from bankweb.ledger.replicas import replicas_of
+from bankweb.ledger.schemas import AccountReplicas
 from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.bank import topology
@@ -43,7 +44,7 @@ async def find_account(request: HttpRequest) -> HttpResponse:
     if number.isascii() and number.isdecimal() and len(number) < 19:  # fits in an int64
         return redirect("account", int(number))
     newest = (await stored_transactions.page({}, "", limit=2)).rows
-    payer = newest[0]["sender"] if newest else None
+    payer = newest[0].sender if newest else None
     return redirect("account", payer if payer and payer <= topology().accounts else 1)
 
 
@@ -83,10 +84,12 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     is_poll = is_htmx and not wants_history
     if is_poll and request.GET.get("seen") == digest:
         return HttpResponse(status=204)
-    history = await history_of(account, current_state["version"])
-    for replica in current_state["replicas"]:
-        replica["missed"] = _missed_changes(history, replica["version"], current_state["version"])
-    context = {"account": account, "now": current_state, "seen": digest}
+    history = await history_of(account, current_state.version)
+    missed = [
+        (replica, _missed_changes(history, replica.version, current_state.version))
+        for replica in current_state.replicas
+    ]
+    context = {"account": account, "now": current_state, "missed_by_replica": missed, "seen": digest}
     if is_poll:
         response = render(request, "partials/account_now.html", context)
         response["HX-Trigger"] = "account-changed"
@@ -94,14 +97,12 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     context |= _history_context(account, current_state, history)
     if is_htmx:
         return render(request, "partials/account_history.html", context)
-    context["moves"] = await moves_of(account) if current_state["epoch"] else []  # epoch 0: never moved
+    context["moves"] = await moves_of(account) if current_state.epoch else []  # epoch 0: never moved
     return render(request, "account.html", context)
 
 
-def _history_context(account: int, current_state: dict[str, Any], history: History) -> dict[str, Any]:
-    draw = partial(
-        chart_of, _evenly_spaced(history.changes), current_state["balance"], current_state["version"]
-    )
+def _history_context(account: int, current_state: AccountReplicas, history: History) -> dict[str, Any]:
+    draw = partial(chart_of, _evenly_spaced(history.changes), current_state.balance, current_state.version)
     chart = draw()
     floor = 0
     # Changes that would fill less than a fifth of the height get half of it.
@@ -120,7 +121,7 @@ def _history_context(account: int, current_state: dict[str, Any], history: Histo
         ]
         if chart and len(history.changes) <= LEVELS_MAX
         else [],
-        "unlisted": history.missing_change_count(current_state["version"]),
+        "unlisted": history.missing_change_count(current_state.version),
         "is_whole": not history.next,
         "more": len(history.rows) > ROWS_SHOWN or bool(history.next),
         "kept_max": stored_transactions.kept_max(),
@@ -136,13 +137,13 @@ def _evenly_spaced(changes: Sequence[Change]) -> list[Change]:
     return [change._replace(at=changes[0].at + index * step) for index, change in enumerate(changes)]
 
 
-def _digest(current_state: dict[str, Any]) -> str:
+def _digest(current_state: AccountReplicas) -> str:
     """A digest that changes whenever the page's table of replicas would change."""
     replica_rows = [
-        (replica["node"], replica["state"], replica["role"], replica["version"], replica["balance"])
-        for replica in current_state["replicas"]
+        (replica.node, replica.state, replica.role, replica.version, replica.balance)
+        for replica in current_state.replicas
     ]
-    text = f"{replica_rows}{current_state['cluster']}{current_state['moving_to']}{current_state['trouble']}"
+    text = f"{replica_rows}{current_state.cluster}{current_state.moving_to}{current_state.trouble}"
     return f"{zlib.crc32(text.encode()):08x}"
 
 

@@ -286,7 +286,8 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "bankweb.ledger.history": {"PAGE": "PAGE_SIZE"},
     "bankweb.ledger.records": {
         "Claimed": "StoredClaim", "end": "store_transactions", "end_batch": "store_batches",
-        "keep_steps": "store_steps", "ended": "to_record", "position": "format_session_position",
+        "keep_steps": "store_steps", "Ended": "Record", "position": "bankweb.former.ledger:position",
+        "format_session_position": "bankweb.former.ledger:position",
     },
     "bankweb.ledger.requests": {
         "batch": "check_batch", "key": "idempotency_key", "order": "check_transaction",
@@ -302,7 +303,6 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "bankweb.ledger.steps": {
         "Steps": "StepCollector", "TRIES_MAX": "STORE_ATTEMPTS_MAX", "Told": "CollectedSteps",
     },
-    "bankweb.ledger.undone": {"mark": "annotate"},
     "bankweb.ledger.unstored": {"Unstored.keep": "store"},
     "bankweb.light_command": {
         "version": "consensus.project:version",

@@ -1,5 +1,7 @@
 """Formerly ``bankweb.ledger.serializers``."""
 
+from typing import Any
+
 from bankweb.former.rest import BallotField, DocumentField, choices_of, schema_of, serializer_of
 from bankweb.ledger import schemas
 
@@ -18,7 +20,7 @@ SummarySerializer = serializer_of(schemas.AccountSummary)
 ClusterCutSerializer = serializer_of(schemas.ClusterCut)
 CutAccountSerializer = serializer_of(schemas.CutAccount)
 AuditSerializer = serializer_of(schemas.Audit)
-AccountPage = serializer_of(schemas.AccountPage)
+AccountPage = serializer_of(schemas.AccountRowPage)
 KeptTransactionPage = serializer_of(schemas.KeptTransactionPage)
 AmbientSerializer = serializer_of(schemas.Ambient)
 
@@ -29,3 +31,8 @@ KINDS = choices_of(schemas.Transaction, "kind")
 REASONS = TransactionSerializer().fields["reason"].help_text
 SeenField = DocumentField
 LegField = BallotField  # a pair of integers as well
+
+
+def position(body: dict[str, Any]) -> str:
+    """Formerly in ``bankweb.ledger.bodies``: the header Session-Position for the JSON of a transaction."""
+    return ",".join(f"{account}={after['version']}" for account, after in body["accounts"].items())

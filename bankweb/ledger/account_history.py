@@ -11,9 +11,12 @@ import datetime
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import asdict
+
 from bankweb.ledger import history, records, undone
 from bankweb.ledger.change_sources import Stretch, known_changes, stretches_of
 from bankweb.ledger.gateway import incarnation
+from bankweb.ledger.schemas import KeptTransaction
 from bankweb.store import read
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId
@@ -67,13 +70,13 @@ async def history_of(account: AccountId, version: int | None = None) -> History:
     oldest = await read(records.oldest_answered_at)
     known = await known_changes(account)
     for row in rows:
-        row["stretches"] = stretches_of(row["gap"], known)
+        row["stretches"] = stretches_of(page.gaps.get(row["id"]), known)
     latest = stretches_of(page.gap_up_to(version), known)
     return History(rows, page.next, _held_changes(rows), oldest, latest)
 
 
-def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
-    """A transaction (see :func:`bankweb.ledger.history.describe`), plus its effect on ``account``.
+def with_effect_on(account: AccountId, row: KeptTransaction) -> dict[str, Any]:
+    """The members of a transaction for a template, plus its effect on ``account``.
 
     These keys are added:
 
@@ -82,14 +85,14 @@ def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
     * ``others``: the other accounts of the transaction.
     * ``balance``, ``version``: the account's values after the transaction, or None if it did not commit.
     """
-    account_after = row["accounts"].get(str(account)) if row["outcome"] == COMMITTED else None
+    account_after = row.accounts.get(str(account)) if row.outcome == COMMITTED else None
     return {
-        **row,
-        "why": in_words(row["reason"]) if row["reason"] else "",
-        "delta": sum(delta for leg_account, delta in row["legs"] if leg_account == account),
-        "others": [leg_account for leg_account, _ in row["legs"] if leg_account != account],
-        "balance": None if account_after is None else account_after["balance"],
-        "version": None if account_after is None else account_after["version"],
+        **asdict(row),
+        "why": in_words(row.reason) if row.reason else "",
+        "delta": sum(delta for leg_account, delta in row.legs if leg_account == account),
+        "others": [leg_account for leg_account, _ in row.legs if leg_account != account],
+        "balance": None if account_after is None else account_after.balance,
+        "version": None if account_after is None else account_after.version,
     }
 
 

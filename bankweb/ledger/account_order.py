@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from bankweb.ledger.models import KeptLeg
+from bankweb.ledger.undone import is_other_bank
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId
 
@@ -48,6 +49,7 @@ class Entry(NamedTuple):
     pk: int
     outcome: str
     incarnation: int | None
+    bank: str
     version: int | None
     is_change: bool
     body: bytes
@@ -70,6 +72,7 @@ def entry_of(
     pk: int,
     outcome: str,
     incarnation: int | None,
+    bank: str,
     body: bytes,
     delta: int | None,
 ) -> Entry:
@@ -77,16 +80,33 @@ def entry_of(
     value = _body_decoder.decode(body).accounts.get(str(account))
     version = None if value is None else value.version
     is_change = version is not None and outcome == COMMITTED and delta != 0
-    return Entry(tx, pk, outcome, incarnation, version, is_change, body)
+    return Entry(tx, pk, outcome, incarnation, bank, version, is_change, body)
 
 
 def stored_entries(account: AccountId) -> list[Entry]:
     """All stored transactions of an account, the last to arrive first. Runs on the reader's thread."""
     rows = KeptLeg.objects.filter(account=account).order_by("-kept")
-    columns = ("kept__tx", "kept_id", "kept__outcome", "kept__incarnation", "kept__body", "kept__legs")
+    columns = (
+        "kept__tx",
+        "kept_id",
+        "kept__outcome",
+        "kept__incarnation",
+        "kept__bank",
+        "kept__body",
+        "kept__legs",
+    )
     return [
-        entry_of(account, tx, pk, outcome, incarnation, body, dict(msgspec.json.decode(legs)).get(account))
-        for tx, pk, outcome, incarnation, body, legs in rows.values_list(*columns)
+        entry_of(
+            account,
+            tx,
+            pk,
+            outcome,
+            incarnation,
+            bank or "",
+            body,
+            dict(msgspec.json.decode(legs)).get(account),
+        )
+        for tx, pk, outcome, incarnation, bank, body, legs in rows.values_list(*columns)
     ]
 
 
@@ -95,7 +115,12 @@ def by_version(entries: list[Entry]) -> list[Entry]:
     places = [i for i, entry in enumerate(entries) if entry.version is not None and entry.incarnation]
     placed = sorted(
         (entries[i] for i in places),
-        key=lambda entry: (entry.incarnation, entry.version, not entry.is_change),
+        key=lambda entry: (
+            not is_other_bank(entry.bank),
+            entry.incarnation,
+            entry.version,
+            not entry.is_change,
+        ),
         reverse=True,
     )
     ordered = list(entries)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.ledger import schemas
@@ -17,11 +17,12 @@ from bankweb.orchestration import cuts
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node
-from bankweb.rest.cursors import CURSOR, LIMIT, page_body
+from bankweb.rest.bodies import Answer
+from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import INT64_MAX, Param, read_query
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import VERSION_UNKNOWN, ReadValues
 from consensus.protocol.messages.client import Level
@@ -70,27 +71,32 @@ Part = TypeVar("Part")
 class Accounts(BankView):
     @documented(
         "List accounts",
-        schemas.AccountPage,
         params=(FROM, TO, CURSOR, LIMIT),
         errors=(503,),
     )
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    async def get(self, request: HttpRequest) -> schemas.AccountRowPage:
         """Lists balances from each leader's applied state. For a linearizable read, read a single account."""
         query = read_query(request, FROM, TO, CURSOR, LIMIT)
         last_account = min(query["to"] or INT64_MAX, topology().accounts)
         first = max(query["from"], (query["cursor"] or 0) + 1)
         last = min(last_account, first + query["limit"] - 1)
 
-        async def read(node: NodeId, owner: Cluster, _: Bounds) -> list[dict[str, Any]]:
+        async def read(node: NodeId, owner: Cluster, _: Bounds) -> list[schemas.AccountRow]:
             reply = await connections().call(node, "accounts", after=first - 1, limit=query["limit"])
-            return [_account_row(owner, *row) for row in reply["accounts"] if first <= row[0] <= last]
+            return [
+                schemas.AccountRow(
+                    id=account, cluster=owner.id, balance=balance, version=version, epoch=epoch
+                )
+                for account, balance, version, epoch in reply["accounts"]
+                if first <= account <= last
+            ]
 
-        def is_whole(parts: list[list[dict[str, Any]]]) -> bool:
-            return sorted(row["id"] for part in parts for row in part) == list(range(first, last + 1))
+        def is_whole(parts: list[list[schemas.AccountRow]]) -> bool:
+            return sorted(row.id for part in parts for row in part) == list(range(first, last + 1))
 
         parts = await _from_owners(first, last, read, is_whole)
-        rows = sorted((row for part in parts for row in part), key=lambda row: row["id"])
-        return answer(page_body(request, rows, last if rows and last < last_account else None))
+        rows = sorted((row for part in parts for row in part), key=lambda row: row.id)
+        return schemas.AccountRowPage(rows, next_url(request, last if rows and last < last_account else None))
 
 
 async def _from_owners(
@@ -131,20 +137,13 @@ def _possible_owners(
     return [(cluster, bounds) for cluster, bounds in ranges if bounds["from"] <= bounds["to"]]
 
 
-def _account_row(
-    cluster: Cluster, number: AccountId, balance: int, version: int, epoch: int
-) -> dict[str, Any]:
-    return {"id": number, "cluster": cluster.id, "balance": balance, "version": version, "epoch": epoch}
-
-
 class AccountSummary(BankView):
     @documented(
         "Count, smallest, largest and total balance",
-        schemas.AccountSummary,
         params=(FROM, TO),
         errors=(503,),
     )
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    async def get(self, request: HttpRequest) -> schemas.AccountSummary:
         """Summarises a range from each leader's applied state.
 
         The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
@@ -158,23 +157,21 @@ class AccountSummary(BankView):
             lambda parts: sum(part["count"] for part in parts) == last - first + 1,
         )
         cluster_summaries = [summary for summary in parts if summary["count"]]
-        body = {
-            "count": sum(summary["count"] for summary in cluster_summaries),
-            "min": min((summary["min"] for summary in cluster_summaries), default=None),
-            "max": max((summary["max"] for summary in cluster_summaries), default=None),
-            "total": sum(summary["total"] for summary in cluster_summaries),
-        }
-        return answer(body)
+        return schemas.AccountSummary(
+            count=sum(summary["count"] for summary in cluster_summaries),
+            min=min((summary["min"] for summary in cluster_summaries), default=None),
+            max=max((summary["max"] for summary in cluster_summaries), default=None),
+            total=sum(summary["total"] for summary in cluster_summaries),
+        )
 
 
 class AccountDetail(BankView):
     @documented(
         "Read an account",
-        schemas.Account,
         params=(CONSISTENCY, MAX_AGE, POSITION_HEADER),
         errors=(404, 409, 503),
     )
-    async def get(self, request: HttpRequest, account: int) -> HttpResponse:
+    async def get(self, request: HttpRequest, account: int) -> Answer[schemas.Account]:
         """Returns the balance, the version and the slot of the read, as fresh as `consistency` guarantees.
 
         Followers answer `ryw`, `bounded` and `eventual` reads when they can. A 503 with the reason `in_doubt`
@@ -192,18 +189,18 @@ class AccountDetail(BankView):
         if result.outcome != "ok":
             raise _problem_for_failed_read(result, account)
         version, balance = result.values[account]
-        body = {
-            "id": account,
-            "cluster": result.cluster,
-            "balance": balance,
-            "value": balance,
-            "version": version,
-            "position": {"cluster": result.cluster, "slot": result.slot},
-            "consistency": query["consistency"],
-            "epoch": result.epoch,
-            "latency_ms": round(result.latency_ms, 3),
-        }
-        return answer(body, headers={"Session-Position": f"{account}={version}"})
+        body = schemas.Account(
+            id=account,
+            cluster=result.cluster,
+            balance=balance,
+            value=balance,
+            version=version,
+            position=schemas.AccountPosition(cluster=result.cluster, slot=result.slot),
+            consistency=query["consistency"],
+            epoch=result.epoch,
+            latency_ms=round(result.latency_ms, 3),
+        )
+        return Answer(body, headers={"Session-Position": f"{account}={version}"})
 
 
 def _parse_position_header(header: str) -> dict[int, int]:
@@ -228,13 +225,13 @@ def _problem_for_failed_read(result: ReadValues, account: AccountId) -> Problem:
 
 
 class AccountReplicas(BankView):
-    @documented("What each replica holds (PrintBalance)", schemas.AccountReplicas, errors=(404,))
-    async def get(self, request: HttpRequest, account: int) -> HttpResponse:
+    @documented("What each replica holds (PrintBalance)", errors=(404,))
+    async def get(self, request: HttpRequest, account: int) -> schemas.AccountReplicas:
         """The account's balance on each node of its cluster, with an explanation for any that differs.
 
         A node in the state `failed` still answers, with its outdated balance.
         """
-        return answer(await replicas_of(account))
+        return await replicas_of(account)
 
 
 TOTALS_ONLY: Final = Param(
@@ -245,11 +242,10 @@ TOTALS_ONLY: Final = Param(
 class Audit(BankView):
     @documented(
         "Count all money in one consistent cut",
-        schemas.Audit,
         params=(TOTALS_ONLY,),
         errors=(503,),
     )
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    async def get(self, request: HttpRequest) -> schemas.Audit:
         """Each cluster appends a marker to its log, and together the markers define the cut.
 
         A transaction counts in all of its clusters or in none, so the total is exact even during transfers.
@@ -260,23 +256,26 @@ class Audit(BankView):
         """
         query = read_query(request, TOTALS_ONLY)
         cut = await cuts.take(accounts=not query["totals"])
-        body = {
-            "number": cut.number,
-            "incarnation": cut.incarnation,
-            "total": cut.total,
-            "expected": topology().initial_balance * topology().accounts,
-            "in_flight": cut.in_flight,
-            "cut": [
-                {
-                    "cluster": report.cluster,
-                    "slot": report.slot,
-                    "accounts": report.accounts,
-                    "balances": report.balances,
-                    "prepared": len(report.prepared),
-                }
+        body = schemas.Audit(
+            number=cut.number,
+            incarnation=cut.incarnation,
+            total=cut.total,
+            expected=topology().initial_balance * topology().accounts,
+            in_flight=cut.in_flight,
+            cut=[
+                schemas.ClusterCut(
+                    cluster=report.cluster,
+                    slot=report.slot,
+                    accounts=report.accounts,
+                    balances=report.balances,
+                    prepared=len(report.prepared),
+                )
                 for report in cut.reports
             ],
-        }
+        )
         if cut.accounts is not None:
-            body["accounts"] = [row._asdict() for row in cut.accounts]
-        return answer(body)
+            body.accounts = [
+                schemas.CutAccount(id=row.id, cluster=row.cluster, balance=row.balance, version=row.version)
+                for row in cut.accounts
+            ]
+        return body

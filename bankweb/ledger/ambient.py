@@ -22,6 +22,7 @@ from django.db import Error as DatabaseError
 
 from bankweb import store
 from bankweb.identity import action_log
+from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Switch
 from bankweb.ledger.spared import spared
@@ -58,7 +59,11 @@ SWITCH_NAME: Final = "ambient"
 SWITCH_POLL_S: Final = 1.0
 """Polling interval after the database has failed to confirm a change of the switch."""
 
-OFF, ON, SILENT, YIELDING, WAITING = "off", "on", "silent", "yielding", "waiting"
+OFF: Final = "off"
+ON: Final = "on"
+SILENT: Final = "silent"
+YIELDING: Final = "yielding"
+WAITING: Final = "waiting"
 """The states of the traffic. The last three mean that it is switched on, but paused:
 
 * ``silent``: an experiment is running.
@@ -108,7 +113,7 @@ class Ambient(Listener):
 
     def __init__(self, seed: int = 0) -> None:
         self.switched_on = False
-        self.mode = OFF
+        self.mode: schemas.AmbientMode = OFF
         self.why = ""
         self.sent = self.committed = 0
         self._rng = random.Random(seed)
@@ -174,16 +179,16 @@ class Ambient(Listener):
     async def close(self) -> None:
         await self._jobs.close()
 
-    def row(self) -> dict[str, Any]:
-        return {
-            "on": self.switched_on,
-            "mode": self.mode,
-            "why": self.why,
-            "rate_tps": RATE_TPS,
-            "accounts": [[accounts.first, accounts.last] for accounts in ranges()],
-            "sent": self.sent,
-            "committed": self.committed,
-        }
+    def row(self) -> schemas.Ambient:
+        return schemas.Ambient(
+            on=self.switched_on,
+            mode=self.mode,
+            why=self.why,
+            rate_tps=RATE_TPS,
+            accounts=[[accounts.first, accounts.last] for accounts in ranges()],
+            sent=self.sent,
+            committed=self.committed,
+        )
 
     # --- sending -----------------------------------------------------------------------
 
@@ -199,7 +204,7 @@ class Ambient(Listener):
                 if sender not in spared() and receiver not in spared():
                     self._jobs.start(self._transfer(sender, receiver))
 
-    def _current_mode(self) -> tuple[str, str]:
+    def _current_mode(self) -> tuple[schemas.AmbientMode, str]:
         running_experiments = experiments().holders
         if running_experiments:
             return SILENT, ", ".join(experiment.title for experiment in running_experiments)
@@ -257,7 +262,7 @@ class Ambient(Listener):
         for cluster in result.clusters:
             self._skipped_until[cluster] = time.monotonic() + BACKOFF_S
 
-    def _announce_mode(self, mode: str, why: str = "") -> None:
+    def _announce_mode(self, mode: schemas.AmbientMode, why: str = "") -> None:
         if (mode, why) != (self.mode, self.why):
             self.mode, self.why = mode, why
             event = {"k": "ambient", "n": 0, "mode": mode, "rate": RATE_TPS, "why": why}

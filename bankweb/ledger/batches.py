@@ -6,24 +6,25 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from msgspec import json, structs
+from msgspec.structs import replace
 
 from bankweb.identity import action_log
-from bankweb.ledger import history, keys, records, undone
-from bankweb.ledger.gateway import YIELD_EVERY, Legs, gateway
+from bankweb.ledger import history, keys, undone
+from bankweb.ledger.gateway import YIELD_EVERY, gateway, identity
 from bankweb.ledger.keys import Key
 from bankweb.ledger.records import (
     BatchEnded,
-    Ended,
+    Record,
     StoredClaim,
     encode,
     indexed_spans_of,
-    to_body,
-    to_record,
+    split_batch_results,
+    transaction_of,
     tx_ids_of,
 )
 from bankweb.ledger.resolver import outcome_resolver
-from bankweb.ledger.sending import RESOLVE_ROUNDS_MAX, Answer
+from bankweb.ledger.schemas import BatchResult
+from bankweb.ledger.sending import RESOLVE_ROUNDS_MAX
 from bankweb.ledger.unstored import unstored
 from bankweb.rest.problems import Problem
 from consensus.client.results import COMMITTED, UNKNOWN, TxResult
@@ -32,84 +33,90 @@ from consensus.protocol.types import TxId, parse_tx_id, payer_of
 _UNKNOWN_OUTCOME_JSON: Final = b'"outcome":"unknown"'
 
 
-async def send_batch(actor: str, items: list[Legs], key: str, owner: str = "") -> Answer:
-    """Run independent transactions; the answer is ``{"results": […]}``, in order."""
-    full_key = Key.of(owner or actor, key, "batch", items)
-    return await keys.run_once(full_key, _send(actor, items, full_key))
+async def send_batch(items: list[Record], key: str, owner: str) -> BatchResult | bytes:
+    """Run independent transactions, and return their results in order. The bytes are those of the struct."""
+    full_key = Key.of(owner, key, "batch", [item.content for item in items])
+    return await keys.run_once(full_key, _send(items, full_key))
 
 
-async def _send(actor: str, items: list[Legs], key: Key | None) -> Answer:
+async def _send(items: list[Record], key: Key | None) -> BatchResult | bytes:
+    legs = [item.legs for item in items]
     reservation = claim = None
     if key is not None:
         reservation = await gateway().reserve(len(items))
-        claim = await keys.claim(key, reservation, items)
+        claim = await keys.claim(key, reservation, legs)
         if not claim.is_new:
-            answer = await _answer_repeated_batch(claim, items, actor)
-            await undone.hear_of(claim.incarnation)
-            if not undone.is_past(claim.incarnation):
-                return answer
-            corrected = await undone.correct(json.decode(answer.body)["results"], claim, items)
-            return Answer(200, encode({"results": corrected}), {})
+            items = _sent_in(items, claim.incarnation, claim.bank)
+            body = await _repeated(items, claim)
+            if not undone.is_past(claim.incarnation, claim.bank):
+                return body
+            return BatchResult(await undone.correct(_with_results(items, body)))
     try:
         unstored().require_room()
     except Problem:
         await keys.release(claim, reservation)
         raise
-    sent_in = gateway().incarnation
-    results = await gateway().submit_all(items, None if reservation is None else reservation.tx_ids)
+    incarnation, bank = gateway().incarnation, identity()
+    results = await gateway().submit_all(legs, None if reservation is None else reservation.tx_ids)
+    items = _sent_in(items, incarnation, bank)
     committed_count = sum(result.outcome == COMMITTED for result in results)
-    await action_log.record(actor, "batch", {"transactions": len(items)}, f"{committed_count} committed")
-    on_stored = None if reservation is None else reservation.release
-    answer = await _conclude_batch(actor, results, items, sent_in or gateway().incarnation, claim, on_stored)
-    if not undone.is_past(sent_in):
-        return answer
-    # Some results are from before the restore that the others have waited for.
-    corrected = await undone.ask_again(
-        json.decode(answer.body)["results"], sent_in, items, await undone.origins()
+    await action_log.record(
+        items[0].actor, "batch", {"transactions": len(items)}, f"{committed_count} committed"
     )
-    return Answer(200, encode({"results": corrected}), {})
+    body = await _conclude_batch(items, results, claim, None if reservation is None else reservation.release)
+    if not undone.is_past(incarnation, bank):
+        return body
+    # Some results are from before the restore that the others have waited for.
+    return BatchResult(await undone.ask_again(_with_results(items, body), await undone.origins()))
+
+
+def _sent_in(items: list[Record], incarnation: int, bank: str) -> list[Record]:
+    """What was not known when the items were sent is taken to be as it is now."""
+    incarnation, bank = incarnation or gateway().incarnation, bank or identity()
+    return [item.sent_in(incarnation, bank) for item in items]
+
+
+def _with_results(items: list[Record], body: bytes) -> list[Record]:
+    return [replace(item, body=each) for item, each in zip(items, split_batch_results(body), strict=True)]
 
 
 async def _conclude_batch(
-    actor: str,
+    items: list[Record],
     results: Sequence[TxResult],
-    items: list[Legs],
-    sent_in: int,
-    claim: StoredClaim | None = None,
-    on_stored: Callable[[], None] | None = None,
-) -> Answer:
-    encoded_results: list[bytes] = []
+    claim: StoredClaim | None,
+    on_stored: Callable[[], None] | None,
+) -> bytes:
+    bodies: list[bytes] = []
     for offset in range(0, len(results), YIELD_EVERY):
         # Encoded in pieces, so that other tasks can run in between.
-        encoded_results += [encode(to_body(result)) for result in results[offset : offset + YIELD_EVERY]]
+        bodies += [encode(transaction_of(result)) for result in results[offset : offset + YIELD_EVERY]]
         await asyncio.sleep(0)
-    unknown_records = [
-        to_record(result, legs, "batch", actor, sent_in=sent_in)
-        for result, legs in zip(results, items, strict=True)
+    unknown = [
+        item.resolved(result)
+        for item, result in zip(items, results, strict=True)
         if result.outcome == UNKNOWN
     ]
-    return await _store_batch(
-        encoded_results, [result.id for result in results], items, unknown_records, sent_in, claim, on_stored
-    )
+    return await _store(items, [result.id for result in results], bodies, unknown, claim, on_stored)
 
 
-async def _store_batch(
-    encoded_results: Sequence[bytes],
+async def _store(
+    items: list[Record],
     tx_ids: Sequence[TxId],
-    items: list[Legs],
-    individual_records: list[Ended],
-    sent_in: int,
+    bodies: list[bytes],
+    singles: list[Record],
     claim: StoredClaim | None,
     on_stored: Callable[[], None] | None = None,
-) -> Answer:
-    results, singles = list(encoded_results), {record.tx: record for record in individual_records}
-    payers = list(map(payer_of, items))
+) -> bytes:
+    """``bodies`` are the items' results as JSON, and ``singles`` the items that get a row of their own."""
+    single_by_tx = {record.tx: record for record in singles}
+    payers = [payer_of(item.legs) for item in items]
     for rounds_left in range(RESOLVE_ROUNDS_MAX, -1, -1):
-        body = b'{"results":[' + b",".join(results) + b"]}"
-        individual_records = list(singles.values())
-        ended = BatchEnded(body, indexed_spans_of(tx_ids), claim, individual_records, sent_in, payers)
+        body, singles = b'{"results":[' + b",".join(bodies) + b"]}", list(single_by_tx.values())
+        ended = BatchEnded(
+            body, indexed_spans_of(tx_ids), claim, singles, items[0].incarnation, payers, items[0].bank
+        )
         is_durable, on_stored = await unstored().store(ended, on_stored), None
-        unknown = [record for record in individual_records if record.outcome == UNKNOWN]
+        unknown = [record for record in singles if record.result.outcome == UNKNOWN]
         if is_durable or not unknown or not rounds_left:
             break
         # As for a single transaction: after a crash, no process would know these ids.
@@ -118,49 +125,37 @@ async def _store_batch(
         )
         index_by_id = {tx_id: index for index, tx_id in enumerate(tx_ids)}
         for record, result in zip(unknown, resolved, strict=True):
-            singles[record.tx] = to_record(result, record.legs, "batch", record.actor, sent_in=sent_in)
-            results[index_by_id[result.id]] = singles[record.tx].body
-    outcome_resolver().add(record for record in individual_records if not record.is_final)
-    return Answer(200, body, {})
+            single_by_tx[record.tx] = record.resolved(result)
+            bodies[index_by_id[result.id]] = single_by_tx[record.tx].body
+    outcome_resolver().add(record for record in singles if not record.is_final)
+    return body
 
 
-async def _answer_repeated_batch(claim: StoredClaim, items: list[Legs], actor: str) -> Answer:
+async def _repeated(items: list[Record], claim: StoredClaim) -> bytes:
     """Answer a repeated batch. Outcomes that were unknown at first are requested again."""
     if claim.answer is None:
         keys.refuse_if_recent(claim)
-        encoded_results = [b""] * len(items)  # no result is known yet
+        bodies = [b""] * len(items)  # no result is known yet
     elif _UNKNOWN_OUTCOME_JSON not in claim.answer:
-        return Answer(200, claim.answer, {})
+        return claim.answer
     else:
-        encoded_results = [bytes(encoded) for encoded in records.split_batch_results(claim.answer)]
+        bodies = split_batch_results(claim.answer)
     tx_ids = tx_ids_of(claim.tx_ids)
     unknown_indexes = [
-        index
-        for index, encoded in enumerate(encoded_results)
-        if not encoded or _UNKNOWN_OUTCOME_JSON in encoded
+        index for index, body in enumerate(bodies) if not body or _UNKNOWN_OUTCOME_JSON in body
     ]
     body_by_tx = await history.final_bodies([str(tx_ids[index]) for index in unknown_indexes])
     indexes_to_resolve = [index for index in unknown_indexes if str(tx_ids[index]) not in body_by_tx]
     results = await asyncio.gather(
-        *(gateway().resolve(tx_ids[index], items[index]) for index in indexes_to_resolve)
+        *(gateway().resolve(tx_ids[index], items[index].legs) for index in indexes_to_resolve)
     )
-    resolved_records = [
-        to_record(result, items[index], "batch", actor, sent_in=claim.incarnation)
-        for index, result in zip(indexes_to_resolve, results, strict=True)
+    resolved = [
+        items[index].resolved(result) for index, result in zip(indexes_to_resolve, results, strict=True)
     ]
-    body_by_tx |= {record.tx: record.body for record in resolved_records}
+    body_by_tx |= {record.tx: record.body for record in resolved}
     # The bank deletes an outcome once another request has stored it. So look in the history again for those
     # outcomes that are still unknown.
-    body_by_tx |= await history.final_bodies(
-        [record.tx for record in resolved_records if not record.is_final]
-    )
+    body_by_tx |= await history.final_bodies([record.tx for record in resolved if not record.is_final])
     for index in unknown_indexes:
-        encoded_results[index] = body_by_tx[str(tx_ids[index])]
-    return await _store_batch(
-        encoded_results,
-        tx_ids,
-        items,
-        resolved_records,
-        claim.incarnation or gateway().incarnation,
-        structs.replace(claim, answer=None),
-    )
+        bodies[index] = body_by_tx[str(tx_ids[index])]
+    return await _store(items, tx_ids, bodies, resolved, replace(claim, answer=None))

@@ -17,12 +17,12 @@ from bankweb import store
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import bulk_files, bulk_previews, bulks, keys
 from bankweb.ledger.bulk_files import MAY_BE_PAID, Sheet
-from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING
+from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING, is_outlived
 from bankweb.ledger.forms import BulkForm
 from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.models import Bulk
 from bankweb.ledger.pages import render_transactions
-from bankweb.ledger.undone import is_past
+from bankweb.ledger.schemas import BulkResult
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
@@ -84,7 +84,7 @@ async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
         return render(request, "bulk_preview.html", await _preview(row))
     result = await bulks.describe(row)
     if request.GET.get("format") == "csv":
-        return await _download(row, result["statuses"], is_unpaid_only=request.GET.get("rows") == "unpaid")
+        return await _download(row, result.statuses, is_unpaid_only=request.GET.get("rows") == "unpaid")
     template = "partials/bulk.html" if request.headers.get("HX-Request") else "bulk.html"
     return render(request, template, await _result(row, result))
 
@@ -142,8 +142,8 @@ async def _preview(row: Bulk) -> dict[str, Any]:
     }
 
 
-async def _result(row: Bulk, result: dict[str, Any]) -> dict[str, Any]:
-    statuses, is_running = result["statuses"], result["state"] == RUNNING
+async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
+    statuses, is_running = result.statuses, result.state == RUNNING
     others = [] if is_running else [index for index, status in enumerate(statuses) if status != COMMITTED]
     context = {
         "bulk": result,
@@ -167,7 +167,7 @@ async def _result(row: Bulk, result: dict[str, Any]) -> dict[str, Any]:
 
 
 def _can_continue(row: Bulk) -> bool:
-    return bulks.is_unfinished(row) and not is_past(row.incarnation)
+    return bulks.is_unfinished(row) and not is_outlived(row)
 
 
 async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> HttpResponse:
@@ -208,9 +208,9 @@ def _kind_of(status: str, is_running: bool) -> str:
     return {COMMITTED: "good", UNKNOWN: "warn", "undone": "warn"}.get(status, "bad")
 
 
-def _counts(result: dict[str, Any]) -> list[tuple[str, int]]:
-    counts = Counter({COMMITTED: 0, **result["counts"]})
-    if result["state"] == RUNNING:
+def _counts(result: BulkResult) -> list[tuple[str, int]]:
+    counts = Counter({COMMITTED: 0, **result.counts})
+    if result.state == RUNNING:
         counts[NOT_RUN] += counts.pop(UNKNOWN, 0)
     return sorted(counts.items(), key=lambda item: (item[0] != COMMITTED, item[0] == NOT_RUN, item[0]))
 

@@ -10,11 +10,10 @@ from django.db.models import Q
 
 from bankweb.ledger import bulks
 from bankweb.ledger.bulk_files import MAY_BE_PAID
-from bankweb.ledger.bulk_statuses import NOT_RUN
+from bankweb.ledger.bulk_statuses import NOT_RUN, is_outlived
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import UNFINISHED, Bulk
-from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from consensus.protocol.messages.client import Level
@@ -111,10 +110,10 @@ async def repeats(draft: Bulk, transfers: Transfers) -> list[Repeat]:
         if await asyncio.to_thread(wanted.keys().isdisjoint, zip(*earlier, strict=True)):
             continue
         whole_row = await bulks.find(row.id)
-        statuses = (await bulks.describe(whole_row))["statuses"]
+        statuses = (await bulks.describe(whole_row)).statuses
         paid = await asyncio.to_thread(_count_shared, wanted, earlier, statuses, MAY_BE_PAID)
         waiting = 0
-        if bulks.is_unfinished(whole_row) and not is_past(row.incarnation):
+        if bulks.is_unfinished(whole_row) and not is_outlived(row):
             waiting = await asyncio.to_thread(_count_shared, wanted, earlier, statuses, (NOT_RUN,))
         if paid or waiting or row.body_hash == draft.body_hash:
             found.append(Repeat(row, row.body_hash == draft.body_hash, paid, waiting))

@@ -5,12 +5,13 @@ from __future__ import annotations
 import zlib
 from array import array
 from collections import Counter
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 from django.urls import reverse
+from msgspec.structs import asdict
 
-from bankweb.ledger import undone
+from bankweb.ledger import schemas, undone
 from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.models import Bulk
 from consensus.client.bulks import Flight, codes_of, decode_progress, encode_progress
@@ -25,6 +26,7 @@ INCOMPLETE: Final = "incomplete"
 NOT_RUN: Final = "not_run"
 DROPPED: Final = "dropped"
 OUTLIVED: Final = "the bank was reset or restored after this request began, so the rest of it is not sent"
+REPLACED: Final = "this request began in another bank, so the rest of it is not sent"
 INTERRUPTED: Final = "the site stopped while it sent the transfers"
 
 
@@ -37,47 +39,55 @@ class _FormerDecision(NamedTuple):
     rows: bytes
 
 
-async def describe(row: Bulk, *, is_running: bool) -> dict[str, Any]:
-    """The REST body, :class:`bankweb.ledger.schemas.BulkResult`."""
+async def describe(row: Bulk, *, is_running: bool) -> schemas.BulkResult:
     as_of, statuses = await _statuses(row)
     if may_rest_have_run(row):
         statuses = [UNKNOWN if status == NOT_RUN else status for status in statuses]
     counts = Counter(statuses)
     body = summary(row, is_running=is_running, is_complete=not (counts[NOT_RUN] or counts[UNKNOWN]))
-    return {**body, "counts": dict(counts), "incarnation": as_of, "statuses": statuses}
+    return schemas.BulkResult(**asdict(body), counts=dict(counts), incarnation=as_of, statuses=statuses)
 
 
-def summary(row: Bulk, *, is_running: bool, is_complete: bool = False) -> dict[str, Any]:
+def summary(row: Bulk, *, is_running: bool, is_complete: bool = False) -> schemas.BulkSummary:
     reason, detail = (row.reason, row.detail) if row.ended else ("interrupted", INTERRUPTED)
-    if undone.is_past(row.incarnation):
-        reason, detail = undone.RESTORED, OUTLIVED
+    if is_outlived(row):
+        reason, detail = undone.RESTORED, REPLACED if undone.is_other_bank(row.bank) else OUTLIVED
     elif row.is_dropped:
         reason, detail = DROPPED, "the rest of this request was dropped"
-    state = RUNNING if is_running else COMPLETE if is_complete else INCOMPLETE
-    return {
-        "id": row.id,
-        "name": row.name,
-        "state": state,
-        "reason": reason or "no_answer" if state == INCOMPLETE else None,
-        "detail": detail or None if state == INCOMPLETE else None,
-        "transfers": row.size,
-        "actor": row.actor,
-        "created": row.created,
-        "ended": row.ended,
-        "url": reverse("bulk", args=[row.id]),
-    }
+    is_incomplete = not is_running and not is_complete
+    return schemas.BulkSummary(
+        id=row.id,
+        name=row.name,
+        state=RUNNING if is_running else COMPLETE if is_complete else INCOMPLETE,
+        reason=reason or "no_answer" if is_incomplete else None,
+        detail=detail or None if is_incomplete else None,
+        transfers=row.size,
+        actor=row.actor,
+        created=row.created,
+        ended=row.ended,
+        url=reverse("bulk", args=[row.id]),
+    )
+
+
+def is_outlived(row: Bulk) -> bool:
+    return undone.is_past(row.incarnation, row.bank)
 
 
 async def _statuses(row: Bulk) -> tuple[int, list[str]]:
     """The incarnation of the bank, and the statuses in it."""
-    saved = saved_codes(row)
-    if not row.incarnation or row.incarnation == incarnation():
+    saved, is_elsewhere = saved_codes(row), undone.is_other_bank(row.bank)
+    if not is_elsewhere and (not row.incarnation or row.incarnation == incarnation()):
         return incarnation(), [STATUS_NAMES[code] for code in saved]
     client = await gateway().client()
-    if not await client.wait_for_incarnation(max(row.incarnation, incarnation())):
+    has_answered = await client.wait_for_incarnation(
+        max(1 if is_elsewhere else row.incarnation, incarnation())
+    )
+    if await undone.is_unrelated(row.bank):
+        return incarnation(), [UNKNOWN] * row.size
+    if not has_answered:
         return 0, [UNKNOWN if code == Status.COMMITTED else STATUS_NAMES[code] for code in saved]
     as_of, codes, progress = client.incarnation, saved, progress_of(row)
-    if as_of != row.incarnation and progress is not None:
+    if (as_of != row.incarnation or undone.is_other_bank(row.bank)) and progress is not None:
         codes = (await client.resolve_many(progress)).codes
     return as_of, [
         undone.UNDONE if before == Status.COMMITTED and code == bulk.NOT_RUN else STATUS_NAMES[code]

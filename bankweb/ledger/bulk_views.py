@@ -7,7 +7,7 @@ import datetime
 from typing import Final
 
 from django.db.models import Q
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
@@ -17,13 +17,13 @@ from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.ledger.transactions import KEY
 from bankweb.ledger.undone import RESTORED
-from bankweb.rest.bodies import checked
-from bankweb.rest.cursors import CURSOR, LIMIT, page_body
+from bankweb.rest.bodies import Answer, checked
+from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import read_query
 from bankweb.rest.parsers import MEDIA_TYPE, decode, read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 from consensus.client.arguments import check_columns
 from consensus.protocol.types import TransferError
 from consensus.text_files.transfer_table import MEDIA_TYPES, WORKBOOK_TYPE
@@ -59,7 +59,6 @@ def from_json(data: bytes) -> Transfers:
 class BulkTransfers(BankView):
     @documented(
         f"Run up to {schemas.BULK_MAX:,} transfers",
-        schemas.BulkResult,
         body={
             MEDIA_TYPE: schemas.Bulk,
             CSV_TYPE: {"type": "string", "example": "from,to,amount\n1,2,3\n"},
@@ -69,7 +68,7 @@ class BulkTransfers(BankView):
         errors=(409, 422, 503),
         statuses=(200, 202),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> Answer[schemas.BulkResult]:
         """Each transfer commits or aborts by itself, exactly once. Much faster than a batch.
 
         The body is JSON with three columns, or a table with the columns `sender` (or `from`), `receiver` (or
@@ -79,7 +78,8 @@ class BulkTransfers(BankView):
         * 200: every transfer has committed or aborted.
         * 202: the request is still `running` after 20 s, so poll the URL in `Location`. Or it is
           `incomplete`, for example because a cluster is down: send it again to run the rest.
-        * 409: it is incomplete, and was dropped, or the bank was reset or restored since. `id` names it.
+        * 409: it is incomplete, and was dropped, or the bank was reset, restored or replaced since. `id`
+          names it.
         * 503: this request has done nothing.
         """
         key = await requests.key_of(request, is_bulk=True)
@@ -98,16 +98,16 @@ class BulkTransfers(BankView):
             actor_of(request), keys.owner_of(request), key, transfers, "", REST_WAIT_S, sheet
         )
         body = await bulks.describe(row)
-        if body["state"] == COMPLETE:
-            return answer(body)
+        if body.state == COMPLETE:
+            return Answer(body)
         location = f"/api/transactions/bulk/{row.id}/"
-        if body["reason"] in (RESTORED, DROPPED):
-            detail = f"{body['detail']}; {location} has its statuses"
+        if body.reason in (RESTORED, DROPPED):
+            detail = f"{body.detail}; {location} has its statuses"
             raise Problem("conflict", detail, "Idempotency-Key", {"Location": location}, {"id": row.id})
-        return answer(body, 202, {"Location": location, "Retry-After": "1"})
+        return Answer(body, 202, {"Location": location, "Retry-After": "1"})
 
-    @documented("List the unfinished bulk requests", schemas.BulkPage, params=(CURSOR, LIMIT), errors=(503,))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List the unfinished bulk requests", params=(CURSOR, LIMIT), errors=(503,))
+    async def get(self, request: HttpRequest) -> schemas.BulkPage:
         """All users' requests that are `running` or `incomplete`, newest first, until they are dropped."""
         query, which = read_query(request, CURSOR, LIMIT), UNFINISHED
         if query["cursor"] is not None:
@@ -115,24 +115,22 @@ class BulkTransfers(BankView):
         rows = await bulks.newest(which, query["limit"] + 1)
         cursor = (rows.pop().created - _EPOCH) // _MICROSECOND if len(rows) > query["limit"] else None
         results = [bulk_statuses.summary(row, is_running=bulks.is_running(row)) for row in rows]
-        return answer(page_body(request, results, cursor))
+        return schemas.BulkPage(results, next_url(request, cursor))
 
 
 class BulkDetail(BankView):
-    @documented("The statuses of a bulk request", schemas.BulkResult, errors=(404, 503))
-    async def get(self, request: HttpRequest, bulk_id: str) -> HttpResponse:
+    @documented("The statuses of a bulk request", errors=(404, 503))
+    async def get(self, request: HttpRequest, bulk_id: str) -> schemas.BulkResult:
         """A status is what the bank holds now, or `unknown` until the bank can be asked.
 
         While the request is `running`, `not_run` means not yet, and `unknown` means in flight.
         """
-        return answer(await bulks.describe(await _find_sent(bulk_id)))
+        return await bulks.describe(await _find_sent(bulk_id))
 
-    @documented("Drop the rest of a bulk request", schemas.BulkResult, errors=(404, 409, 503))
-    async def delete(self, request: HttpRequest, bulk_id: str) -> HttpResponse:
+    @documented("Drop the rest of a bulk request", errors=(404, 409, 503))
+    async def delete(self, request: HttpRequest, bulk_id: str) -> schemas.BulkResult:
         """What has not run never will, and the request is no longer listed. Nothing is taken back."""
-        return answer(
-            await bulks.describe(await bulks.drop_rest(await _find_sent(bulk_id), actor_of(request)))
-        )
+        return await bulks.describe(await bulks.drop_rest(await _find_sent(bulk_id), actor_of(request)))
 
 
 async def _find_sent(bulk_id: str) -> Bulk:

@@ -28,9 +28,16 @@ from django.db.models import Q
 from bankweb import store
 from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
 from bankweb.identity import action_log
-from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, undone
-from bankweb.ledger.bulk_statuses import INTERRUPTED, OUTLIVED, may_rest_have_run, progress_of, saved_codes
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
+from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, schemas, undone
+from bankweb.ledger.bulk_statuses import (
+    INTERRUPTED,
+    OUTLIVED,
+    is_outlived,
+    may_rest_have_run,
+    progress_of,
+    saved_codes,
+)
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, identity
 from bankweb.ledger.keys import Key
 from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkTransfers
 from bankweb.ledger.records import delete_first
@@ -38,7 +45,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.runs.records import now
-from consensus.client.bulks import decode_progress
+from consensus.client.bulks import bank_of, decode_progress
 from consensus.client.results import IN_DOUBT, BulkResult
 
 UPLOAD_DAYS: Final = 90
@@ -71,7 +78,7 @@ class _TakenOverError(Exception):
 
 
 class _OtherBankError(Exception):
-    """The bank is not in the incarnation for which the request was confirmed. Nothing was sent."""
+    """The bank, or its incarnation, is not the one for which the request was made. Nothing was sent."""
 
 
 # --- sending -------------------------------------------------------------------------------------
@@ -159,6 +166,9 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
         if row.incarnation and row.progress is None:
             await client.wait_for_incarnation(row.incarnation)
         try:
+            await undone.hear_of(row.incarnation)
+            if undone.is_other_bank(row.bank):
+                raise _OtherBankError
             result = await client.transfer_many(*transfers, save=partial(_save, row), resume=progress_of(row))
         except _OtherBankError:
             await _end(row, None, "no_answer", "")
@@ -177,7 +187,8 @@ async def _save(row: Bulk, progress: bytes) -> None:
     began_in = decode_progress(progress).incarnation or row.incarnation
     if row.incarnation not in (None, began_in):
         raise _OtherBankError
-    await _update(row, progress=zlib.compress(progress, level=1), incarnation=began_in)
+    bank = row.bank or bank_of(progress) or identity()
+    await _update(row, progress=zlib.compress(progress, level=1), incarnation=began_in, bank=bank)
 
 
 async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -> None:
@@ -185,7 +196,7 @@ async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -
         reason = detail = ""
     elif may_rest_have_run(row):
         reason, detail = row.reason, row.detail
-    elif undone.is_past(row.incarnation):
+    elif is_outlived(row):
         reason, detail = undone.RESTORED, OUTLIVED
     changes = [] if result is None else change_sources.rows_of(row.id, result.runs)
     await _update(row, changes, ended=now(), reason=reason, detail=detail)
@@ -238,7 +249,7 @@ def _settle_later(row: Bulk) -> None:
 
 
 def _is_in_doubt(row: Bulk) -> bool:
-    return IN_DOUBT in saved_codes(row) and not undone.is_past(row.incarnation)
+    return IN_DOUBT in saved_codes(row) and not is_outlived(row)
 
 
 async def _settle(row: Bulk) -> None:
@@ -331,7 +342,7 @@ def is_unfinished(row: Bulk) -> bool:
     return not row.is_draft and not row.is_dropped and (row.ended is None or bool(row.reason))
 
 
-async def describe(row: Bulk) -> dict[str, Any]:
+async def describe(row: Bulk) -> schemas.BulkResult:
     row = copy.copy(row)  # its runner may go on meanwhile
     return await bulk_statuses.describe(row, is_running=is_running(row))
 

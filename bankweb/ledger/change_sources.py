@@ -6,9 +6,9 @@ import datetime
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from bankweb.ledger import undone
+from bankweb.ledger import schemas, undone
 from bankweb.ledger.account_order import Gap
 from bankweb.ledger.bulk_statuses import progress_of
 from bankweb.ledger.gateway import gateway
@@ -90,9 +90,11 @@ def _whole_bulks(ids: set[str], origins: dict[ClusterId, Origin]) -> set[str]:
 def _changes_by_bulks(account: AccountId) -> Known:
     known: Known = {}
     rows = BulkChanges.objects.filter(block=account // BLOCK_ACCOUNTS).order_by("-pk")[:ROWS_READ_MAX]
-    for packed, incarnation, *source in rows.values_list(
-        "changes", "bulk__incarnation", "bulk_id", "bulk__name", "bulk__created"
+    for packed, incarnation, bank, *source in rows.values_list(
+        "changes", "bulk__incarnation", "bulk__bank", "bulk_id", "bulk__name", "bulk__created"
     ):
+        if undone.is_other_bank(bank):
+            continue
         values = array("q", bytes(packed))
         for index, its_account in enumerate(values[::3]):
             if its_account == account:
@@ -123,16 +125,10 @@ def stretches_of(gap: Gap | None, known: Known) -> list[Stretch]:
     return stretches
 
 
-def gap_document(gap: Gap, known: Known) -> dict[str, Any]:
-    """The members of :class:`.schemas.Gap`."""
+def gap_document(gap: Gap, known: Known) -> schemas.Gap:
     sources = [
-        {
-            "first_version": versions.first_version,
-            "last_version": versions.last_version,
-            "balance": balance,
-            "bulk": source.bulk_id or None,
-        }
+        schemas.GapSource(versions.first_version, versions.last_version, balance, source.bulk_id or None)
         for versions, source, balance in stretches_of(gap, known)
-        if source is not None
+        if source is not None and balance is not None
     ]
-    return {**gap._asdict(), "why": gap.why, "sources": sources}
+    return schemas.Gap(gap.incarnation, gap.first_version, gap.last_version, gap.why, sources)

@@ -20,6 +20,7 @@ from django.conf import settings
 from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.nodes import bank_identity
 from bankweb.rest.problems import Problem
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, ClientSaturatedError
@@ -98,8 +99,8 @@ class Gateway:
 
     def __init__(self) -> None:
         self._client: BankClient | None = None
-        self.origins: dict[ClusterId, tuple[int, Origin]] = {}
-        """For :mod:`.undone`: the incarnation in which each cluster last told its origin, and that origin."""
+        self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
+        """For :mod:`.undone`: each cluster's origin, after the incarnation and the bank that told it."""
         self.ambient_changes: deque[tuple[AccountId, int, int, int]] = deque(maxlen=AMBIENT_CHANGES_MAX)
         """For :mod:`.change_sources`: account, incarnation, version and balance."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
@@ -270,6 +271,11 @@ def has_any_account_moved() -> bool:
 def incarnation() -> int:
     """The bank's incarnation; 0 before the first contact. The client may hear of a reset first."""
     return max(gateway().incarnation, connections().incarnation)
+
+
+def identity() -> str:
+    """The bank's identity; "" before the first contact, and while it has none."""
+    return bank_identity() or ""
 
 
 @cache

@@ -1,29 +1,27 @@
-"""Finds and lists the transactions that this site has stored, or that still wait for its database.
-
-For pages and REST, a transaction is a dict with the members of :class:`.schemas.KeptTransaction`, and with
-``sides``: its position and its accounts' balances in each cluster. Accounts whose cluster the site does not
-know are listed under cluster 0.
-"""
+"""Finds and lists the transactions that this site has stored, or that still wait for its database."""
 
 from __future__ import annotations
 
 import datetime
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
 from django.conf import settings
 from django.urls import reverse
+from msgspec.structs import asdict, replace
 
 from bankweb.ledger import account_order, records, undone
 from bankweb.ledger.account_order import Entry, Gap
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, incarnation
 from bankweb.ledger.models import Claim, Kept
-from bankweb.ledger.records import Ended, to_record, tx_ids_of
-from bankweb.ledger.unstored import TimedEnded, unstored
+from bankweb.ledger.records import Record, TimedRecord, decode_result, tx_ids_of
+from bankweb.ledger.schemas import KeptTransaction, Side, Transaction, Transfer
+from bankweb.ledger.unstored import unstored
 from bankweb.rest.fields import INT64_MAX
 from bankweb.rest.problems import Problem
 from bankweb.store import read
-from consensus.client.results import UNKNOWN
+from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN
 from consensus.protocol.types import TxId, parse_tx_id
 from consensus.trace.words import in_words
 
@@ -33,13 +31,14 @@ PAGE_SIZE: Final = 50
 class Page(NamedTuple):
     """A page of transactions. ``next`` is the cursor of the following page, "" at the end.
 
-    On a page of one account, each row also has ``gap``: the changes directly before it that are not stored,
-    or None. ``newest_version`` is then the highest stored version that the bank still holds.
+    On a page of one account, ``gaps`` has the changes that are not stored, by the id of the row that follows
+    them. ``newest_version`` is then the highest stored version that the bank still holds.
     """
 
-    rows: list[dict[str, Any]]
+    rows: list[KeptTransaction]
     next: str
     newest_version: int = 0
+    gaps: Mapping[str, Gap] = {}
 
     def gap_up_to(self, version: int | None) -> Gap | None:
         """The changes between the newest stored one and the account's current ``version``."""
@@ -52,44 +51,44 @@ def kept_max() -> int:
     return int(settings.KEPT_TRANSACTIONS_MAX)
 
 
-async def _find(tx: str) -> TimedEnded | None:
+async def _find(tx: str) -> TimedRecord | None:
     """A pending record is newer than a stored one."""
     if (pending := unstored().find(tx)) is not None:
         return pending
     row = await read(records.find, tx) if tx else None
-    return None if row is None else (records.record_from_row(row), row.created)
+    return None if row is None else _timed(row)
 
 
-async def find(tx: str) -> dict[str, Any] | None:
+async def find(tx: str) -> KeptTransaction | None:
     found = await _find(tx)
-    return None if found is None else describe_record(*found)
+    return None if found is None else describe(*found)
 
 
-async def find_record(tx: str) -> Ended | None:
+async def find_record(tx: str) -> Record | None:
     found = await _find(tx)
     return None if found is None else found[0]
 
 
-async def look_up(text: str) -> dict[str, Any] | None:
+async def look_up(text: str) -> KeptTransaction | None:
     """The transaction whose id is ``text``; None if the id is malformed or the site has no record of it."""
     try:
         tx_id = parse_tx_id(text)
     except ValueError:
         return None
-    transaction = await find(str(tx_id))
-    if transaction is None:
-        batch_item = unstored().find_in_batch(tx_id) or await read(records.find_in_batch, tx_id)
-        if batch_item is None:
-            return None
-        transaction = describe_batch_item(*batch_item)
-    if transaction["outcome"] == UNKNOWN:
-        return await _resolve_outcome(tx_id, transaction)
-    await undone.hear_of(transaction["incarnation"])
-    await undone.annotate([transaction])
+    found = (
+        await _find(str(tx_id)) or unstored().find_in_batch(tx_id) or await read(records.find_in_batch, tx_id)
+    )
+    if found is None:
+        return None
+    record, created = found
+    if record.result.outcome == UNKNOWN:
+        return describe(await _resolved(tx_id, record), created)
+    await undone.hear_of(record.incarnation)
+    [transaction] = await _describe_as_of_now([found])
     return transaction
 
 
-async def look_up_by_key(owner: str, key: str) -> dict[str, Any] | None:
+async def look_up_by_key(owner: str, key: str) -> KeptTransaction | None:
     """Like :func:`look_up`, for the id that the client library has sent as its Idempotency-Key."""
     try:
         key = str(parse_tx_id(key))
@@ -106,22 +105,20 @@ async def look_up_by_key(owner: str, key: str) -> dict[str, Any] | None:
     return transaction
 
 
-async def _resolve_outcome(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
-    """Ask the bank for the outcome, store it if it is final, and return the updated transaction."""
-    legs = tuple(value for leg in transaction["legs"] for value in leg)
-    result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
-    record = to_record(
-        result, legs, transaction["source"], transaction["actor"], sent_in=transaction["incarnation"] or 0
-    )
+async def _resolved(tx_id: TxId, record: Record) -> Record:
+    """Ask the bank for an unknown outcome, and store it if it is final."""
+    if await undone.is_unrelated(record.bank):
+        return record
+    result = await gateway().resolve(tx_id, record.legs, tuple(record.result.clusters))
+    record = record.resolved(result)
     if result.final:
         await unstored().store(record)
     elif result.reason in OUTCOME_DELETED_REASONS:
         # The bank may have deleted the outcome because another request has already fetched and stored it.
-        stored_transaction = await find(str(tx_id))
-        if stored_transaction is not None and stored_transaction["outcome"] != UNKNOWN:
-            return stored_transaction
-    created: datetime.datetime = transaction["created"]
-    return describe_record(record, created)
+        stored = await find_record(str(tx_id))
+        if stored is not None and stored.result.outcome != UNKNOWN:
+            return stored
+    return record
 
 
 async def final_bodies(txs: list[str]) -> dict[str, bytes]:
@@ -148,20 +145,20 @@ async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> 
     outcome, account = filters.get("outcome") or "", filters.get("account") or 0
     if account:
         return await _page_of_account(account, outcome, before_pk, limit)
-    pending: list[dict[str, Any]] = []
-    if not has_cursor:
-        for record, created in unstored().newest():
-            if not outcome or outcome == record.outcome:
-                pending.append(describe_record(record, created))
+    pending = [] if has_cursor else unstored().newest()
+    pending = [(record, at) for record, at in pending if outcome in ("", record.result.outcome)]
     pending = pending[: limit - 1]  # leave room for a stored row, which provides the next cursor
     room_left = limit - len(pending)
     # One extra row shows whether there is a next page.
     rows = await read(records.page, before_pk, room_left + 1, outcome)
     next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
     # If a transaction is both stored and pending, the pending record is the newer one.
-    stored_transactions = [describe(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
-    await undone.annotate(stored_transactions)
-    return Page(pending + stored_transactions, next_cursor)
+    stored = [_timed(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
+    return Page(await _describe_as_of_now(pending + stored), next_cursor)
+
+
+def _timed(row: Kept) -> TimedRecord:
+    return records.record_from_row(row), row.created
 
 
 async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int) -> Page:
@@ -170,7 +167,7 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
     stored = await read(account_order.stored_entries, account)
     entries = [
         account_order.entry_of(
-            account, tx, 0, record.outcome, record.incarnation or None, record.body,
+            account, tx, 0, record.result.outcome, record.incarnation or None, record.bank, record.body,
             record.legs[2 * record.legs[::2].index(account) + 1],
         )
         for tx, (record, _) in pending.items()
@@ -190,122 +187,111 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
         shown = shown or rest[: limit - 1] + [entry for entry in rest if entry.pk][:1]
         next_cursor = str(shown[-1].pk or "") if shown else ""
     kept = await read(Kept.objects.defer("steps").in_bulk, [entry.pk for entry in shown])
-    rows = [
-        (describe(kept[entry.pk]) if entry.pk else describe_record(*pending[entry.tx]))
-        | {"gap": gaps.get(entry.tx)}
+    found = [
+        _timed(kept[entry.pk]) if entry.pk else pending[entry.tx]
         for entry in shown
         if entry.pk in kept or not entry.pk  # it may have been deleted meanwhile
     ]
-    await undone.annotate(rows)
-    return Page(rows, next_cursor, account_order.newest_version(ordered, gone))
+    rows = await _describe_as_of_now(found)
+    return Page(rows, next_cursor, account_order.newest_version(ordered, gone), gaps)
 
 
 async def _gone(entries: list[Entry]) -> set[str]:
     """The ids of those with a version that a reset or a restore has, or may have, discarded."""
-    past = [entry for entry in entries if entry.version is not None and undone.is_past(entry.incarnation)]
+    past = [
+        each for each in entries if each.version is not None and undone.is_past(each.incarnation, each.bank)
+    ]
     origins = await undone.origins() if past else {}
     holds = {
-        entry.tx: undone.holds(msgspec.json.decode(entry.body), entry.incarnation or 0, origins)
+        entry.tx: undone.holds(decode_result(entry.body), entry.incarnation or 0, entry.bank, origins)
         for entry in past
     }
     # The bank can tell of the few that it has decided anew.
     open_ids = [entry.tx for entry in past if entry.is_change and holds[entry.tx] is None][:PAGE_SIZE]
-    asked = [found for tx in open_ids if (found := await find(tx)) is not None]
-    await undone.annotate(asked)
-    holds |= {found["id"]: found["undone"] is False for found in asked}
+    asked = await _describe_as_of_now([found for tx in open_ids if (found := await _find(tx)) is not None])
+    holds |= {transaction.id: transaction.undone is False for transaction in asked}
     return {tx for tx, is_held in holds.items() if not is_held}
 
 
-def describe(row: Kept) -> dict[str, Any]:
-    return describe_record(records.record_from_row(row), row.created)
+# --- describing ----------------------------------------------------------------------------------
 
 
-def describe_record(record: Ended, created: datetime.datetime) -> dict[str, Any]:
-    legs = [list(leg) for leg in zip(record.legs[::2], record.legs[1::2], strict=True)]
-    body = msgspec.json.decode(record.body)
-    return _build_description(body, legs, record.source, record.actor, created, record.incarnation or None)
+async def _describe_as_of_now(found: Sequence[TimedRecord]) -> list[KeptTransaction]:
+    results = await undone.results_now([record for record, _ in found])
+    return [describe(record, created, now) for (record, created), now in zip(found, results, strict=True)]
 
 
-def describe_batch_item(
-    body: dict[str, Any], created: datetime.datetime, incarnation: int | None = None
-) -> dict[str, Any]:
-    """Like :func:`describe`, but takes one result of a batch. The legs of batch items are not stored."""
-    return _build_description(
-        body, legs=[], source="batch", actor="", created=created, incarnation=incarnation
+def describe(record: Record, created: datetime.datetime, now: Transaction | None = None) -> KeptTransaction:
+    """A record for pages and REST. ``now`` is what the bank holds of it after a reset or a restore.
+
+    It keeps the outcome that was answered, except for an abort that a restore has decided anew as a commit.
+    """
+    answered, legs = record.result, record.leg_pairs
+    now = now or answered
+    is_revived = answered.outcome != COMMITTED and now.outcome == COMMITTED
+    is_undone = answered.outcome == COMMITTED and {ABORTED: True, UNKNOWN: None}.get(now.outcome, False)
+    result = replace(now, resolved_in=answered.resolved_in) if is_revived else answered
+    transfer = Transfer(legs[0][0], *legs[1]) if len(legs) == 2 and legs[0][1] < 0 else None
+    text = _outcome_sentence(answered, transfer, is_undone=bool(is_undone))
+    if is_revived:
+        text += " After a restore, it has committed."
+    elif is_undone:
+        text += " A reset or a restore has undone it."
+    elif is_undone is None:
+        change = "replaced by another" if undone.is_other_bank(record.bank) else "reset or restored"
+        text += f" The bank was {change} since, which may have undone it."
+    return KeptTransaction(
+        **asdict(result),
+        legs=legs,
+        sender=transfer.sender if transfer else None,
+        receiver=transfer.receiver if transfer else None,
+        amount=transfer.amount if transfer else None,
+        source=record.source,
+        actor=record.actor,
+        created=created,
+        incarnation=record.incarnation or None,
+        undone=is_undone,
+        url=reverse("transaction", args=[record.tx]),
+        text=text,
+        sides=_sides(result, transfer),
     )
 
 
-def _build_description(
-    body: dict[str, Any],
-    legs: list[list[int]],
-    source: str,
-    actor: str,
-    created: datetime.datetime,
-    incarnation: int | None = None,
-) -> dict[str, Any]:
-    sender = receiver = amount = None
-    deltas = [delta for _, delta in legs]
-    if len(legs) == 2 and deltas[0] < 0:
-        (sender, _), (receiver, amount) = legs
-    transaction = {
-        **body,
-        "legs": legs,
-        "sender": sender,
-        "receiver": receiver,
-        "amount": amount,
-        "source": source,
-        "actor": actor,
-        "created": created,
-        "incarnation": incarnation,
-        "undone": False,
-        "url": reverse("transaction", args=[body["id"]]),
-    }
-    return {**transaction, "text": _outcome_sentence(transaction), "sides": _results_by_cluster(transaction)}
-
-
-def _results_by_cluster(transaction: dict[str, Any]) -> list[dict[str, Any]]:
-    clusters = transaction["clusters"]
+def _sides(result: Transaction, transfer: Transfer | None) -> list[Side]:
     cluster_by_account: dict[int, int] = {}
-    if transaction["amount"] is not None and clusters:
+    if transfer and result.clusters:
         # The first cluster is the coordinator, which owns the sender.
-        cluster_by_account = {transaction["sender"]: clusters[0], transaction["receiver"]: clusters[-1]}
-    position_by_cluster = {position["cluster"]: position for position in transaction["positions"]}
-    balances = [(int(account), value["balance"]) for account, value in transaction["accounts"].items()]
+        cluster_by_account = {transfer.sender: result.clusters[0], transfer.receiver: result.clusters[-1]}
+    position_by_cluster = {position.cluster: position for position in result.positions}
+    balances = [[int(account), after.balance] for account, after in result.accounts.items()]
     sides = [
-        {
-            "cluster": cluster,
-            "position": position_by_cluster.get(cluster),
-            "accounts": [
-                (account, balance)
-                for account, balance in balances
-                if cluster_by_account.get(account, 0) == cluster
-            ],
-        }
-        for cluster in (*clusters, 0)  # 0 collects the accounts whose cluster is unknown
-    ]
-    return [side for side in sides if side["position"] or side["accounts"]]
-
-
-def _outcome_sentence(transaction: dict[str, Any]) -> str:
-    subject = "The transaction"
-    if transaction["amount"] is not None:
-        amount, sender, receiver = transaction["amount"], transaction["sender"], transaction["receiver"]
-        subject = f"The transfer of {amount} from {sender} to {receiver}"
-    positions_text = ""
-    for position in transaction["positions"]:
-        ballot_round, ballot_node = position["ballot"]
-        ballot = f"({ballot_round},{ballot_node})"
-        positions_text += f", slot {position['slot']} of cluster {position['cluster']}, ballot {ballot}"
-    outcome, reason = transaction["outcome"], transaction["reason"] or ""
-    if outcome == "committed":
-        return f"{subject} is committed{positions_text}."
-    if outcome == "aborted":
-        sender_state = transaction["accounts"].get(str(transaction["sender"]))
-        balance_note = (
-            f" (it had {sender_state['balance']})" if reason == "insufficient_funds" and sender_state else ""
+        Side(
+            cluster=cluster,
+            position=position_by_cluster.get(cluster),
+            accounts=[pair for pair in balances if cluster_by_account.get(pair[0], 0) == cluster],
         )
+        for cluster in (*result.clusters, 0)  # 0 collects the accounts whose cluster is unknown
+    ]
+    return [side for side in sides if side.position or side.accounts]
+
+
+def _outcome_sentence(result: Transaction, transfer: Transfer | None, *, is_undone: bool) -> str:
+    subject = "The transaction"
+    if transfer:
+        subject = f"The transfer of {transfer.amount} from {transfer.sender} to {transfer.receiver}"
+    positions_text = ""
+    for position in result.positions:
+        ballot_round, ballot_node = position.ballot
+        ballot = f"({ballot_round},{ballot_node})"
+        positions_text += f", slot {position.slot} of cluster {position.cluster}, ballot {ballot}"
+    reason = result.reason or ""
+    if result.outcome == COMMITTED:
+        return f"{subject} {'was' if is_undone else 'is'} committed{positions_text}."
+    if result.outcome == ABORTED:
+        sender = result.accounts.get(str(transfer.sender)) if transfer else None
+        balance_note = f" (it had {sender.balance})" if reason == "insufficient_funds" and sender else ""
         return f"{subject} is aborted: {in_words(reason)}{balance_note}{positions_text}."
-    if outcome == "refused":
+    if result.outcome == REFUSED:
         return f"{subject} was refused: {in_words(reason)}. Nothing was done."
     if reason in OUTCOME_DELETED_REASONS:
         return f"{subject} got no answer in time, and the bank no longer has its outcome: see the accounts."

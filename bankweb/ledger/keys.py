@@ -22,14 +22,15 @@ from django.http import HttpRequest
 from msgspec import structs
 
 from bankweb.identity import action_log
-from bankweb.ledger import records
-from bankweb.ledger.gateway import Legs, Reservation, gateway
-from bankweb.ledger.records import BatchEnded, Claiming, Ended, StoredClaim, spans_of
+from bankweb.ledger import records, undone
+from bankweb.ledger.gateway import Legs, Reservation, gateway, identity
+from bankweb.ledger.records import BatchEnded, Claiming, Record, StoredClaim, spans_of
 from bankweb.ledger.unstored import unstored
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.store import StoreError, read, writer
 from bankweb.tasks import finish, start
+from consensus.client.results import OTHER_BANK
 
 T = TypeVar("T")
 STILL_RUNNING_S: Final = 2.0
@@ -94,11 +95,11 @@ async def claim(key: Key, reservation: Reservation, items: Sequence[Legs]) -> St
     """Claim ``key`` for the reserved ids of ``items``. If an earlier request has claimed it, drop the ids.
 
     Raises:
-        Problem: the key belongs to another request, or it could not be claimed; nothing was done.
+        Problem: the key belongs to another request or bank, or could not be claimed; nothing was done.
     """
     found = await _find_or_wait_until_resolvable(key, reservation, items)
     if found is None:
-        attempt = Claiming(*key, spans_of(reservation.tx_ids), gateway().incarnation)
+        attempt = Claiming(*key, spans_of(reservation.tx_ids), gateway().incarnation, identity())
         try:
             found = await _write_claim(key, attempt)
         except StoreError as error:
@@ -113,14 +114,30 @@ async def claim(key: Key, reservation: Reservation, items: Sequence[Legs]) -> St
         if _is_being_released(key):
             detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
             raise Problem("unavailable", detail)
+        await _refuse_if_of_unrelated_bank(found)
     return found
+
+
+async def _refuse_if_of_unrelated_bank(claim: StoredClaim) -> None:
+    """A site's database can outlive its bank. What the former bank answered says nothing about this one."""
+    await undone.hear_of(claim.incarnation)
+    if await undone.is_unrelated(claim.bank):
+        if not await undone.origins():
+            raise undone.origin_problem()
+        detail = (
+            f"the first request with this Idempotency-Key went to another bank, {claim.bank}; nothing was "
+            "sent to this one, and to pay here you need a new key"
+        )
+        raise Problem("conflict", detail, "Idempotency-Key", extra={"reason": OTHER_BANK})
 
 
 async def release(claim: StoredClaim | None, reservation: Reservation | None = None) -> None:
     """Free the key and the ids of a request that had no effect."""
     drop = None if reservation is None else reservation.drop
     if claim is not None:
-        attempt = Claiming(claim.actor, claim.key, claim.body_hash, claim.tx_ids, claim.incarnation)
+        attempt = Claiming(
+            claim.actor, claim.key, claim.body_hash, claim.tx_ids, claim.incarnation, claim.bank
+        )
         await unstored().store(attempt, drop)
     elif drop is not None:
         drop()
@@ -180,9 +197,9 @@ def _is_being_released(key: Key) -> bool:
 
 def _find_claim_in_memory(key: Key) -> StoredClaim | None:
     match unstored().under_key(key.owner, key.text):
-        case Ended(claim=StoredClaim() as claim) as record:
+        case Record(claim=StoredClaim() as claim) as record:
             answer = record.body if record.is_final else None
-            return structs.replace(claim, is_new=False, answer=answer, position=record.position)
+            return structs.replace(claim, is_new=False, answer=answer)
         case BatchEnded(claim=StoredClaim() as claim) as batch:
             return structs.replace(claim, is_new=False, answer=batch.body)
     return None

@@ -11,6 +11,11 @@ UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True)
 """Selects the bulk requests that are running or have work left."""
 
 
+def _bank_field() -> models.TextField:
+    """The identity of the bank in which a row's ids are valid. Null or empty if it is not known."""
+    return models.TextField(null=True)
+
+
 class Kept(models.Model):
     """A transaction in the site's history, with the bank's answer.
 
@@ -30,6 +35,7 @@ class Kept(models.Model):
     steps = models.BinaryField(null=True)
     """Its trace events as a zlib-compressed JSON list; null until they are stored."""
     incarnation = models.BigIntegerField(null=True)
+    bank = _bank_field()
 
     class Meta:
         indexes = (
@@ -63,6 +69,7 @@ class Batch(models.Model):
     is_keyed = models.BooleanField()
     created = models.DateTimeField(db_index=True)
     incarnation = models.BigIntegerField(null=True)
+    bank = _bank_field()
 
     class Meta:
         indexes = (models.Index(fields=("id",), condition=Q(is_keyed=False), name="batch_unkeyed"),)
@@ -99,11 +106,11 @@ class Claim(models.Model):
     answer = models.BinaryField(null=True)
     """The body of the final response (status 200). Null until there is one, or if ``batch`` holds it."""
     position = models.CharField(max_length=2_000, default="")
-    """The Session-Position header of the response: the version of each account after the transaction."""
+    """The Session-Position header of the response. Only releases up to 0.6 read it."""
     batch = models.ForeignKey(Batch, models.CASCADE, null=True)
     created = models.DateTimeField(db_index=True)
     incarnation = models.BigIntegerField(null=True)
-    """The incarnation to which ``tx_ids`` belong."""
+    bank = _bank_field()
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("actor", "key"), name="claim_actor_key"),)
@@ -142,6 +149,7 @@ class Bulk(models.Model):
     runner = models.CharField(max_length=16)
     """The token of the only runner that may write to this row."""
     incarnation = models.BigIntegerField(null=True)
+    bank = _bank_field()
     progress = models.BinaryField(null=True)
     """The bank client's progress, compressed with zlib. Null means that nothing was sent."""
     decisions = models.BinaryField(null=True)

@@ -19,10 +19,13 @@ from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
 from bankweb.ledger.history import look_up
 from bankweb.ledger.models import UNFINISHED
+from bankweb.ledger.records import Record
+from bankweb.ledger.schemas import KeptTransaction
 from bankweb.observatory import recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.nodes import cluster_rows
+from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import post_snippets
 from bankweb.store import StoreError
 from bankweb.tasks import start
@@ -106,19 +109,18 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     form = TransferForm(request.POST)
     sent_transaction = None
     if form.is_valid():
-        answer = await sending.send_from_form(
-            actor_of(request), form.transfer(), form.cleaned_data["key"], keys.owner_of(request)
-        )
-        if answer.error:
-            form.add_error(None, answer.error)
+        record = Record(form.transfer(), "form", actor_of(request))
+        try:
+            sent_transaction = await sending.send_from_form(
+                record, form.cleaned_data["key"], keys.owner_of(request)
+            )
+        except Problem as problem:
+            form.add_error(None, problem.detail)
         else:
-            sent_transaction = answer.transaction
-            start(clips.keep(sent_transaction["id"], live_feed().run))
+            start(clips.keep(sent_transaction.id, live_feed().run))
             if not is_htmx:
-                messages.add_message(
-                    request, _message_level(sent_transaction["outcome"]), sent_transaction["text"]
-                )
-                return redirect(f"{reverse(return_page)}?{urlencode({'tx': sent_transaction['id']})}")
+                messages.add_message(request, _message_level(sent_transaction.outcome), sent_transaction.text)
+                return redirect(f"{reverse(return_page)}?{urlencode({'tx': sent_transaction.id})}")
             # Show a new form with the same values. It has a new Idempotency-Key, so it can be sent again.
             same_values = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
             form = TransferForm(initial=same_values)
@@ -154,7 +156,7 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
         )
     if request.GET.get("part") == "clip":
         try:
-            clip = await asyncio.to_thread(clips.path_of(details["id"]).read_bytes)
+            clip = await asyncio.to_thread(clips.path_of(details.id).read_bytes)
         except FileNotFoundError:
             return HttpResponse(status=204)
         return HttpResponse(clip, "application/json", headers={"Content-Encoding": "gzip"})
@@ -170,20 +172,19 @@ async def shelf(request: HttpRequest) -> HttpResponse:
     return await recording_pages.recording_list(request, {"transactions": list(filter(None, found))})
 
 
-def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | None:
+def snippets(request: HttpRequest, about: KeptTransaction) -> dict[str, str] | None:
     """The code for curl, Python and ``bankshell``, under the keys ``curl``, ``python`` and ``shell``.
 
-    ``about`` is the transaction, as :func:`bankweb.ledger.history.describe` returns it. The result is None
-    if its legs (the changes to its accounts) are not stored.
+    The result is None if the transaction's legs (the changes to its accounts) are not stored.
     """
-    if not about["legs"]:
+    if not about.legs:
         return None
-    if about["amount"] is None:  # not a simple transfer
-        body: dict[str, Any] = {"legs": about["legs"]}
-        shell_command = f"# bankshell sends two-leg transfers only; this one has {len(about['legs'])} legs"
+    if about.amount is None:  # not a simple transfer
+        body: dict[str, Any] = {"legs": about.legs}
+        shell_command = f"# bankshell sends two-leg transfers only; this one has {len(about.legs)} legs"
     else:
-        body = {name: about[name] for name in ("sender", "receiver", "amount")}
-        shell_command = f"send {about['sender']} {about['receiver']} {about['amount']}"
+        body = {"sender": about.sender, "receiver": about.receiver, "amount": about.amount}
+        shell_command = f"send {about.sender} {about.receiver} {about.amount}"
     curl_and_python = post_snippets(request, "api-transactions", body)
     return {**curl_and_python, "shell": shell_command}
 

@@ -8,15 +8,18 @@ from __future__ import annotations
 import datetime
 import zlib
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
+from functools import cached_property
+from typing import Any, Final, NamedTuple, cast
 
 import msgspec
 from django.conf import settings
 from django.db import connection
 from django.db.models import QuerySet
+from msgspec.structs import replace
 
-from bankweb.ledger.gateway import Legs, gateway, incarnation
+from bankweb.ledger.gateway import Legs, gateway, identity, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, Span
+from bankweb.ledger.schemas import AccountVersion, Kind, Outcome, Position, Source, Transaction
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult
 from consensus.protocol.types import TxId
 
@@ -43,14 +46,14 @@ class Claiming(msgspec.Struct, frozen=True, tag=True):
     body_hash: str
     tx_ids: Spans
     incarnation: int = 0
+    bank: str = ""
 
 
 class StoredClaim(msgspec.Struct, frozen=True):
     """The stored claim of an Idempotency-Key.
 
     ``is_new`` is true if the current request made the claim, and false if an earlier one did. ``answer`` is
-    the body of the final response, or None until that is stored. ``position`` is the Session-Position header
-    of that response, which has the version of each account after the transaction.
+    the body of the final response, or None until that is stored.
     """
 
     id: int
@@ -60,28 +63,73 @@ class StoredClaim(msgspec.Struct, frozen=True):
     body_hash: str
     tx_ids: Spans
     answer: bytes | None
-    position: str
     created: datetime.datetime
     incarnation: int = 0
+    bank: str = ""
 
 
-class Ended(msgspec.Struct, frozen=True, tag=True):
-    """The record of one transaction whose request has ended, even if its outcome is still ``unknown``.
+class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
+    """One transaction of this site, from the view that receives it to its row, and back.
 
-    If ``is_final`` is true, the outcome is committed or aborted, and ``body`` becomes the response to every
-    repeat under the same Idempotency-Key. ``position`` is the Session-Position header of that response.
+    The file of :mod:`.unstored` holds records of earlier releases. So the tag stays, and a new field needs a
+    default.
+
+    Attributes:
+        claim: the claim of its Idempotency-Key. A final ``body`` becomes the answer to every repeat.
+        incarnation, bank: where it was sent; 0 and "" if that is not known.
+        body: :attr:`result` as JSON, which is answered and stored as it is. Empty until :meth:`resolved`.
     """
 
-    tx: str
-    outcome: str
-    body: bytes
     legs: Legs
-    source: str
+    source: Source
     actor: str
     claim: StoredClaim | None = None
-    is_final: bool = False
-    position: str = ""
     incarnation: int = 0
+    bank: str = ""
+    body: bytes = b""
+
+    @property
+    def content(self) -> object:
+        """What must be the same in a repeat. Its hash is stored, so a request must keep its encoding."""
+        return self.legs
+
+    def sent_in(self, incarnation: int, bank: str, claim: StoredClaim | None = None) -> Record:
+        return replace(self, incarnation=incarnation, bank=bank, claim=claim)
+
+    def resolved(self, result: TxResult) -> Record:
+        """With the bank's answer, even if its outcome is still ``unknown``."""
+        sent_in = self.incarnation or gateway().incarnation or incarnation()
+        transaction = transaction_of(result)
+        if result.final and result.resolved_in > sent_in:  # its slot may exist only in that incarnation
+            transaction.resolved_in = result.resolved_in
+        return replace(self, body=encode(transaction), incarnation=sent_in, bank=self.bank or identity())
+
+    @cached_property
+    def result(self) -> Transaction:
+        return decode_result(self.body)
+
+    @property
+    def tx(self) -> str:
+        assert self.result.id is not None, "only an item of a batch can be refused without an id"
+        return self.result.id
+
+    @property
+    def is_final(self) -> bool:
+        return self.result.outcome in (COMMITTED, ABORTED)
+
+    @property
+    def leg_pairs(self) -> list[list[int]]:
+        """``[account, delta]`` for each leg. The legs of a batch's items are not stored."""
+        return [list(leg) for leg in zip(self.legs[::2], self.legs[1::2], strict=True)]
+
+    @property
+    def session_position(self) -> str:
+        """The header Session-Position, which has the version of each account after the transaction."""
+        return ",".join(f"{account}={after.version}" for account, after in self.result.accounts.items())
+
+
+TimedRecord = tuple[Record, datetime.datetime]
+"""A record with the time of its first answer."""
 
 
 class Steps(NamedTuple):
@@ -104,9 +152,10 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     body: bytes
     spans: list[tuple[str, int, int, int]]
     claim: StoredClaim | None = None
-    singles: list[Ended] = []
+    singles: list[Record] = []
     incarnation: int = 0
     payers: list[int] = []
+    bank: str = ""
 
 
 def spans_of(tx_ids: Sequence[TxId]) -> Spans:
@@ -149,47 +198,32 @@ def indexed_spans_of(tx_ids: Sequence[TxId]) -> list[tuple[str, int, int, int]]:
 
 
 encode = msgspec.json.Encoder().encode
+decode_result = msgspec.json.Decoder(Transaction).decode
 
 
-def to_body(result: TxResult) -> dict[str, Any]:
-    """The REST body of a transaction. Its ``id`` is None if it was refused before it got an id."""
-    body = result.to_json()
-    if not result.id.session:
-        body["id"] = None
-    return body
-
-
-def to_record(
-    result: TxResult, legs: Legs, source: str, actor: str, claim: StoredClaim | None = None, sent_in: int = 0
-) -> Ended:
-    """``sent_in`` is the incarnation in which it was sent, if that may be past and is not the claim's."""
-    body = to_body(result)
-    sent_in = sent_in or (claim and claim.incarnation) or gateway().incarnation or incarnation()
-    if result.final and result.resolved_in > sent_in:  # its slot may be one that only that incarnation has
-        body["resolved_in"] = result.resolved_in
-    return Ended(
-        tx=str(result.id),
-        outcome=result.outcome,
-        body=encode(body),
-        legs=legs,
-        source=source,
-        actor=actor,
-        claim=claim,
-        is_final=result.final,
-        position=format_session_position(body),
-        incarnation=sent_in,
+def transaction_of(result: TxResult) -> Transaction:
+    return Transaction(
+        id=str(result.id) if result.id.session else None,
+        outcome=cast("Outcome", result.outcome),
+        reason=result.reason,
+        kind=cast("Kind", result.kind),
+        clusters=list(result.clusters),
+        positions=[Position(**position) for position in result.positions],
+        accounts={str(account): AccountVersion(**after) for account, after in result.accounts.items()},
+        epoch=result.epoch,
+        latency_ms=round(result.latency_ms, 3),
     )
 
 
 # Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT_CLAIM: Final = """
-    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, position, created, incarnation)
-    VALUES (%s, %s, %s, %s, '', %s, %s)
+    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, position, created, incarnation, bank)
+    VALUES (%s, %s, %s, %s, '', %s, %s, %s)
     ON CONFLICT (actor, key) DO NOTHING
 """
 _INSERT_KEPT: Final = """
-    INSERT INTO ledger_kept (tx, outcome, body, legs, source, actor, created, incarnation)
-    VALUES (%s, %s, %s, %s, %s, %s, %s, %s)
+    INSERT INTO ledger_kept (tx, outcome, body, legs, source, actor, created, incarnation, bank)
+    VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s)
     ON CONFLICT (tx) DO UPDATE SET outcome = excluded.outcome, body = excluded.body
     WHERE ledger_kept.outcome = 'unknown'
 """
@@ -214,7 +248,15 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim]:
     now = connection.ops.adapt_datetimefield_value(_now())
     encoded_tx_ids = [encode(attempt.tx_ids).decode() for attempt in attempts]
     rows = [
-        (attempt.actor, attempt.key, attempt.body_hash, tx_ids, now, attempt.incarnation or None)
+        (
+            attempt.actor,
+            attempt.key,
+            attempt.body_hash,
+            tx_ids,
+            now,
+            attempt.incarnation or None,
+            attempt.bank,
+        )
         for attempt, tx_ids in zip(attempts, encoded_tx_ids, strict=True)
     ]
     actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
@@ -250,9 +292,9 @@ def _claim_holding_key(
             body_hash=attempt.body_hash,
             tx_ids=attempt.tx_ids,
             answer=None,
-            position="",
             created=_now(),
             incarnation=attempt.incarnation,
+            bank=attempt.bank,
         )
     return _earlier_claim(Claim.objects.select_related("batch").get(pk=row_id))
 
@@ -274,9 +316,9 @@ def _earlier_claim(row: Claim) -> StoredClaim:
         body_hash=row.body_hash,
         tx_ids=msgspec.json.decode(row.tx_ids),
         answer=answer,
-        position=row.position,
         created=row.created,
         incarnation=row.incarnation or 0,
+        bank=row.bank or "",
     )
 
 
@@ -292,19 +334,20 @@ def release(attempts: list[Claiming]) -> list[None]:
 # --- outcomes ------------------------------------------------------------------------------------
 
 
-def store_transactions(ended: list[Ended]) -> list[None]:
+def store_transactions(ended: list[Record]) -> list[None]:
     """Store transactions with their answers. A final outcome is never replaced, even by a late write."""
     now = connection.ops.adapt_datetimefield_value(_now())
     rows = [
         (
             record.tx,
-            record.outcome,
+            record.result.outcome,
             record.body,
-            encode(list(zip(record.legs[::2], record.legs[1::2], strict=True))).decode(),
+            encode(record.leg_pairs).decode(),
             record.source,
             record.actor,
             now,
             record.incarnation or None,
+            record.bank,
         )
         for record in ended
     ]
@@ -312,7 +355,7 @@ def store_transactions(ended: list[Ended]) -> list[None]:
     # _ANSWER_CLAIM matches a claim by its key as well as its row id. If the database was restored from a
     # backup, the row id may belong to another key.
     claim_answers = [
-        (record.body, record.position, record.claim.id, record.claim.key)
+        (record.body, record.session_position, record.claim.id, record.claim.key)
         for record in ended
         if record.claim and record.is_final
     ]
@@ -352,6 +395,7 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
                 is_keyed=batch.claim is not None,
                 created=_now(),
                 incarnation=batch.incarnation or None,
+                bank=batch.bank,
             ).pk
             Span.objects.bulk_create(
                 Span(batch_id=batch_id, session=session, first=first, last=last, offset=offset)
@@ -422,29 +466,15 @@ def find(tx: str) -> Kept | None:
     return Kept.objects.filter(tx=tx).defer("steps").first()
 
 
-def format_session_position(body: dict[str, Any]) -> str:
-    """The Session-Position header for an answer: comma-separated ``account=version`` pairs."""
-    return ",".join(f"{account}={state['version']}" for account, state in body["accounts"].items())
-
-
-def record_from_row(row: Kept) -> Ended:
-    """Convert a database row back to the record that was written. Its ``claim`` is not restored."""
-    legs = tuple(value for leg in msgspec.json.decode(row.legs) for value in leg)
-    body = bytes(row.body)
-    is_final = row.outcome in (COMMITTED, ABORTED)
-    session_position = format_session_position(msgspec.json.decode(body)) if is_final else ""
-    incarnation = row.incarnation or 0
-    return Ended(
-        row.tx,
-        row.outcome,
-        body,
-        legs,
-        row.source,
-        row.actor,
-        claim=None,
-        is_final=is_final,
-        position=session_position,
-        incarnation=incarnation,
+def record_from_row(row: Kept) -> Record:
+    """The record that was written, without its ``claim``."""
+    return Record(
+        legs=tuple(value for leg in msgspec.json.decode(row.legs) for value in leg),
+        source=row.source,
+        actor=row.actor,
+        incarnation=row.incarnation or 0,
+        bank=row.bank or "",
+        body=bytes(row.body),
     )
 
 
@@ -491,17 +521,14 @@ def payer_in_batch(tx_id: TxId) -> int:
     return msgspec.msgpack.decode(span.batch.payers, type=list[int])[span.offset + tx_id.number - span.first]
 
 
-def find_in_batch(tx_id: TxId) -> tuple[Any, datetime.datetime, int | None] | None:
-    """The result of a batch item, with the time and the incarnation of its batch; None if no batch has it."""
+def find_in_batch(tx_id: TxId) -> TimedRecord | None:
     span = _span_of(tx_id)
     if span is None:
         return None
-    index = span.offset + tx_id.number - span.first
-    return (
-        batch_result_at(zlib.decompress(span.batch.body), index),
-        span.batch.created,
-        span.batch.incarnation,
-    )
+    batch, index = span.batch, span.offset + tx_id.number - span.first
+    return batch_item(
+        zlib.decompress(batch.body), index, batch.incarnation or 0, batch.bank or ""
+    ), batch.created
 
 
 class _BatchAnswer(msgspec.Struct):
@@ -511,10 +538,12 @@ class _BatchAnswer(msgspec.Struct):
 _batch_answer_decoder = msgspec.json.Decoder(_BatchAnswer)
 
 
-def split_batch_results(body: bytes) -> list[msgspec.Raw]:
+def split_batch_results(body: bytes) -> list[bytes]:
     """Split a batch's response into its results. Each stays JSON, so only the needed ones are decoded."""
-    return _batch_answer_decoder.decode(body).results
+    return [bytes(result) for result in _batch_answer_decoder.decode(body).results]
 
 
-def batch_result_at(body: bytes, index: int) -> Any:
-    return msgspec.json.decode(split_batch_results(body)[index])
+def batch_item(body: bytes, index: int, incarnation: int, bank: str) -> Record:
+    """What a batch's response tells of one item, which is only its result."""
+    result = bytes(_batch_answer_decoder.decode(body).results[index])
+    return Record(legs=(), source="batch", actor="", incarnation=incarnation, bank=bank, body=result)

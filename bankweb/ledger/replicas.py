@@ -1,10 +1,11 @@
-"""The balance of an account on each node, and why nodes differ (:class:`.schemas.AccountReplicas`)."""
+"""The balance of an account on each node, and why nodes differ."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import Final
 
+from bankweb.ledger.schemas import AccountReplica, AccountReplicas
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
@@ -16,7 +17,6 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
 
 NODE_TIMEOUT_S: Final = 2.0
 """The longest wait for a node; after it, the node is shown without a balance."""
-_UNREACHABLE: Final = {"reachable": False, "balance": None, "version": None, "applied": None, "epoch": None}
 _NO_ANSWER_TEXTS: Final = {
     "killed": "Its process was killed. It catches up once it is started again.",
     "paused": "Its process is paused. It answers once it is resumed.",
@@ -46,70 +46,73 @@ def owner_of(account: AccountId) -> Cluster:
     return topology().cluster_by_id.get(owner_id, home)
 
 
-async def replicas_of(account: AccountId) -> dict[str, Any]:
+async def replicas_of(account: AccountId) -> AccountReplicas:
     owner = owner_of(account)
     await processes.refresh()
     # The nodes' reports may not show the account's latest move yet. So if no running node of the reported
     # owner has the account, try the other clusters.
     other_clusters = [cluster for cluster in topology().clusters if cluster is not owner]
-    replicas: list[dict[str, Any]] = []
+    replicas: list[AccountReplica] = []
     for cluster in (owner, *other_clusters):
         cluster_replicas = list(
             await asyncio.gather(*(_fetch_replica(node, account) for node in cluster.members))
         )
         if cluster is owner:
             replicas = cluster_replicas  # the fallback, in case no cluster has the account
-        if any(replica["balance"] is not None and replica["state"] == "up" for replica in cluster_replicas):
+        if any(replica.balance is not None and replica.state == "up" for replica in cluster_replicas):
             owner, replicas = cluster, cluster_replicas
             break
-    newest = _newest_replica(replicas)
+    with_balance = [replica for replica in replicas if replica.balance is not None]
+    newest = max(with_balance, key=_freshness, default=replicas[0])
     for replica in replicas:
-        replica["why"] = _explain_difference(replica, newest)
-    return {
-        "account": account,
-        "cluster": owner.id,
-        "home": home_of(account).id,
-        "replicas": replicas,
-        **{name: newest[name] for name in ("balance", "version", "epoch")},
-        "moving_to": await _fetch_move_destination(owner.id, account),
-        "trouble": _explain_unavailability(owner),
-    }
+        replica.why = _explain_difference(replica, newest)
+    return AccountReplicas(
+        account=account,
+        cluster=owner.id,
+        home=home_of(account).id,
+        balance=newest.balance,
+        version=newest.version,
+        epoch=newest.epoch,
+        moving_to=await _fetch_move_destination(owner.id, account),
+        trouble=_explain_unavailability(owner),
+        replicas=replicas,
+    )
 
 
-async def _fetch_replica(node: NodeId, account: AccountId) -> dict[str, Any]:
-    node_status = node_row(node)
-    replica = {"node": node, "state": node_status["state"], "role": node_status["role"], **_UNREACHABLE}
-    reply = None
-    if node_status["state"] != "paused":
+async def _fetch_replica(node: NodeId, account: AccountId) -> AccountReplica:
+    row, reply = node_row(node), None
+    if row.state != "paused":
         reply = await connections().ask(node, "accounts", deadline_s=NODE_TIMEOUT_S, ids=[account])
-    if reply is not None:
-        replica |= {"reachable": True, "applied": reply["applied"]}
-        # The reply has one entry if the node holds the account, and none otherwise.
-        for _, balance, version, epoch in reply["accounts"]:
-            replica |= {"balance": balance, "version": version, "epoch": epoch}
-    return replica
+    # The reply has one entry if the node holds the account, and none otherwise.
+    _, balance, version, epoch = reply["accounts"][-1] if reply and reply["accounts"] else [None] * 4
+    return AccountReplica(
+        node=node,
+        state=row.state,
+        role=row.role,
+        reachable=reply is not None,
+        balance=balance,
+        version=version,
+        applied=None if reply is None else reply["applied"],
+        epoch=epoch,
+        why="",
+    )
 
 
-def _newest_replica(replicas: list[dict[str, Any]]) -> dict[str, Any]:
-    replicas_with_balance = [replica for replica in replicas if replica["balance"] is not None]
-    return max(replicas_with_balance, key=_freshness, default=dict(_UNREACHABLE))
+def _freshness(replica: AccountReplica) -> tuple[bool, int, int]:
+    is_running_leader = replica.role == "leader" and replica.state == "up"
+    return is_running_leader, replica.version or 0, replica.applied or 0
 
 
-def _freshness(replica: dict[str, Any]) -> tuple[bool, int, int]:
-    is_running_leader = replica["role"] == "leader" and replica["state"] == "up"
-    return is_running_leader, replica["version"], replica["applied"]
-
-
-def _explain_difference(replica: dict[str, Any], newest: dict[str, Any]) -> str:
-    if not replica["reachable"]:
-        reason = node_row(replica["node"])["reason"] or "no answer came in time"
-        return _NO_ANSWER_TEXTS.get(replica["state"]) or f"It does not answer: {reason}."
-    if replica["role"] == "learner":
+def _explain_difference(replica: AccountReplica, newest: AccountReplica) -> str:
+    if not replica.reachable:
+        reason = node_row(replica.node).reason or "no answer came in time"
+        return _NO_ANSWER_TEXTS.get(replica.state) or f"It does not answer: {reason}."
+    if replica.role == "learner":
         return "It lost its data and is being rebuilt from the others; it does not vote until then."
-    if replica["balance"] is None:
+    if replica.version is None or newest.version is None:
         return "It does not hold the account (yet, or any more): the account has just moved."
-    missed_count = newest["version"] - replica["version"]
-    if replica["state"] == "failed":  # the injected fault that the site calls "Fail"
+    missed_count = newest.version - replica.version
+    if replica.state == "failed":  # the injected fault that the site calls "Fail"
         missed_text = "no change was missed"
         if missed_count > 0:
             missed_text = f"it has missed {_changes_text(missed_count)} of this account"
@@ -120,7 +123,7 @@ def _explain_difference(replica: dict[str, Any], newest: dict[str, Any]) -> str:
     if missed_count > 0:
         return (
             f"It is {_changes_text(missed_count)} behind: it has applied the log up to slot "
-            f"{replica['applied']:,}, n{newest['node']} up to slot {newest['applied']:,}."
+            f"{replica.applied:,}, n{newest.node} up to slot {newest.applied:,}."
         )
     return ""
 
@@ -144,7 +147,7 @@ async def _fetch_move_destination(owner: ClusterId, account: AccountId) -> Clust
 
 def _explain_unavailability(cluster: Cluster) -> str:
     cluster_status = cluster_row(cluster)
-    up_count = sum(node["state"] == "up" for node in cluster_status["nodes"])
+    up_count = sum(node.state == "up" for node in cluster_status.nodes)
     needed_count = majority(len(cluster.members))
     if up_count < needed_count:
         verb = "is" if up_count == 1 else "are"
@@ -153,6 +156,6 @@ def _explain_unavailability(cluster: Cluster) -> str:
             f"Cluster {cluster.id} has no majority: {shortage}. "
             "Transfers of this account wait for another node."
         )
-    if not cluster_status["leader"]:
+    if not cluster_status.leader:
         return f"Cluster {cluster.id} is choosing a leader; transfers wait for it."
     return ""

@@ -17,9 +17,9 @@ from typing import Final
 
 import msgspec
 
-from bankweb.ledger import records
+from bankweb.ledger import records, undone
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
-from bankweb.ledger.records import Ended, to_record
+from bankweb.ledger.records import Record
 from bankweb.ledger.unstored import unstored
 from bankweb.runs.jobs import Jobs
 from bankweb.store import read
@@ -42,7 +42,7 @@ _jobs = Jobs("resolver")
 class _UnresolvedEntry(msgspec.Struct, eq=False):
     """A transaction with an unknown outcome."""
 
-    record: Ended
+    record: Record
     due_at_s: float
     backoff_s: float
 
@@ -56,7 +56,7 @@ class Resolver:
     def __len__(self) -> int:
         return len(self._unresolved)
 
-    def add(self, unknown: Iterable[Ended]) -> None:
+    def add(self, unknown: Iterable[Record]) -> None:
         due_at_s = time.monotonic() + FIRST_WAIT_S
         for record in unknown:
             self._unresolved.setdefault(record.tx, _UnresolvedEntry(record, due_at_s, FIRST_WAIT_S))
@@ -84,13 +84,13 @@ class Resolver:
                 if error is not None:
                     _log.error("a transaction stays in doubt", exc_info=error)
 
-    async def _request_outcome(self, record: Ended) -> None:
+    async def _request_outcome(self, record: Record) -> None:
+        if await undone.is_unrelated(record.bank):
+            del self._unresolved[record.tx]
+            return
         result = await gateway().resolve(parse_tx_id(record.tx), record.legs, deadline_s=DEADLINE_S)
         if result.final:
-            final_record = to_record(
-                result, record.legs, record.source, record.actor, record.claim, record.incarnation
-            )
-            await unstored().store(final_record)
+            await unstored().store(record.resolved(result))
         # If the bank has deleted the outcome, further requests are useless.
         if result.final or result.reason in OUTCOME_DELETED_REASONS:
             del self._unresolved[record.tx]
@@ -103,7 +103,7 @@ def outcome_resolver() -> Resolver:
 
 async def resolve_inherited() -> None:
     """Start to resolve the transactions that earlier site processes left with the outcome ``unknown``."""
-    outcome_resolver().add(record for record, _ in unstored().newest() if record.outcome == UNKNOWN)
+    outcome_resolver().add(record for record, _ in unstored().newest() if record.result.outcome == UNKNOWN)
     rows = await read(records.unresolved_rows, INHERITED_MAX)
     outcome_resolver().add(records.record_from_row(row) for row in rows)
 

@@ -7,13 +7,15 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import UNSET, Meta, UnsetType
 
 from bankweb.orchestration.bank import topology
-from bankweb.rest.bodies import Ballot, Body, Document, OneOf, RequestBody, Time, about, example, page_of
+from bankweb.rest.bodies import Ballot, Body, Document, OneOf, Page, RequestBody, Time, about, example
 from bankweb.rest.schema import ACCOUNT
 from consensus.client.arguments import INT_MAX
 from consensus.protocol.faults import STATES
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN
 
 Outcome = Literal["committed", "aborted", "unknown", "refused"]
+Kind = Literal["intra", "cross"]  # within one cluster, or across clusters
+Source = Literal["form", "rest", "batch"]
 AccountId = Annotated[int, Meta(ge=1, extra_json_schema={ACCOUNT: True})]
 Delta = Annotated[int, Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
 _AnyAccount = Annotated[int, Meta(ge=-INT_MAX, le=INT_MAX)]
@@ -87,9 +89,7 @@ class BulkSummary(Body):
     url: Annotated[str, about("Its page.")]
 
 
-class BulkPage(Body):
-    results: list[BulkSummary]
-    next: str | None
+class BulkPage(Page[BulkSummary]): ...
 
 
 class BulkResult(BulkSummary):
@@ -130,7 +130,7 @@ class Transaction(Body, kw_only=True):
             "null when committed."
         ),
     ]
-    kind: Literal["intra", "cross"]  # within one cluster, or across clusters
+    kind: Kind
     clusters: Annotated[list[int], about("Coordinating cluster first.")]
     positions: list[Position]
     accounts: Annotated[
@@ -154,12 +154,13 @@ class Side(Body):
     accounts: Annotated[list[list[int]], about("Pairs [account, balance after the transaction].")]
 
 
-class KeptTransaction(Transaction):
+class KeptTransaction(Transaction, kw_only=True):
+    id: str
     legs: Annotated[list[Leg], about("Pairs [account, delta]; empty if they are not stored.")]
     sender: int | None
     receiver: int | None
     amount: int | None
-    source: Literal["form", "rest", "batch"]
+    source: Source
     actor: Annotated[str, about("The user who sent it; empty if that is not stored.")]
     created: Time
     incarnation: Annotated[
@@ -281,10 +282,13 @@ class Audit(Body):
     ) = UNSET
 
 
+AmbientMode = Literal["off", "on", "silent", "yielding", "waiting"]
+
+
 class Ambient(Body):
     on: bool
     mode: Annotated[
-        Literal["off", "on", "silent", "yielding", "waiting"],
+        AmbientMode,
         about(
             "The traffic is paused in three modes: `silent` during an experiment, `yielding` while there "
             "is a lot of other traffic, and `waiting` while no cluster answers."
@@ -301,7 +305,7 @@ class AmbientSwitch(RequestBody):
     on: Annotated[bool, example(False)]
 
 
-AccountPage = page_of(AccountRow)
+class AccountRowPage(Page[AccountRow]): ...
 
 
 class GapSource(Body):
@@ -323,9 +327,7 @@ class Gap(Body):
     sources: Annotated[list[GapSource], about("Those of its changes whose source is known, newest first.")]
 
 
-class KeptTransactionPage(Body):
-    results: list[KeptTransaction]
-    next: Annotated[str | None, about("Address of the next page; null at the end.")]
+class KeptTransactionPage(Page[KeptTransaction]):
     gaps: (
         Annotated[
             list[Gap],

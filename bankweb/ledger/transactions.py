@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
@@ -10,16 +10,18 @@ from bankweb.ledger import batches, history, keys, requests, schemas, sending
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.change_sources import gap_document, known_changes
 from bankweb.ledger.history import look_up, look_up_by_key
+from bankweb.ledger.records import Record
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
 from bankweb.orchestration.bank import topology
-from bankweb.rest.bodies import read_body
-from bankweb.rest.cursors import CURSOR, LIMIT, page_body
+from bankweb.rest.bodies import Answer, read_body
+from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer, raw_answer
+from bankweb.rest.views import BankView
+from consensus.client.results import UNKNOWN
 
 OUTCOME = Param(
     "outcome",
@@ -35,7 +37,8 @@ KEY = OpenApiParameter(
     description=(
         "Makes the request safe to repeat. For 24 hours, the same key and body return the same answer "
         "without running again. If a reset or a restore has undone a commit since, the answer is `aborted` "
-        "with the reason `undone`. The same key with a different body returns 422."
+        "with the reason `undone`. The same key with a different body returns 422, and a key that was "
+        "used in another bank 409."
     ),
 )
 
@@ -43,13 +46,12 @@ KEY = OpenApiParameter(
 class Transactions(BankView):
     @documented(
         "Run one transaction",
-        schemas.Transaction,
         body=schemas.TRANSACTION,
         params=(KEY,),
         errors=(409, 422, 503),
         statuses=(200, 202),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> Answer[schemas.Transaction]:
         """Moves money and answers when it is done.
 
         * 200: the outcome is final, either committed or aborted.
@@ -61,17 +63,21 @@ class Transactions(BankView):
         `Session-Position` header with that read.
         """
         key = await requests.key_of(request)
-        legs = requests.check_transaction(read_json(request))
-        reply = await sending.send_single(actor_of(request), legs, key, owner=keys.owner_of(request))
-        return raw_answer(reply.body, reply.status, reply.headers)
+        record = Record(requests.check_transaction(read_json(request)), "rest", actor_of(request))
+        record = await sending.send_single(record, key, keys.owner_of(request))
+        if record.result.outcome == UNKNOWN:
+            return Answer(
+                record.body, 202, {"Location": f"/api/transactions/{record.tx}/", "Retry-After": "1"}
+            )
+        position = record.session_position
+        return Answer(record.body, headers={"Session-Position": position} if position else {})
 
     @documented(
         "List stored transactions",
-        schemas.KeptTransactionPage,
         params=(OUTCOME, ACCOUNT, CURSOR, LIMIT),
         errors=(503,),
     )
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    async def get(self, request: HttpRequest) -> schemas.KeptTransactionPage:
         """Transactions that were sent individually, by a form or a REST call, newest first.
 
         The site deletes old transactions from this list. With `account`, the order is that of the account's
@@ -81,43 +87,40 @@ class Transactions(BankView):
         cursor = "" if query["cursor"] is None else str(query["cursor"])
         account, version = query["account"], None
         if account and not cursor and account <= topology().accounts:
-            version = (await replicas_of(account))["version"]  # first, so that a new change is not a gap
+            version = (await replicas_of(account)).version  # first, so that a new change is not a gap
         page = await history.page(query, cursor, query["limit"])
-        body = page_body(request, page.rows, int(page.next) if page.next else None)
+        body = schemas.KeptTransactionPage(
+            page.rows, next_url(request, int(page.next) if page.next else None)
+        )
         if account:
-            gaps = [page.gap_up_to(version), *(row.pop("gap") for row in page.rows)]
+            gaps = [page.gap_up_to(version), *(page.gaps.get(row.id) for row in page.rows)]
             known = await known_changes(account)
-            body["gaps"] = [gap_document(gap, known) for gap in gaps if gap is not None]
-        return answer(body)
+            body.gaps = [gap_document(gap, known) for gap in gaps if gap is not None]
+        return body
 
 
 class TransactionBatch(BankView):
     @documented(
         "Run up to 10,000 independent transactions",
-        schemas.BatchResult,
         body={"application/json": schemas.BATCH_SCHEMA},
         params=(KEY,),
         errors=(409, 422, 503),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> Answer[schemas.BatchResult]:
         """The transactions run in no particular order. Results are returned in the order of the request.
 
         The body is a list, or `{"items": […]}`. If one item is invalid, the whole batch is refused and has no
         effect.
         """
         key = await requests.key_of(request)
-        items = requests.check_batch(read_json(request))
-        reply = await batches.send_batch(actor_of(request), items, key, keys.owner_of(request))
-        return raw_answer(reply.body, reply.status, reply.headers)
+        actor = actor_of(request)
+        items = [Record(legs, "batch", actor) for legs in requests.check_batch(read_json(request))]
+        return Answer(await batches.send_batch(items, key, keys.owner_of(request)))
 
 
 class TransactionDetail(BankView):
-    @documented(
-        "The outcome of a transaction",
-        schemas.KeptTransaction,
-        errors=(404, 503),
-    )
-    async def get(self, request: HttpRequest, tx_id: str) -> HttpResponse:
+    @documented("The outcome of a transaction", errors=(404, 503))
+    async def get(self, request: HttpRequest, tx_id: str) -> schemas.KeptTransaction:
         """The final outcome of a transaction that was sent through this site.
 
         If the stored outcome is `unknown`, the site first asks the bank to resolve the transaction, which
@@ -131,12 +134,12 @@ class TransactionDetail(BankView):
             raise Problem(
                 "not_found", "no transaction with this id was sent through this site, or it is too old"
             )
-        return answer(transaction)
+        return transaction
 
 
 class TransactionSteps(BankView):
-    @documented("The steps of a transaction", schemas.Steps, errors=(404, 503))
-    async def get(self, request: HttpRequest, tx_id: str) -> HttpResponse:
+    @documented("The steps of a transaction", errors=(404, 503))
+    async def get(self, request: HttpRequest, tx_id: str) -> schemas.Steps:
         """Trace events from all nodes involved: locks, votes, the decision, log applications and messages.
 
         Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
@@ -145,34 +148,27 @@ class TransactionSteps(BankView):
         transaction = await look_up(tx_id)
         if transaction is None:
             raise Problem("not_found", "no transaction with this id was sent through this site")
-        collected_steps = await steps().find(transaction["id"])
+        collected = await steps().find(transaction.id)
         clusters = [
-            {"id": cluster_id, "nodes": list(topology().cluster_by_id[cluster_id].members)}
-            for cluster_id in transaction["clusters"]
+            schemas.StepCluster(cluster_id, list(topology().cluster_by_id[cluster_id].members))
+            for cluster_id in transaction.clusters
         ]
-        body = {
-            "id": transaction["id"],
-            "settled": collected_steps.settled,
-            "clusters": clusters,
-            "steps": collected_steps.steps,
-        }
-        return answer(body)
+        return schemas.Steps(transaction.id, collected.settled, clusters, collected.steps)
 
 
 class AmbientTraffic(BankView):
-    @documented("Ambient traffic", schemas.Ambient)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("Ambient traffic")
+    async def get(self, request: HttpRequest) -> schemas.Ambient:
         """The site itself sends ten transfers per second, so that pages always show activity."""
-        return answer(ambient().row())
+        return ambient().row()
 
     @documented(
         "Turn ambient traffic on or off",
-        schemas.Ambient,
         body=schemas.AmbientSwitch,
         errors=(503,),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Ambient:
         """The choice is stored, so it survives a restart of the site."""
         switch = read_body(request, schemas.AmbientSwitch)
         await ambient().switch(on=switch.on, actor=actor_of(request))
-        return answer(ambient().row())
+        return ambient().row()

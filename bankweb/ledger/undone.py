@@ -1,15 +1,21 @@
-"""Tells whether a transaction that the site once answered is still in the bank after a reset or a restore."""
+"""Tells whether a transaction that the site once answered is still in the bank after a reset or a restore.
+
+The site's database can also outlive its bank. Every bank counts its incarnations from 1, so a row names both.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
+from msgspec import UNSET
+from msgspec.structs import replace
 
-from bankweb.ledger.gateway import Legs, gateway, incarnation
-from bankweb.ledger.records import StoredClaim, payer_in_batch, to_body
+from bankweb.ledger.gateway import gateway, identity, incarnation
+from bankweb.ledger.records import Record, payer_in_batch, transaction_of
+from bankweb.ledger.schemas import Transaction
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
@@ -26,23 +32,27 @@ _NEVER_RAN: Final = status_name(Status.COORDINATOR_TIMEOUT)
 ASK_S: Final = 1.0
 """How long a list waits for the outcome of a transaction that a restore has reopened."""
 
+Origins = dict[ClusterId, Origin]
 
-async def origins() -> dict[ClusterId, Origin]:
+
+async def origins() -> Origins:
     """What each cluster has inherited. A cluster that does not answer is left out."""
     await asyncio.gather(*map(_learn_origin, topology().clusters))
     return {
-        cluster: origin for cluster, (told_in, origin) in gateway().origins.items() if not is_past(told_in)
+        cluster: origin
+        for cluster, (told_in, bank, origin) in gateway().origins.items()
+        if not is_past(told_in, bank)
     }
 
 
 async def _learn_origin(cluster: Cluster) -> None:
     known = gateway().origins
     for node in cluster.members:
-        if cluster.id in known and not is_past(known[cluster.id][0]):
+        if cluster.id in known and not is_past(*known[cluster.id][:2]):
             return
         reply = await connections().ask(node, "origin")
         if reply is not None and reply["origin"] is not None:
-            known[cluster.id] = reply["incarnation"], msgspec.convert(reply["origin"], Origin)
+            known[cluster.id] = reply["incarnation"], identity(), msgspec.convert(reply["origin"], Origin)
 
 
 async def lineage() -> tuple[list[int], bool]:
@@ -52,9 +62,23 @@ async def lineage() -> tuple[list[int], bool]:
     return [incarnation(), *(ancestor.incarnation for ancestor in origin.ancestors)], origin.complete
 
 
-def is_past(ran_in: int | None) -> bool:
-    """Whether the bank was reset or restored after the incarnation ``ran_in``, if that is known."""
-    return 0 < (ran_in or 0) < incarnation()
+def is_past(ran_in: int | None, bank: str | None = "") -> bool:
+    """Whether ``bank`` was reset, restored or replaced after the incarnation ``ran_in``, if that is known."""
+    return 0 < (ran_in or 0) < incarnation() or is_other_bank(bank)
+
+
+def is_other_bank(bank: str | None) -> bool:
+    """A bank without an identity differs from none."""
+    return bool(bank) and identity() not in ("", bank)
+
+
+async def is_unrelated(bank: str | None) -> bool:
+    """Whether this bank is not ``bank``, and is not known to be restored from it. It cannot be asked then."""
+    return is_other_bank(bank) and not _descends_from(bank or "", await origins())
+
+
+def _descends_from(bank: str, origin_by_cluster: Origins) -> bool:
+    return any(origin.descends_from(bank) for origin in origin_by_cluster.values())
 
 
 async def hear_of(ran_in: int | None) -> None:
@@ -63,34 +87,40 @@ async def hear_of(ran_in: int | None) -> None:
         await (await gateway().client()).wait_for_incarnation(ran_in)
 
 
-def _logged_in(body: dict[str, Any]) -> ClusterId:
+def _logged_in(result: Transaction) -> ClusterId:
     """Release 0.4 stored the cluster that answered in the position, so the ballot decides."""
-    return cluster_of_ballot(body["positions"][0]["ballot"], topology())
+    return cluster_of_ballot(result.positions[0].ballot, topology())
 
 
-def holds(body: dict[str, Any], ran_in: int, origin_by_cluster: dict[ClusterId, Origin]) -> bool | None:
-    """Whether the bank has the logged outcome ``body`` of the past incarnation ``ran_in``; None if open."""
-    origin, slot = origin_by_cluster.get(_logged_in(body), Origin()), body["positions"][0]["slot"]
-    if "resolved_in" not in body:
-        return origin.holds(body["id"], ran_in, slot)
-    if not is_past(body["resolved_in"]) or origin.holds(body["id"], body["resolved_in"], slot):
+def _inherited(result: Transaction, bank: str, origin_by_cluster: Origins) -> Origin:
+    """What the cluster that logged ``result`` has inherited from ``bank``."""
+    if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
+        return Origin()
+    return origin_by_cluster.get(_logged_in(result), Origin()).of_bank(bank)
+
+
+def holds(result: Transaction, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool | None:
+    """Whether the bank has the logged ``result`` of the past incarnation ``ran_in``; None if that is open."""
+    origin, tx, slot = _inherited(result, bank, origin_by_cluster), result.id or "", result.positions[0].slot
+    if result.resolved_in is UNSET:
+        return origin.holds(tx, ran_in, slot)
+    if not is_past(result.resolved_in, bank) or origin.holds(tx, result.resolved_in, slot):
         return True
     # A later restore has dropped that answer, and its backup may have another outcome.
     return None if origin.may_inherit(ran_in) else False
 
 
-def as_of_now(
-    body: dict[str, Any], ran_in: int, origin_by_cluster: dict[ClusterId, Origin]
-) -> dict[str, Any]:
-    """The result ``body`` of the past incarnation ``ran_in``, corrected to what the bank holds now."""
-    if not body["positions"]:  # nothing was logged
-        return body
-    is_held = holds(body, ran_in, origin_by_cluster)
-    if is_held or (is_held is False and body["outcome"] != COMMITTED):
-        return body
+def as_of_now(record: Record, origin_by_cluster: Origins) -> Transaction:
+    """The result of a record of a past incarnation, corrected to what the bank holds now."""
+    result = record.result
+    if not result.positions:  # nothing was logged
+        return result
+    is_held = holds(result, record.incarnation, record.bank, origin_by_cluster)
+    if is_held or (is_held is False and result.outcome != COMMITTED):
+        return result
     if is_held is None:
-        return {**body, "outcome": UNKNOWN, "reason": RESTORED, "positions": [], "accounts": {}}
-    return {**body, "outcome": ABORTED, "reason": UNDONE, "accounts": {}}
+        return replace(result, outcome=UNKNOWN, reason=RESTORED, positions=[], accounts={})
+    return replace(result, outcome=ABORTED, reason=UNDONE, accounts={})
 
 
 def origin_problem() -> Problem:
@@ -98,65 +128,52 @@ def origin_problem() -> Problem:
     return Problem("unavailable", detail)
 
 
-async def correct(
-    bodies: list[dict[str, Any]], claim: StoredClaim, items: Sequence[Legs]
-) -> list[dict[str, Any]]:
+async def correct(past: Sequence[Record]) -> list[Transaction]:
     """Correct the stored results of a key that was used before a reset or a restore."""
     origin_by_cluster = await origins()
-    if {_logged_in(body) for body in bodies if body["positions"]} - {0, *origin_by_cluster}:
+    if {_logged_in(record.result) for record in past if record.result.positions} - {0, *origin_by_cluster}:
         raise origin_problem()
-    return await ask_again(bodies, claim.incarnation, items, origin_by_cluster)
+    return await ask_again(past, origin_by_cluster)
 
 
-async def ask_again(
-    bodies: list[dict[str, Any]],
-    ran_in: int,
-    items: Sequence[Legs],
-    origin_by_cluster: dict[ClusterId, Origin],
-) -> list[dict[str, Any]]:
-    """Results of the past incarnation ``ran_in`` as of now. Those that cannot be asked are ``unknown``."""
-    results = [as_of_now(body, ran_in, origin_by_cluster) for body in bodies]
-    open_indexes = [index for index, body in enumerate(results) if body["reason"] == RESTORED]
+async def ask_again(past: Sequence[Record], origin_by_cluster: Origins) -> list[Transaction]:
+    """The results of records of a past incarnation as of now. Those that cannot be asked are ``unknown``."""
+    results = [as_of_now(record, origin_by_cluster) for record in past]
+    if await is_unrelated(past[0].bank):
+        return results
+    open_indexes = [index for index, result in enumerate(results) if result.reason == RESTORED]
     resolved = await asyncio.gather(
-        *(gateway().resolve(parse_tx_id(results[index]["id"]), items[index]) for index in open_indexes)
+        *(gateway().resolve(parse_tx_id(past[index].tx), past[index].legs) for index in open_indexes)
     )
     for index, result in zip(open_indexes, resolved, strict=True):
         if result.final:
-            results[index] = to_body(result)
-            if bodies[index]["outcome"] == COMMITTED and result.reason == _NEVER_RAN:
-                results[index]["reason"] = UNDONE
+            results[index] = transaction_of(result)
+            if past[index].result.outcome == COMMITTED and result.reason == _NEVER_RAN:
+                results[index].reason = UNDONE
     return results
 
 
-async def annotate(transactions: list[dict[str, Any]]) -> None:
-    """Set ``undone`` in transactions of :mod:`.history`. They keep the outcome that was answered.
-
-    The exception is an abort that a restore has decided anew as a commit.
-    """
-    past = [each for each in transactions if each["positions"] and is_past(each["incarnation"])]
+async def results_now(records: Sequence[Record]) -> list[Transaction]:
+    """What the bank holds of each record. Unlike :func:`correct`, this waits only briefly and never fails."""
+    results = [record.result for record in records]
+    past = [
+        i for i, each in enumerate(records) if results[i].positions and is_past(each.incarnation, each.bank)
+    ]
     origin_by_cluster = await origins() if past else {}
-    bodies = await asyncio.gather(*(_now(each, origin_by_cluster) for each in past))
-    for transaction, body in zip(past, bodies, strict=True):
-        if transaction["outcome"] != COMMITTED:
-            if body["outcome"] == COMMITTED:
-                transaction.update(body, text=f"{transaction['text']} After a restore, it has committed.")
-        elif body["outcome"] == ABORTED:
-            transaction["undone"] = True
-            transaction["text"] = transaction["text"].replace(" is committed", " was committed", 1)
-            transaction["text"] += " A reset or a restore has undone it."
-        elif body["outcome"] == UNKNOWN:
-            transaction["undone"] = None
-            transaction["text"] += " The bank was reset or restored since, which may have undone it."
+    corrected = await asyncio.gather(*(_now(records[index], origin_by_cluster) for index in past))
+    for index, result in zip(past, corrected, strict=True):
+        results[index] = result
+    return results
 
 
-async def _now(transaction: dict[str, Any], origin_by_cluster: dict[ClusterId, Origin]) -> dict[str, Any]:
-    body = as_of_now(transaction, transaction["incarnation"], origin_by_cluster)
-    origin = origin_by_cluster.get(_logged_in(transaction), Origin())
-    is_reopened = any(transaction["id"] in ancestor.undecided for ancestor in origin.ancestors)
-    if body["outcome"] != UNKNOWN or not (is_reopened or "resolved_in" in transaction):
-        return body
-    legs = tuple(value for leg in transaction["legs"] for value in leg)
-    tx_id = parse_tx_id(transaction["id"])
-    payer = 0 if legs else await read(payer_in_batch, tx_id)
-    result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]), ASK_S, payer)
-    return to_body(result) if result.final else body
+async def _now(record: Record, origin_by_cluster: Origins) -> Transaction:
+    answered, now = record.result, as_of_now(record, origin_by_cluster)
+    origin = _inherited(answered, record.bank, origin_by_cluster)
+    is_reopened = any(record.tx in ancestor.undecided for ancestor in origin.ancestors)
+    may_have_outcome = is_reopened or answered.resolved_in is not UNSET
+    if now.outcome != UNKNOWN or not may_have_outcome or await is_unrelated(record.bank):
+        return now
+    tx_id = parse_tx_id(record.tx)
+    payer = 0 if record.legs else await read(payer_in_batch, tx_id)
+    result = await gateway().resolve(tx_id, record.legs, tuple(answered.clusters), ASK_S, payer)
+    return transaction_of(result) if result.final else now

@@ -27,7 +27,7 @@ import msgspec
 from django.conf import settings
 
 from bankweb.ledger import records
-from bankweb.ledger.records import BatchEnded, Claiming, Ended
+from bankweb.ledger.records import BatchEnded, Claiming, Record, TimedRecord
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from bankweb.store import Handler, StoreError, writer
@@ -35,10 +35,10 @@ from consensus.protocol.types import TxId
 
 _log = logging.getLogger(__name__)
 
-Item = Ended | BatchEnded | Claiming
+Item = Record | BatchEnded | Claiming
 """A pending write, which is one of:
 
-* :class:`Ended`: the answer to a single transaction.
+* :class:`Record`: the answer to a single transaction.
 * :class:`BatchEnded`: the answer to a batch.
 * :class:`Claiming`: a request's claim on an Idempotency-Key. The write releases the key, because the request
   had no effect.
@@ -52,9 +52,6 @@ RETRY_MAX_S: Final = 8.0
 BYTES_MAX: Final = 256 << 20
 """While the pending answers take more memory than this, the site refuses new transactions."""
 FILE: Final = "unstored.sqlite3"
-
-
-TimedEnded = tuple[Ended, datetime.datetime]
 
 
 _Change = tuple[str, bytes | None]
@@ -143,7 +140,7 @@ class PendingWrite:
         self.name = name
         self.item = item
         self.created = created
-        self.size = len(item.body) if isinstance(item, Ended | BatchEnded) else 0
+        self.size = len(item.body) if isinstance(item, Record | BatchEnded) else 0
         self.on_stored: list[Callable[[], None]] = []
         self.is_spilled = False
 
@@ -155,7 +152,7 @@ class Unstored:
         self._spill = spill
         self._held: dict[str, PendingWrite] = {}
         """All pending writes, by name."""
-        self._answer_by_tx: dict[str, TimedEnded] = {}
+        self._answer_by_tx: dict[str, TimedRecord] = {}
         self._pending_by_key: dict[tuple[str, str], PendingWrite] = {}
         self._to_retry: list[PendingWrite] = []
         self._retry_timer: asyncio.TimerHandle | None = None
@@ -300,14 +297,14 @@ class Unstored:
             detail = "the site's database has stored nothing for too long; nothing was done, send it again"
             raise Problem("overloaded", detail)
 
-    def find(self, tx: str) -> TimedEnded | None:
+    def find(self, tx: str) -> TimedRecord | None:
         """A pending transaction by its id. For the results inside a batch, use :meth:`find_in_batch`."""
         return self._answer_by_tx.get(tx)
 
-    def newest(self) -> list[TimedEnded]:
+    def newest(self) -> list[TimedRecord]:
         return list(reversed(self._answer_by_tx.values()))
 
-    def find_in_batch(self, tx_id: TxId) -> tuple[Any, datetime.datetime, int | None] | None:
+    def find_in_batch(self, tx_id: TxId) -> TimedRecord | None:
         """Like :func:`records.find_in_batch`, for the pending batches."""
         session, number = tx_id.session.hex(), tx_id.number
         for pending in self._held.values():
@@ -316,9 +313,10 @@ class Unstored:
             # A span is a range of transaction numbers in one session. Its results start at first_index.
             for span_session, first_number, last_number, first_index in pending.item.spans:
                 if span_session == session and first_number <= number <= last_number:
-                    result_index = first_index + number - first_number
-                    result = records.batch_result_at(pending.item.body, result_index)
-                    return result, pending.created, pending.item.incarnation or None
+                    batch, index = pending.item, first_index + number - first_number
+                    return records.batch_item(
+                        batch.body, index, batch.incarnation, batch.bank
+                    ), pending.created
         return None
 
     def under_key(self, actor: str, key: str) -> Item | None:
@@ -328,7 +326,7 @@ class Unstored:
 
 def _write_handler(item: Item) -> Handler:
     match item:
-        case Ended():
+        case Record():
             return records.store_transactions
         case BatchEnded():
             return records.store_batches
@@ -338,7 +336,7 @@ def _write_handler(item: Item) -> Handler:
 
 def _unique_name(item: Item) -> str:
     match item:
-        case Ended():
+        case Record():
             return item.tx
         case BatchEnded():
             if not item.spans:
@@ -350,12 +348,12 @@ def _unique_name(item: Item) -> str:
 
 
 def _is_final(item: Item) -> bool:
-    return isinstance(item, Ended) and item.is_final
+    return isinstance(item, Record) and item.is_final
 
 
-def _individual_records(item: Item) -> Sequence[Ended]:
+def _individual_records(item: Item) -> Sequence[Record]:
     match item:
-        case Ended():
+        case Record():
             return (item,)
         case BatchEnded():
             return item.singles

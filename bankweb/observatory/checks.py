@@ -158,7 +158,7 @@ def verdict(name: str, detail: str, *, ok: bool = True) -> dict[str, Any]:
 
 def leaders() -> dict[ClusterId, NodeId]:
     rows = [cluster_row(cluster) for cluster in topology().clusters]
-    return {row["id"]: row["leader"] for row in rows if row["leader"]}
+    return {row.id: row.leader for row in rows if row.leader}
 
 
 class Atomic:

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final
 
 from django.conf import settings
@@ -280,7 +281,8 @@ def cluster_rows(topology: dict[str, Any]) -> list[dict[str, Any]]:
             "leader": 0,
             "ballot": None,
             "nodes": [
-                {**_UNKNOWN_NODE_STATUS, "id": node, "cluster": cluster["id"]} for node in cluster["nodes"]
+                SimpleNamespace(**_UNKNOWN_NODE_STATUS, id=node, cluster=cluster["id"])
+                for node in cluster["nodes"]
             ],
         }
         for cluster in topology["clusters"]

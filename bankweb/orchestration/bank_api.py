@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
+from msgspec import convert
 
 from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import actions, processes, schemas
@@ -19,58 +20,54 @@ from bankweb.orchestration.forms import directions
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row, state_of
 from bankweb.rest.bodies import read_body
-from bankweb.rest.cursors import page_body
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 from consensus.protocol.topology import Cluster
 
 
 class Views(BankView):
-    @documented("NEW-VIEWs of every cluster (PrintView)", schemas.ViewsPage)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("NEW-VIEWs of every cluster (PrintView)")
+    async def get(self, request: HttpRequest) -> schemas.ClusterViewsPage:
         """The leader changes (NEW-VIEWs) since the last reset, at most 1,000, and each node's state."""
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
-        return answer(page_body(request, list(rows)))
+        return schemas.ClusterViewsPage(results=rows, next=None)
 
 
-async def _cluster_views(cluster: Cluster) -> dict[str, Any]:
+async def _cluster_views(cluster: Cluster) -> schemas.ClusterViews:
     row = cluster_row(cluster)
     try:
         body = await connections().call(best_node(cluster.id), "views")
     except Problem:
         body = {"views": []}
-    return {
-        "cluster": cluster.id,
-        "leader": row["leader"],
-        "views": body["views"],
-        "nodes": [
-            {
-                "node": node["id"],
-                "state": node["state"],
-                "role": node["role"],
-                "ballot": node["ballot"],
-                "next_slot": max(node["proposed"], node["watermark"]) + 1,
-            }
-            for node in row["nodes"]
-        ],
-    }
+    nodes = [
+        schemas.NodeProgress(
+            node=node.id,
+            state=node.state,
+            role=node.role,
+            ballot=node.ballot,
+            next_slot=max(node.proposed, node.watermark) + 1,
+        )
+        for node in row.nodes
+    ]
+    views = convert(body["views"], list[schemas.NewView])
+    return schemas.ClusterViews(cluster=cluster.id, leader=row.leader, views=views, nodes=nodes)
 
 
 class ExperimentsNow(BankView):
-    @documented("Experiments on the live bank", schemas.Experiments)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("Experiments on the live bank")
+    async def get(self, request: HttpRequest) -> schemas.Experiments:
         """The running and the waiting experiments, such as benchmarks and scenarios.
 
         They run one at a time, except that a benchmark and a redistribution may run together.
         """
-        return answer(experiments().row())
+        return experiments().row()
 
 
 class Performance(BankView):
-    @documented("Throughput and latency (Performance)", schemas.Performance)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("Throughput and latency (Performance)")
+    async def get(self, request: HttpRequest) -> schemas.Performance:
         """Latencies at the leaders, from a request's arrival to its reply, and the counters of all nodes."""
         await processes.refresh()
         queried_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
@@ -87,16 +84,14 @@ class Performance(BankView):
         ]
         skipped_nodes = set(topology().nodes) - set(queried_nodes)
         unreachable_nodes = sorted(skipped_nodes | set(silent_nodes))
-        return answer(
-            {"clusters": list(clusters), "counters": counter_totals, "unreachable": unreachable_nodes}
-        )
+        return schemas.Performance(clusters=clusters, counters=counter_totals, unreachable=unreachable_nodes)
 
 
 class PerformanceReset(BankView):
-    @documented("Set the counters to zero", schemas.Done, errors=(409, 413, 503))
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    @documented("Set the counters to zero", errors=(409, 413, 503))
+    async def post(self, request: HttpRequest) -> schemas.Done:
         """Resets the counters of every connected node."""
-        return answer({"result": await actions.reset_counters(actor_of(request))})
+        return schemas.Done(result=await actions.reset_counters(actor_of(request)))
 
 
 async def _fetch_counters(node: int) -> dict[str, float] | None:
@@ -113,17 +108,16 @@ async def _cluster_latency(cluster: Cluster) -> dict[str, Any]:
         latencies = await connections().call(best_node(cluster.id), "latency")
     except Problem as problem:
         latencies = {"error": problem.detail}
-    return {"cluster": cluster.id, "leader": row["leader"], **latencies}
+    return {"cluster": cluster.id, "leader": row.leader, **latencies}
 
 
 class Links(BankView):
     @documented(
         "Inject a fault into the link from one node to another",
-        schemas.Done,
         body=schemas.Link,
         errors=(409, 503),
     )
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    async def post(self, request: HttpRequest) -> schemas.Done:
         """The fault replaces any earlier fault on this link. A body with only `from` and `to` heals it."""
         link = read_body(request, schemas.Link)
         for name, node in (("from", link.source), ("to", link.target)):
@@ -133,22 +127,22 @@ class Links(BankView):
             raise invalid("to", "must differ from `from`")
         links = directions(link.source, link.target, link.fault(), both=link.both)
         result = await actions.set_link(actor_of(request), links, actions.scenario_of(request))
-        return answer({"result": result})
+        return schemas.Done(result=result)
 
 
 class Heal(BankView):
-    @documented("End every fault", schemas.Done, errors=(409, 413, 503))
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    @documented("End every fault", errors=(409, 413, 503))
+    async def post(self, request: HttpRequest) -> schemas.Done:
         """Heals all links, recovers failed nodes, resumes paused nodes and restarts killed nodes."""
-        return answer({"result": await actions.heal(actor_of(request), actions.scenario_of(request))})
+        return schemas.Done(result=await actions.heal(actor_of(request), actions.scenario_of(request)))
 
 
 class Reset(BankView):
-    @documented("Reset the bank", schemas.ResetDone, errors=(409, 413, 503))
-    async def post(self, request: HttpRequest) -> HttpResponse:
+    @documented("Reset the bank", errors=(409, 413, 503))
+    async def post(self, request: HttpRequest) -> schemas.ResetDone:
         """Restores the initial balances, empties logs and sessions, and increases the incarnation number.
 
         Responds when every running node has confirmed. Killed nodes reset when they are started again.
         """
         result = await actions.reset(actor_of(request), actions.scenario_of(request))
-        return answer({"result": result, "incarnation": connections().incarnation})
+        return schemas.ResetDone(result=result, incarnation=connections().incarnation)

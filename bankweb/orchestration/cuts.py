@@ -42,5 +42,5 @@ def _reachable_nodes(cluster: Cluster) -> list[NodeId]:
     Nodes in the state ``failed`` are left out. They are cut off from their peers, so they would miss the cut.
     """
     row = cluster_row(cluster)
-    reachable = [node for node in row["nodes"] if node["connected"] and node["state"] == "up"]
-    return [node["id"] for node in sorted(reachable, key=lambda node: node["id"] != row["leader"])]
+    reachable = [node for node in row.nodes if node.connected and node.state == "up"]
+    return [node.id for node in sorted(reachable, key=lambda node: node.id != row.leader)]

@@ -21,10 +21,11 @@ import logging
 from collections.abc import AsyncIterator
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from django.conf import settings
 
+from bankweb.orchestration import schemas
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from consensus.supervisor.experiment_lock import POLL_S, ExperimentLock, claim, commands
@@ -188,12 +189,12 @@ class Experiments:
             self.look_for_commands()
             await asyncio.sleep(2 * POLL_S)
 
-    def row(self) -> dict[str, Any]:
+    def row(self) -> schemas.Experiments:
         self.look_for_commands()
-        return {
-            "running": [experiment._asdict() for experiment in (*self.holders, *self.commands)],
-            "waiting": [experiment._asdict() for experiment in self.waiting],
-        }
+        return schemas.Experiments(
+            running=[schemas.Experiment(*experiment) for experiment in (*self.holders, *self.commands)],
+            waiting=[schemas.Experiment(*experiment) for experiment in self.waiting],
+        )
 
 
 def _emit_event(phase: str, experiment: Experiment) -> None:

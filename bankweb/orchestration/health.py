@@ -6,7 +6,6 @@ import logging
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 from django.conf import settings
 from django.db import Error as DatabaseError
@@ -28,7 +27,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_rows, node_rows
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 from consensus.protocol.messages.node_status import FIGURES
 from consensus.protocol.types import majority
 
@@ -40,17 +39,17 @@ _GAUGE_FIELDS = (*(figure.name for figure in FIGURES if figure.is_gauge), "uptim
 class Live(BankView):
     permission_classes = (AllowAny,)
 
-    @documented("Is the site alive?", schemas.Health)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("Is the site alive?")
+    async def get(self, request: HttpRequest) -> schemas.Health:
         """Open to every visitor; checks only the site's process."""
-        return answer({"status": "ok"})
+        return schemas.Health(status="ok")
 
 
 class Ready(BankView):
     permission_classes = (AllowAny,)
 
-    @documented("Is the bank ready?", schemas.Readiness, errors=(503,))
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("Is the bank ready?", errors=(503,))
+    async def get(self, request: HttpRequest) -> schemas.Readiness:
         """Responds with 200 if the bank is ready, and with 503 otherwise.
 
         Each cluster must have a leader, and a majority of its nodes must vote. The site's database must
@@ -73,16 +72,16 @@ class Ready(BankView):
         rows = cluster_rows()
         clusters = [
             {
-                "cluster": row["id"],
-                "leader": row["leader"],
-                "up": sum(node["state"] == "up" for node in row["nodes"]),
+                "cluster": row.id,
+                "leader": row.leader,
+                "up": sum(node.state == "up" for node in row.nodes),
             }
             for row in rows
         ]
         unready_ids = [
-            str(row["id"])
+            str(row.id)
             for row in rows
-            if not row["leader"] or sum(map(_votes, row["nodes"])) < majority(len(row["nodes"]))
+            if not row.leader or sum(map(_votes, row.nodes)) < majority(len(row.nodes))
         ]
         failures = [f"no leader with a majority in cluster {', '.join(unready_ids)}"] if unready_ids else []
         if any(trouble.stops_site for trouble in disk_troubles):
@@ -91,11 +90,11 @@ class Ready(BankView):
             raise Problem(
                 "unavailable", "; ".join(failures), extra={"clusters": clusters, "disks": disk_texts}
             )
-        return answer({"status": "ready", "clusters": clusters, "disks": disk_texts})
+        return schemas.Readiness(status="ready", clusters=clusters, disks=disk_texts)
 
 
-def _votes(node: dict[str, Any]) -> bool:
-    return node["state"] == "up" and node["role"] != "learner"
+def _votes(node: schemas.Node) -> bool:
+    return node.state == "up" and node.role != "learner"
 
 
 def _ping() -> None:
@@ -113,7 +112,7 @@ class Metrics(BankView):
 
 class _BankCollector(Collector):
     def collect(self) -> Iterator[Metric]:
-        row_by_node = {row["id"]: row for row in node_rows()}
+        row_by_node = {row.id: row for row in node_rows()}
         up_gauge = GaugeMetricFamily("bank_node_up", "1: the node takes part.", labels=("node", "cluster"))
         leader_gauge = GaugeMetricFamily(
             "bank_node_leads", "1: the node leads its cluster.", labels=("node", "cluster")
@@ -123,9 +122,9 @@ class _BankCollector(Collector):
         )
         for row in row_by_node.values():
             labels = _label_values(row)
-            learner_gauge.add_metric(labels, row["role"] == "learner")
-            up_gauge.add_metric(labels, row["state"] == "up")
-            leader_gauge.add_metric(labels, row["role"] == "leader" and row["state"] == "up")
+            learner_gauge.add_metric(labels, row.role == "learner")
+            up_gauge.add_metric(labels, row.state == "up")
+            leader_gauge.add_metric(labels, row.role == "leader" and row.state == "up")
         yield up_gauge
         yield leader_gauge
         yield learner_gauge
@@ -140,7 +139,7 @@ class _BankCollector(Collector):
         for name in _GAUGE_FIELDS:
             gauge = GaugeMetricFamily(f"bank_node_{name}", f"{name} of the node.", labels=("node", "cluster"))
             for row in row_by_node.values():
-                gauge.add_metric(_label_values(row), row[name])
+                gauge.add_metric(_label_values(row), getattr(row, name))
             yield gauge
         yield from _counter_metrics(row_by_node)
         yield CounterMetricFamily(
@@ -160,7 +159,7 @@ def _certificate_expiry(tls_folder: str) -> float:
     return certificates.expiry(Path(tls_folder)).timestamp()
 
 
-def _counter_metrics(row_by_node: dict[int, dict[str, Any]]) -> Iterator[Metric]:
+def _counter_metrics(row_by_node: dict[int, schemas.Node]) -> Iterator[Metric]:
     counter_names = sorted(
         {name for view in connections().nodes.values() for name in view.status.get("counters") or {}}
     )
@@ -174,8 +173,8 @@ def _counter_metrics(row_by_node: dict[int, dict[str, Any]]) -> Iterator[Metric]
         yield counter
 
 
-def _label_values(row: dict[str, Any]) -> tuple[str, str]:
-    return str(row["id"]), str(row["cluster"])
+def _label_values(row: schemas.Node) -> tuple[str, str]:
+    return str(row.id), str(row.cluster)
 
 
 _registry = CollectorRegistry()

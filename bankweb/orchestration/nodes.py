@@ -1,11 +1,11 @@
-"""The state of each node, as rows for pages and REST (:class:`bankweb.orchestration.schemas.Node`)."""
+"""The state of each node, as rows for pages and REST."""
 
 from __future__ import annotations
 
 from statistics import mode
-from typing import Any, Final
+from typing import Final
 
-from bankweb.orchestration import processes
+from bankweb.orchestration import processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.node_connections import connections
@@ -28,29 +28,29 @@ def state_of(node: NodeId) -> str:
     return str(reported_state) if reported_state in REPORTED_STATES else "up"
 
 
-def node_row(node: NodeId) -> dict[str, Any]:
+def node_row(node: NodeId) -> schemas.Node:
     view = connections().nodes[node]
     address = topology().nodes[node]
     state = state_of(node)
     age_s = view.age_s
     ballot = view.status.get("ballot")
     clock_reading = clocks().reading(node)
-    return {
-        "id": node,
-        "cluster": topology().cluster_by_node[node].id,
-        "host": address.host,
-        "port": address.port,
-        "connected": view.connection is not None,
-        "age_s": None if age_s is None else round(age_s, 3),
-        "state": state,
-        "role": "" if state in ("down", "killed") else str(view.status.get("role", "")),
-        "ballot": list(ballot) if ballot else None,
+    return schemas.Node(
+        id=node,
+        cluster=topology().cluster_by_node[node].id,
+        host=address.host,
+        port=address.port,
+        connected=view.connection is not None,
+        age_s=None if age_s is None else round(age_s, 3),
+        state=state,
+        role="" if state in ("down", "killed") else str(view.status.get("role", "")),
+        ballot=list(ballot) if ballot else None,
         **{figure.name: int(view.status.get(figure.name) or 0) for figure in FIGURES},
-        "uptime_s": float(view.status.get("uptime_s") or 0.0),
-        "clock": None if clock_reading is None else clock_reading.document(),
-        "actions": list(filter(processes.is_offered, actions_in(state))),
-        "reason": _why_down(node) if state == "down" else "",
-    }
+        uptime_s=float(view.status.get("uptime_s") or 0.0),
+        clock=None if clock_reading is None else clock_reading.document(),
+        actions=list(filter(processes.is_offered, actions_in(state))),
+        reason=_why_down(node) if state == "down" else "",
+    )
 
 
 def _why_down(node: NodeId) -> str:
@@ -60,45 +60,44 @@ def _why_down(node: NodeId) -> str:
     return processes.reason(node) or connection_reason or "it has not connected to the site yet"
 
 
-def node_rows() -> list[dict[str, Any]]:
+def node_rows() -> list[schemas.Node]:
     return [node_row(node) for node in topology().nodes]
 
 
-def cluster_row(cluster: Cluster) -> dict[str, Any]:
+def cluster_row(cluster: Cluster) -> schemas.Cluster:
     """A cluster and its nodes. If several nodes are up and claim to lead, the highest ballot wins."""
     rows = [node_row(node) for node in cluster.members]
-    leaders = [row for row in rows if row["role"] == "leader" and row["state"] == "up" and row["ballot"]]
-    leader = max(leaders, key=lambda row: row["ballot"], default=None)
-    return {
-        "id": cluster.id,
-        "first_account": cluster.first_account,
-        "last_account": cluster.last_account,
-        "leader": leader["id"] if leader else 0,
-        "ballot": leader["ballot"] if leader else None,
-        "nodes": rows,
-        "bank": _identity(),
-    }
+    leaders = [row for row in rows if row.role == "leader" and row.state == "up" and row.ballot]
+    leader = max(leaders, key=lambda row: row.ballot or [], default=None)
+    return schemas.Cluster(
+        id=cluster.id,
+        first_account=cluster.first_account,
+        last_account=cluster.last_account,
+        leader=leader.id if leader else 0,
+        ballot=leader.ballot if leader else None,
+        nodes=rows,
+        bank=bank_identity(),
+    )
 
 
-def _identity() -> str | None:
+def bank_identity() -> str | None:
     """The site's client may not have dialled a node yet, and then the nodes' reports must tell."""
+    if connections().identity.name:
+        return connections().identity.name
     reported = [str(view.status.get("bank", "")) for view in connections().nodes.values() if view.status]
-    if any(reported) and not connections().identity.name:
-        return mode(filter(None, reported))
-    return connections().identity.name or ("" if reported else None)
+    return mode([name for name in reported if name] or [""]) if reported else None
 
 
-def cluster_rows() -> list[dict[str, Any]]:
+def cluster_rows() -> list[schemas.Cluster]:
     return [cluster_row(cluster) for cluster in topology().clusters]
 
 
 def best_node(cluster: ClusterId) -> NodeId:
     """The leader of ``cluster``, or else its most up-to-date connected node."""
     row = cluster_row(topology().cluster_by_id[cluster])
-    if row["leader"]:
-        return int(row["leader"])
-    reachable = [node for node in row["nodes"] if node["connected"] and node["state"] in REPORTED_STATES]
+    if row.leader:
+        return row.leader
+    reachable = [node for node in row.nodes if node.connected and node.state in REPORTED_STATES]
     if not reachable:
         raise Problem("unavailable", f"no node of cluster {cluster} is connected to the site")
-    best_row = max(reachable, key=lambda node: (node["state"] == "up", node["applied"]))
-    return int(best_row["id"])
+    return max(reachable, key=lambda node: (node.state == "up", node.applied)).id

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
+from msgspec import convert
+from msgspec.structs import asdict
 
 from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import actions, processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import CALL_DEADLINE_S, connections
 from bankweb.orchestration.nodes import cluster_rows, node_row, node_rows
-from bankweb.rest.cursors import CURSOR, LIMIT, page_body
+from bankweb.rest.bodies import Answer
+from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
-from bankweb.rest.views import BankView, answer
+from bankweb.rest.views import BankView
 from consensus.protocol import faults
 
 SLOT: Final = Param(
@@ -35,27 +38,27 @@ def _require_node(node: int) -> None:
 
 
 class Clusters(BankView):
-    @documented("List clusters with their nodes", schemas.ClusterPage)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List clusters with their nodes")
+    async def get(self, request: HttpRequest) -> schemas.ClusterPage:
         """Each cluster is listed with the range of accounts that it owned initially.
 
         If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
         """
         await processes.refresh()
-        return answer(page_body(request, cluster_rows()))
+        return schemas.ClusterPage(results=cluster_rows(), next=None)
 
 
 class Nodes(BankView):
-    @documented("List nodes", schemas.NodePage)
-    async def get(self, request: HttpRequest) -> HttpResponse:
+    @documented("List nodes")
+    async def get(self, request: HttpRequest) -> schemas.NodePage:
         """The state that each node last reported. For a connected node, it is at most a second old."""
         await processes.refresh()
-        return answer(page_body(request, node_rows()))
+        return schemas.NodePage(results=node_rows(), next=None)
 
 
 class NodeDetail(BankView):
-    @documented("One node", schemas.NodeDetail, params=(SLOT,), errors=(404, 409, 503))
-    async def get(self, request: HttpRequest, node: int) -> HttpResponse:
+    @documented("One node", params=(SLOT,), errors=(404, 409, 503))
+    async def get(self, request: HttpRequest, node: int) -> schemas.NodeDetail:
         """The node's role, ballot, slots, lag, queue and counters.
 
         If `slot` is given, the response has the state hash at that slot. Replicas that hold the same state at
@@ -74,114 +77,115 @@ class NodeDetail(BankView):
         state_hash = status.get("hash") or {}
         if query["slot"] is not None:
             state_hash = await connections().call(node, "hash", slot=query["slot"])
-        return answer(
-            {
-                **row,
-                "slots": {name: row[name] for name in ("watermark", "applied", "proposed", "checkpoint")},
-                "counters": status.get("counters") or {},
-                "note": status.get("note") or "",
-                "hash_slot": state_hash.get("slot"),
-                "state_hash": state_hash.get("hash") or None,
-            }
+        return schemas.NodeDetail(
+            **asdict(row),
+            slots={name: getattr(row, name) for name in ("watermark", "applied", "proposed", "checkpoint")},
+            counters=status.get("counters") or {},
+            note=status.get("note") or "",
+            hash_slot=state_hash.get("slot"),
+            state_hash=state_hash.get("hash") or None,
         )
 
 
 class NodeDatabase(BankView):
     @documented(
         "Changed accounts of a node (PrintDB)",
-        schemas.NodeDatabase,
         params=(NONZERO, CURSOR, LIMIT),
         errors=(404, 409, 503),
     )
-    async def get(self, request: HttpRequest, node: int) -> HttpResponse:
+    async def get(self, request: HttpRequest, node: int) -> schemas.NodeDatabase:
         """The accounts that have changed (version above 0) on this node, sorted by account number."""
         query = read_query(request, NONZERO, CURSOR, LIMIT)
         _require_node(node)
         after, limit = query["cursor"] or 0, query["limit"]
         reply = await connections().call(node, "accounts", after=after, limit=limit, changed=True)
-        rows = [account_document(row) for row in reply["accounts"]]
-        if query["nonzero"]:
-            rows = [row for row in rows if row["balance"]]
-        return answer({"node": node, "applied": reply["applied"], **page_body(request, rows, reply["next"])})
+        rows = [
+            row for row in map(account_document, reply["accounts"]) if row.balance or not query["nonzero"]
+        ]
+        return schemas.NodeDatabase(
+            node=node, applied=reply["applied"], results=rows, next=next_url(request, reply["next"])
+        )
 
 
 class NodeLog(BankView):
     @documented(
         "Log of a node (PrintLog)",
-        schemas.LogPage,
         params=(AFTER, CURSOR, LOG_LIMIT),
         errors=(404, 409, 503),
     )
-    async def get(self, request: HttpRequest, node: int) -> HttpResponse:
+    async def get(self, request: HttpRequest, node: int) -> schemas.LogEntryPage:
         """The slots that the node still has, in order, with their contents."""
         query = read_query(request, AFTER, CURSOR, LOG_LIMIT)
         _require_node(node)
         after = query["after"] if query["cursor"] is None else query["cursor"]
         reply = await connections().call(node, "log", after=after, limit=query["limit"])
-        return answer(page_body(request, reply["entries"], reply["next"]))
+        entries = convert(reply["entries"], list[schemas.LogEntry])
+        return schemas.LogEntryPage(results=entries, next=next_url(request, reply["next"]))
 
 
 class NodeLocks(BankView):
-    @documented("Locks of a node", schemas.NodeLocks, errors=(404, 409, 503))
-    async def get(self, request: HttpRequest, node: int) -> HttpResponse:
+    @documented("Locks of a node", errors=(404, 409, 503))
+    async def get(self, request: HttpRequest, node: int) -> schemas.NodeLocks:
         """The accounts locked by prepared transactions on this node, and the transactions waiting for locks.
 
         Only the leader has waiting transactions; the list is empty on other nodes.
         """
         _require_node(node)
-        return answer({"node": node, **await connections().call(node, "locks")})
+        reply = await connections().call(node, "locks")
+        return schemas.NodeLocks(
+            node=node,
+            locks=convert(reply["locks"], list[schemas.Lock]),
+            waiting=convert(reply["waiting"], list[schemas.LockWaiter]),
+        )
 
 
 class NodeWal(BankView):
-    @documented("Write-ahead log of a node (undo records)", schemas.NodeWal, errors=(404, 409, 503))
-    async def get(self, request: HttpRequest, node: int) -> HttpResponse:
+    @documented("Write-ahead log of a node (undo records)", errors=(404, 409, 503))
+    async def get(self, request: HttpRequest, node: int) -> schemas.NodeWal:
         """The balance changes of prepared transactions, one per locked account. An abort would undo them.
 
         The response also lists the unfinished decisions. This cluster made them as coordinator, and some
         participant has not acknowledged them yet.
         """
         _require_node(node)
-        return answer({"node": node, **await connections().call(node, "wal")})
+        reply = await connections().call(node, "wal")
+        return schemas.NodeWal(
+            node=node,
+            records=convert(reply["records"], list[schemas.UndoRecord]),
+            unfinished=convert(reply["unfinished"], list[schemas.UnfinishedDecision]),
+        )
 
 
 class NodeExport(BankView):
-    @documented("Export a node's accounts", schemas.NodeExport, errors=(404, 409, 503))
-    async def get(self, request: HttpRequest, node: int) -> HttpResponse:
+    @documented("Export a node's accounts", errors=(404, 409, 503))
+    async def get(self, request: HttpRequest, node: int) -> Answer[schemas.NodeExport]:
         """All accounts of the node as one document."""
         _require_node(node)
-        accounts: list[dict[str, Any]] = []
-        first_applied_slot: int | None = None
-        after: int | None = 0
-        while after is not None:
-            reply = await connections().call(node, "accounts", after=after, limit=EXPORT_PAGE_SIZE)
-            accounts += [account_document(row) for row in reply["accounts"]]
-            if first_applied_slot is None:
-                first_applied_slot = reply["applied"]
-            after = reply["next"]
-        node_info = node_row(node)
-        metadata = {
-            "node": node,
-            "cluster": node_info["cluster"],
-            "incarnation": node_info["incarnation"],
-            "applied": first_applied_slot,
-        }
-        headers = {"Content-Disposition": f'attachment; filename="node-{node}.json"'}
-        return answer({**metadata, "accounts": accounts}, headers=headers)
+        reply = await connections().call(node, "accounts", after=0, limit=EXPORT_PAGE_SIZE)
+        accounts, applied = list(map(account_document, reply["accounts"])), reply["applied"]
+        while reply["next"] is not None:
+            reply = await connections().call(node, "accounts", after=reply["next"], limit=EXPORT_PAGE_SIZE)
+            accounts += map(account_document, reply["accounts"])
+        row = node_row(node)
+        export = schemas.NodeExport(
+            node=node, cluster=row.cluster, incarnation=row.incarnation, applied=applied, accounts=accounts
+        )
+        return Answer(export, headers={"Content-Disposition": f'attachment; filename="node-{node}.json"'})
 
 
-def account_document(row: list[int]) -> dict[str, int]:
-    number, balance, version, epoch = row
-    return {"id": number, "balance": balance, "version": version, "epoch": epoch}
+def account_document(row: list[int]) -> schemas.StoredAccount:
+    account, balance, version, epoch = row
+    return schemas.StoredAccount(id=account, balance=balance, version=version, epoch=epoch)
 
 
 def _node_action(action: faults.NodeAction) -> Any:
 
-    async def post(self: BankView, request: HttpRequest, node: int) -> HttpResponse:
+    async def post(self: BankView, request: HttpRequest, node: int) -> schemas.Done:
         result = await actions.act_on_node(actor_of(request), node, action.name, actions.scenario_of(request))
-        return answer({"result": result})
+        return schemas.Done(result=result)
 
     post.__doc__ = action.words.about or action.fault.about
-    documented_post = documented(action.words.summary, schemas.Done, errors=(404, 409, 413, 503))(post)
+    documented_post = documented(action.words.summary, errors=(404, 409, 413, 503))(post)
     return type(f"Node{action.name.title()}", (BankView,), {"post": documented_post})
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
-from msgspec import Meta, defstruct, field
+from msgspec import UNSET, Meta, UnsetType, defstruct, field
 
-from bankweb.rest.bodies import Ballot, Body, Document, RequestBody, about, example, page_of
+from bankweb.rest.bodies import Ballot, Body, Document, Page, RequestBody, about, example
 from consensus.protocol.faults import STATES, LinkFault
 from consensus.protocol.messages.node_status import FIGURES
 
@@ -23,12 +23,24 @@ class _NodeInBrief(Body):
     ballot: Ballot | None
 
 
-_NodeWithFigures: Any = defstruct(
-    "_NodeWithFigures",
-    [(name, Annotated[int, about(text)] if text else int) for name, text, *_ in FIGURES],
-    bases=(_NodeInBrief,),
-    module=__name__,
-)
+if TYPE_CHECKING:
+
+    class _NodeWithFigures(_NodeInBrief):
+        """mypy cannot read ``FIGURES``. These are the ones that the site's code uses by name."""
+
+        watermark: int
+        applied: int
+        proposed: int
+        checkpoint: int
+        incarnation: int
+
+else:
+    _NodeWithFigures = defstruct(
+        "_NodeWithFigures",
+        [(name, Annotated[int, about(text)] if text else int) for name, text, *_ in FIGURES],
+        bases=(_NodeInBrief,),
+        module=__name__,
+    )
 
 
 class Node(_NodeWithFigures):
@@ -80,7 +92,9 @@ class LogEntry(Body):
     ballot: Ballot
     state: Literal["accepted", "chosen", "applied"]
     stamp_us: Annotated[int | None, about("The proposing leader's clock, in microseconds.")]
+    proposed_in: Annotated[Ballot | None, about("The ballot under which its value was first proposed.")]
     entries: list[Document]
+    note: Annotated[str, about("Why its value cannot be decoded.")] | UnsetType = UNSET
 
 
 class Lock(Body):
@@ -208,7 +222,13 @@ class Experiments(Body):
     waiting: list[Experiment]
 
 
-NodePage = page_of(Node)
-ClusterPage = page_of(Cluster)
-LogPage = page_of(LogEntry)
-ViewsPage = page_of(ClusterViews)
+class NodePage(Page[Node]): ...
+
+
+class ClusterPage(Page[Cluster]): ...
+
+
+class LogEntryPage(Page[LogEntry]): ...
+
+
+class ClusterViewsPage(Page[ClusterViews]): ...

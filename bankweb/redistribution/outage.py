@@ -11,10 +11,10 @@ from consensus.protocol.types import ClusterId, majority
 def outage(among: Collection[ClusterId] | None = None) -> str:
     """Such as "cluster 2 is down", if it has no majority; otherwise "". An election is no outage."""
     down = [
-        str(row["id"])
+        str(row.id)
         for row in cluster_rows()
-        if (among is None or row["id"] in among)
-        and sum(node["state"] == "up" for node in row["nodes"]) < majority(len(row["nodes"]))
+        if (among is None or row.id in among)
+        and sum(node.state == "up" for node in row.nodes) < majority(len(row.nodes))
     ]
     if len(down) > 1:
         return f"clusters {', '.join(down[:-1])} and {down[-1]} are down"

@@ -514,6 +514,15 @@ async def until(condition: Callable[[], Any], what: str = "") -> None:
         raise AssertionError(f"did not happen: {what or condition}") from None
 
 
+def record_of(tx: str, outcome: str, legs: tuple[int, ...], accounts: Any = None, **fields: Any) -> Any:
+    """A transaction as the site stores it."""
+    from bankweb.ledger.records import Record
+
+    result = {"id": tx, "outcome": outcome, "reason": None, "kind": "intra", "clusters": [], "positions": []}
+    result |= {"accounts": accounts or {}, "epoch": 0, "latency_ms": 1.5}
+    return Record(legs, "rest", "local", body=json.dumps(result).encode(), **fields)
+
+
 def restore_to(bank: FakeBank, workers: dict[int, FakeWorker], *ancestors: tuple[int, int, int]) -> None:
     """An ancestor is an incarnation, and the last inherited slots of the clusters 1 and 2."""
     bank.incarnation += 1

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
 from pathlib import Path
@@ -13,7 +12,7 @@ from asgiref.sync import sync_to_async
 
 from consensus.protocol.messages.control import Telemetry
 from consensus.protocol.types import KEPT_PREFIX
-from tests.site.fakes import FakeBank, FakeWorker, Site, restore_to, until
+from tests.site.fakes import FakeBank, FakeWorker, Site, record_of, restore_to, until
 
 Workers = dict[int, FakeWorker]
 HTMX_HEADERS = {"hx-request": "true"}
@@ -111,12 +110,9 @@ async def test_history_is_in_the_order_of_versions_and_names_its_gaps(
     from bankweb.ledger import records
     from bankweb.ledger.gateway import incarnation
 
-    def ended(number: int, version: int, outcome: str = "committed", delta: int = -1) -> records.Ended:
+    def ended(number: int, version: int, outcome: str = "committed", delta: int = -1) -> records.Record:
         accounts = {"1": {"version": version, "balance": 50 - version}}
-        body = {"id": str(number), "outcome": outcome, "reason": None, "clusters": [], "positions": []}
-        encoded = json.dumps({**body, "accounts": accounts}).encode()
-        legs = (1, delta, 2, -delta)
-        return records.Ended(str(number), outcome, encoded, legs, "rest", "", incarnation=incarnation())
+        return record_of(str(number), outcome, (1, delta, 2, -delta), accounts, incarnation=incarnation())
 
     arrivals = [
         ended(1, 9),
@@ -179,18 +175,7 @@ async def test_balance_after_an_unknown_outcome_is_shown_as_not_known(site: Site
     from bankweb.ledger import records
 
     for tx, outcome, balance_text in (("5", "refused", "unchanged"), ("6", "unknown", "not known")):
-        stored_answer = {
-            "id": tx,
-            "outcome": outcome,
-            "reason": None,
-            "clusters": [],
-            "positions": [],
-            "accounts": {},
-        }
-        finished_transaction = records.Ended(
-            tx, outcome, json.dumps(stored_answer).encode(), (1, -1, 2, 1), "rest", "local"
-        )
-        await sync_to_async(records.store_transactions)([finished_transaction])
+        await sync_to_async(records.store_transactions)([record_of(tx, outcome, (1, -1, 2, 1))])
         row = (await site.get("/accounts/1/")).text.split("<tbody>")[1].split("</tr>")[0]
         assert f'<span class="muted">{balance_text}</span>' in row
 

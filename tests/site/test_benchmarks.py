@@ -345,7 +345,7 @@ async def test_runs_on_the_live_bank_wait_until_it_is_free(site: Site) -> None:
     assert benchmarks().running is None
     experiments().release_bank(scenario)
     assert (await wait_for_run(site, run_ids[1]))["status"] == "done"
-    assert experiments().row() == {"running": [], "waiting": []}
+    assert experiments().row().running == experiments().row().waiting == []
 
 
 async def test_the_command_gets_numbers_unrounded(site: Site) -> None:

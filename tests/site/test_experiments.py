@@ -80,7 +80,7 @@ async def test_queued_experiments_run_in_order_and_a_cancelled_one_leaves_the_qu
     assert started_experiments == [A_SCENARIO, ANOTHER_BENCHMARK]
     finish_signals[2].set()
     await third
-    assert scheduler.row() == {"running": [], "waiting": []}
+    assert scheduler.row().running == scheduler.row().waiting == []
 
 
 async def test_experiment_cancelled_just_as_its_turn_comes_releases_the_bank(site: Site) -> None:

@@ -63,14 +63,14 @@ async def test_cluster_page_names_nodes_that_found_no_bank_or_use_plain_sockets(
 async def test_restarted_node_does_not_inherit_its_previous_role(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
-    await until(lambda: node_row(1)["role"] == "leader")
+    await until(lambda: node_row(1).role == "leader")
     await workers[1].close()
     workers[1] = FakeWorker(site.application, 1, leader=2)
     status = workers[1].status | {"role": "learner", "note": "catching up to slot 9"}
     workers[1].answers["status"] = lambda: status
     await workers[1].connect()
-    await until(lambda: node_row(1)["state"] == "up")
-    assert node_row(1)["role"] == ""
+    await until(lambda: node_row(1).state == "up")
+    assert node_row(1).role == ""
     node_details = (await site.get("/api/nodes/1/")).json
     assert (node_details["role"], node_details["note"]) == ("learner", "catching up to slot 9")
 
@@ -124,7 +124,7 @@ async def test_site_of_separate_nodes_offers_nothing_that_needs_a_supervisor(
     await site.sign_in()
     assert "Kill the leader" in (await site.get("/", token=None)).text
     settings.BANK_SEPARATE_NODES = True
-    await until(lambda: node_row(1)["state"] == "up")
+    await until(lambda: node_row(1).state == "up")
     page = (await site.get("/", token=None)).text
     assert set(re.findall(r'data-act="(\w+)"', page)) == {"fail", "recover"} and "Fail the leader" in page
     assert (await site.get("/api/nodes/1/")).json["actions"] == ["fail"]

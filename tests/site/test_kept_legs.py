@@ -10,13 +10,13 @@ from django.db import connection
 from msgspec.structs import replace
 
 from bankweb.ledger import account_order, records
-from bankweb.ledger.records import Ended
-from tests.site.fakes import Site
+from bankweb.ledger.records import Record
+from tests.site.fakes import Site, record_of
 
 
-def _committed_transaction(number: int, *legs: int) -> Ended:
+def _committed_transaction(number: int, *legs: int) -> Record:
     """``legs`` alternates between an account and the change to its balance."""
-    return Ended(f"{number:032x}-{number}", "committed", b'{"accounts":{}}', legs, "rest", "local")
+    return record_of(f"{number:032x}-{number}", "committed", legs)
 
 
 def test_transactions_of_an_older_database_are_found_by_account_after_migration(

@@ -148,6 +148,7 @@ async def test_changed_accounts_of_a_node_are_paged_and_filtered(site: Site, wor
 
 async def test_log_is_paged_and_export_joins_all_pages_of_accounts(site: Site, workers: Workers) -> None:
     entry = {"slot": 3, "ballot": [1, 1], "state": "applied", "stamp_us": 5, "entries": []}
+    entry["proposed_in"] = [1, 1]
     workers[1].answers["log"] = lambda after, limit: {
         "entries": [{**entry, "slot": after + 1}],
         "next": after + 1,

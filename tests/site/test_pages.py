@@ -168,7 +168,7 @@ async def test_node_lag_counts_slots_chosen_by_the_cluster_but_not_yet_applied(
 ) -> None:
     # The other nodes have applied slot 7.
     await workers[5].send(Telemetry(99, {**workers[5].status, "applied": 5, "watermark": 5}, [], 0))
-    await until(lambda: node_row(5)["applied"] == 5)
+    await until(lambda: node_row(5).applied == 5)
     row = (await _get_page(browser, "/")).split('data-node-row="5"')[1].split("</tr>")[0]
     assert re.search(r'data-f="lag">2<', row)
 

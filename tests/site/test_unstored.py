@@ -219,18 +219,18 @@ async def test_late_concurrent_lookup_does_not_lose_the_outcome(
 async def test_final_outcome_in_memory_is_not_replaced_by_unknown(
     site: Site, bank: FakeBank, database: DatabaseFaults
 ) -> None:
-    from bankweb.ledger.records import Ended
+    from bankweb.ledger.records import Record
     from bankweb.ledger.unstored import unstored
 
     database.fail("locked")
     answer = await site.post(URL, TRANSFER)
     body = answer.body.replace(b"committed", b"unknown")
-    late_unknown = Ended(answer.json["id"], "unknown", body, (1, -3, 2, 3), "rest", "local")
+    late_unknown = Record((1, -3, 2, 3), "rest", "local", body=body)
     assert await unstored().store(late_unknown)
     entry = unstored().find(late_unknown.tx)
     assert entry is not None
     held_answer = entry[0]
-    assert held_answer.outcome == "committed"
+    assert held_answer.result.outcome == "committed"
 
 
 async def test_restarted_site_stores_spilled_answers_by_itself(

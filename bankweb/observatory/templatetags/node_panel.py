@@ -26,6 +26,6 @@ def leader_fault() -> str:
 
 
 @register.simple_tag
-def node_figures(node: dict[str, Any], members: list[dict[str, Any]]) -> list[tuple[Figure, int]]:
-    values = {**node, "lag": lag_of(members, node)}
-    return [(figure, values[figure.name]) for figure in LISTED]
+def node_figures(node: Any, members: list[Any]) -> list[tuple[Figure, int]]:
+    lag = lag_of(members, node)
+    return [(figure, lag if figure.name == "lag" else getattr(node, figure.name)) for figure in LISTED]

@@ -48,20 +48,20 @@ def without_ids(name: str) -> str:
 
 
 @register.filter
-def have_majority(nodes: list[dict[str, Any]]) -> bool:
+def have_majority(nodes: list[Any]) -> bool:
     """Whether more than half of a cluster's nodes are up, or in an unknown state.
 
-    ``nodes`` are rows from :func:`bankweb.orchestration.nodes.node_row`.
+    ``nodes`` are those of the live bank (:class:`bankweb.orchestration.schemas.Node`), or of a recording.
     """
-    unavailable = [node for node in nodes if node["state"] in OUT_STATES]
+    unavailable = [node for node in nodes if node.state in OUT_STATES]
     return 2 * len(unavailable) < len(nodes)
 
 
 @register.filter
-def lag_of(nodes: list[dict[str, Any]], node: dict[str, Any]) -> int:
+def lag_of(nodes: list[Any], node: Any) -> int:
     """The number of chosen slots that ``node`` has not applied. It matches ``lagOf`` in ``select.js``.
 
     The node's reported lag is not enough, because it omits slots that the node has not learned of yet.
     """
-    highest_chosen_slot = max(row["watermark"] for row in nodes)
-    return max(node["lag"], highest_chosen_slot - node["applied"])
+    highest_chosen_slot = max(row.watermark for row in nodes)
+    return max(node.lag, highest_chosen_slot - node.applied)
