@@ -36,7 +36,7 @@ SECRET: Final = "paxos-bank"
 ARCHIVE: Final = "hosts.tgz"
 SITE: Final = "site"
 DESTINATION_FILE: Final = "destination"
-"""In the authority's folder: the namespace and the API server for which the credentials are meant."""
+"""In the authority's folder: a line for each namespace and API server that has got the credentials."""
 
 Count = Annotated[int, msgspec.Meta(ge=1, le=1000)]
 
@@ -68,7 +68,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--output", type=Path, default=Path("hosts"), metavar="DIR", help="folder of the authority (hosts)"
     )
     parser.add_argument(
-        "--reuse", action="store_true", help="the folder's bank has moved to this namespace or API server"
+        "--reuse", action="store_true", help="the folder's bank has moved to this namespace of the same API server"
     )
     parser.add_argument(
         "--days",
@@ -131,20 +131,27 @@ def _dedicate(folder: Path, namespace: str, *, is_deployed: bool, may_reuse: boo
     server = _kubectl("config view --minify -o jsonpath={..cluster.server}")
     destination = f"{namespace} at {server}" if server else namespace
     path = folder / AUTHORITY / DESTINATION_FILE
-    recorded = path.read_text("utf-8").strip() if path.exists() else None
+    known = path.read_text("utf-8").splitlines() if path.exists() else []
+    is_new = destination not in known
     if (folder / AUTHORITY / CA_FILE).exists():
-        owner = f"the bank in the namespace {recorded}" if recorded else "an earlier bank"
         remedy = "a new bank needs an --output of its own"
-        is_same_bank = is_deployed or may_reuse or recorded == destination
-        if not is_same_bank:
+        # Only these are surely other banks: a Kubernetes cluster that is made anew may get another address.
+        neighbours = [each for each in known if each.partition(" at ")[2] == server]
+        if is_new and neighbours and not (is_deployed or may_reuse):
             raise UsageError(
-                f"{folder} has the credentials of {owner}; {remedy}. "
+                f"{folder} has the credentials of the bank in the namespace {neighbours[-1]}; {remedy}. "
                 f"If that same bank now belongs in {destination}, add --reuse"
             )
-        if not is_deployed or recorded not in (None, destination):
-            sys.stderr.write(f"{NAME}: reusing the credentials of {owner}; {remedy}\n")
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_durably(path, f"{destination}\n")
+        is_renewal = is_deployed and (not is_new or not known)
+        if not is_renewal:
+            owner = f"the bank in the namespace {' or '.join(known)}" if known else "an earlier bank"
+            sys.stderr.write(
+                f"{NAME}: warning: {folder} has the credentials of {owner}. If that bank still exists, "
+                f"both share their secret and keys; {remedy}\n"
+            )
+    if is_new:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_durably(path, "".join(f"{each}\n" for each in [*known, destination]))
 
 
 def _read_values(paths: Sequence[Path]) -> Values:

@@ -151,19 +151,33 @@ def test_secret_stays_if_a_change_would_harm_the_bank(tmp_path: Path, secret, ca
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("other", ["TEAM", "SERVER", "unrecorded"])
-def test_credentials_go_elsewhere_only_on_request(tmp_path: Path, secret, capsys, monkeypatch, other) -> None:
+def test_another_namespace_of_a_known_server_gets_credentials_only_on_request(
+    tmp_path: Path, secret, capsys, monkeypatch
+) -> None:
     stored, certificate = tmp_path / "secret.json", tmp_path / "made/site/tls/host.crt"
-    assert secret() == 0
+
+    def install(namespace: str, server: str, *, reuse: bool = False) -> int:
+        stored.write_text("")
+        monkeypatch.setenv("TEAM", namespace)
+        monkeypatch.setenv("SERVER", server)
+        return secret(clusters=1, nodesPerCluster=1, reuse=reuse)
+
+    assert install("team", "one") == 0 and not capsys.readouterr().err
+    assert install("team", "two") == 0 and "share their secret and keys" in capsys.readouterr().err
     before = certificate.read_text()
-    stored.write_text("")
-    if other == "unrecorded":
-        (tmp_path / "made/authority/destination").unlink()
-    else:
-        monkeypatch.setenv(other, "other")
-    assert secret() == 2 and "--reuse" in capsys.readouterr().err
-    assert not stored.read_text() and certificate.read_text() == before
-    assert secret(reuse=True) == 0 and stored.read_text()
+    for server in ("one", "two"):
+        assert install("other", server) == 2 and "--reuse" in capsys.readouterr().err
+        assert not stored.read_text() and certificate.read_text() == before
+    assert install("other", "one", reuse=True) == 0 and stored.read_text()
+    assert [install("team", "one"), install("other", "one"), install("other", "three")] == [0, 0, 0]
+
+
+@pytest.mark.long
+def test_a_folder_of_release_0_5_serves_a_new_cluster_with_a_warning(tmp_path: Path, secret, capsys) -> None:
+    assert secret() == 0
+    (tmp_path / "made/authority/destination").unlink()
+    (tmp_path / "secret.json").write_text("")
+    assert secret() == 0 and "share their secret and keys" in capsys.readouterr().err
 
 
 @pytest.mark.long
