@@ -75,6 +75,7 @@ def manage(monkeypatch):
         ("0:8100", "0.0.0.0 8100"),
         ("[::1]:8100", "::1 8100"),
         ("-6", "::1 8000"),
+        ("-6 localhost:8100", "::1 8100"),
     ],
 )
 def test_runserver_takes_addresses_as_django_does(manage, capsys, arguments, address):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
+import socket
 from typing import Any, Final
 
 from django.core.management.base import CommandError, CommandParser
@@ -44,8 +46,20 @@ class Command(runbank.Command):
         if host is None:
             host = "::1" if options["ipv6"] else "127.0.0.1"
         elif options["ipv6"] and ":" not in host:
-            raise CommandError(f"--ipv6: {host} is not an IPv6 address", returncode=2)
+            # The site must also answer to the name, which it no longer learns from its address.
+            hosts = os.environ.get("PAXOS_BANK_HOSTS", "")
+            os.environ["PAXOS_BANK_HOSTS"] = f"{hosts},{host}".lstrip(",")
+            host = _ipv6_address_of(host)
         super().handle(**{**options, "host": host, "port": 8000 if port is None else port})
+
+
+def _ipv6_address_of(name: str) -> str:
+    if name == "localhost":  # many hosts files have only its IPv4 address
+        return "::1"
+    try:
+        return str(socket.getaddrinfo(name, None, socket.AF_INET6)[0][4][0])
+    except (OSError, UnicodeError):
+        raise CommandError(f"--ipv6: {name} is no IPv6 address, and has none", returncode=2) from None
 
 
 def _parse(address: str) -> tuple[str | None, int]:
