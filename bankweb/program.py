@@ -7,6 +7,7 @@ What all commands have in common is in ``docs/commands.md``.
 from __future__ import annotations
 
 import argparse
+import errno
 import io
 import os
 import sys
@@ -33,19 +34,23 @@ def data_folder(arguments: list[str]) -> str:
 
 
 class _Output(io.FileIO):
-    """Standard output or error, which drops what is written after the reader has gone.
+    """Standard output or error, which drops what is written after the reader or the terminal has gone.
 
     ``restore 2>&1 | head -1`` must not stop halfway, and its exit status must say whether it restored.
     """
 
     has_failed = False
 
+    def __init__(self, fd: int) -> None:
+        super().__init__(fd, "w", closefd=False)
+        self._is_terminal = self.isatty()  # a closed one no longer says so
+
     def write(self, data: Any) -> int:
         try:
             return len(data) if self.has_failed else super().write(data)
-        except BrokenPipeError:
-            return len(data)
-        except OSError:
+        except OSError as error:
+            if isinstance(error, BrokenPipeError) or (self._is_terminal and error.errno == errno.EIO):
+                return len(data)
             self.has_failed = True  # or the error would be reported again at exit, with a traceback
             raise
 
@@ -57,10 +62,8 @@ def _outliving_its_reader(stream: TextIO | None, original: TextIO | None) -> Tex
         return stream
     if stream.errors == "strict" or stream.encoding != "utf-8":  # the locale may lack arrows and dashes
         stream.reconfigure(errors="backslashreplace")
-    if stream.isatty():
-        return stream
     return io.TextIOWrapper(
-        io.BufferedWriter(_Output(stream.fileno(), "w", closefd=False)),
+        io.BufferedWriter(_Output(stream.fileno())),
         encoding=stream.encoding,
         errors=stream.errors,
         line_buffering=stream.line_buffering or stream.write_through,
@@ -88,10 +91,12 @@ def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None
     sys.stderr = _outliving_its_reader(sys.stderr, sys.__stderr__)
     from django.core.exceptions import ImproperlyConfigured
 
+    from consensus import signals
     from consensus.supervisor.folder import FolderError
     from consensus.supervisor.process_lifetime import keep_exit_statuses
 
     keep_exit_statuses()
+    signals.hang_up_as_sigterm()
     try:
         try:
             (run or _run_any_command)(arguments)

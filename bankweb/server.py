@@ -21,7 +21,9 @@ from __future__ import annotations
 import asyncio
 import io
 import logging
+import signal
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import unquote
 
@@ -37,6 +39,7 @@ from bankweb.identity import sign_in, tokens
 from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
 from bankweb.site_address import Address, first_local, listen_address
 from bankweb.sockets import TRANSPORT_KEY, Outflow
+from consensus import bank_folder, signals
 from consensus.protocol.topology_hosts import ALL_INTERFACES
 
 _log = logging.getLogger(__name__)
@@ -257,6 +260,8 @@ class Server(server.Server):
         for description in descriptions:
             listening = serverFromString(reactor, description).listen(Factory(self))
             listening.addCallbacks(self.listen_success, self.listen_error)
+        if signals.is_ignored(signal.SIGTERM):  # Twisted handles it in any case
+            cast("Any", reactor).callWhenRunning(signal.signal, signal.SIGTERM, signal.SIG_IGN)
         super().run()
 
     def listen_success(self, port: Any) -> None:
@@ -309,6 +314,21 @@ class CommandLine(cli.CommandLineInterface):
     """Daphne's command line. Django must be set up before this module is imported."""
 
     server_class = Server
+    failure = ""
+    """Why the server has stopped by itself."""
+
+    def stop_once_deleted(self, folder: Path) -> None:
+        """Call this before ``run``."""
+        held = bank_folder.HeldFolder(folder)
+
+        async def watch() -> None:
+            self.failure = await held.until_deleted()
+            cast("Server", self.server).stop()
+
+        def begin() -> None:
+            self._watching = asyncio.create_task(watch())
+
+        cast("Any", reactor).callLater(0, begin)
 
     def listen_later(self, addresses: Sequence[Address], endpoint: Callable[[str, int], str]) -> None:
         """Call this before ``run``. ``endpoint`` describes a host and a port in Twisted's notation."""

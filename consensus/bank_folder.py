@@ -1,4 +1,4 @@
-"""Tells whether a bank runs in a data folder.
+"""Tells whether a bank runs in a data folder, and whether that folder still exists.
 
 A copy of the folder has the original's ports, secret and process ids, so an answer from the nodes proves
 nothing. The file locks of the running processes are the one thing that is not copied.
@@ -6,13 +6,20 @@ nothing. The file locks of the running processes are the one thing that is not c
 
 from __future__ import annotations
 
+import asyncio
+import errno
 import fcntl
+import os
+import shutil
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 PID_FILE: Final = "supervisor.pid"
 CREATED_FILE: Final = "created.json"
+FREE_BYTES_MIN: Final = 16 << 20
+"""With less, a node may have no room for the next segment of its journal."""
 
 
 def lock(fd: int) -> None:
@@ -51,3 +58,44 @@ def is_stopped(folder: Path) -> bool:
     if not (folder / CREATED_FILE).exists() and not (folder / PID_FILE).exists():
         return False
     return not any(map(is_locked, list(folder.glob("node-*/lock")) or [folder / PID_FILE]))
+
+
+def why_nodes_are_down(folder: Path) -> str:
+    """For a bank whose nodes are silent: what to tell the user if its supervisor runs, and otherwise ""."""
+    if not is_locked(folder / PID_FILE):
+        return ""
+    down = f"the bank in {folder} runs, but all its nodes are down"
+    if is_disk_full(folder):
+        return f"{down}: its disk is full; free some space"
+    return f"{down}; see the Bank page, or their logs in {folder / 'logs'}"
+
+
+def is_disk_full(folder: Path) -> bool:
+    return shutil.disk_usage(folder).free < FREE_BYTES_MIN
+
+
+class HeldFolder:
+    """An open data folder. It stays the same one when it is moved, or when a new folder takes its name."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+
+    def is_deleted(self) -> bool:
+        try:
+            return os.fstat(self._fd).st_nlink == 0
+        except OSError as error:
+            return error.errno in (errno.ENOENT, errno.ESTALE)  # how network file systems say it
+
+    async def until_deleted(self, poll_s: float = 1.0) -> str:
+        """Returns a sentence for the user. Writes to the files that are still open would be lost."""
+        while not self.is_deleted():  # noqa: ASYNC110  (no portable notification exists)
+            await asyncio.sleep(poll_s)
+        return f"the data folder {self._path} was deleted, so nothing more can be stored"
+
+    def remove(self, name: str) -> None:
+        with suppress(FileNotFoundError):
+            os.unlink(name, dir_fd=self._fd)
+
+    def close(self) -> None:
+        os.close(self._fd)

@@ -30,6 +30,9 @@ settings.load_profile("repeatable")
 # With the default thresholds, the garbage collector takes a tenth of the tests' processor time.
 gc.set_threshold(50_000, 20, 50)
 
+# A shell's background job ignores SIGINT, and so would the programs to which tests send it.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
 for _name in [name for name in os.environ if name.startswith("PAXOS_BANK_")]:
     del os.environ[_name]
 _DATA_FOLDER = Path(tempfile.mkdtemp(prefix="paxos-bank-tests-"))

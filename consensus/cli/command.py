@@ -14,6 +14,7 @@ from typing import Any, Final
 import uvloop
 from rich.console import Console
 
+from consensus import signals
 from consensus.benchmark.engines import EngineError
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.generator_pool import GeneratorError
@@ -91,6 +92,7 @@ def require_writable(flag: str, path: str | Path | None, *inputs: str | Path | N
 def run(name: str, work: Coroutine[Any, Any, int]) -> int:
     """Return the exit status of ``work``. An expected error becomes one line on stderr."""
     keep_exit_statuses()  # stops ignoring SIGCHLD, so that the exit statuses of children can be read
+    signals.hang_up_as_sigterm()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             return runner.run(work)

@@ -68,7 +68,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--output", type=Path, default=Path("hosts"), metavar="DIR", help="folder of the authority (hosts)"
     )
     parser.add_argument(
-        "--reuse", action="store_true", help="the folder's bank has moved to this namespace of the same API server"
+        "--reuse",
+        action="store_true",
+        help="the folder's bank has moved to this namespace of the same API server",
     )
     parser.add_argument(
         "--days",

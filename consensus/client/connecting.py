@@ -149,7 +149,7 @@ class _FolderClient(BankClient):
 
     def _outage_message(self, cluster: ClusterId) -> str:
         if not any(link.up for link in self._links.values()) and self._is_stopped():
-            return f"no bank runs in {self._folder}"
+            return bank_folder.why_nodes_are_down(self._folder) or f"no bank runs in {self._folder}"
         return super()._outage_message(cluster)
 
 
@@ -167,7 +167,8 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
             if not bank_folder.is_locked(folder / bank_folder.PID_FILE):
                 raise UnreachableError(f"no bank runs in {folder}{_start_advice()}")
             if asyncio.get_running_loop().time() >= deadline:
-                raise UnreachableError(f"no node of the bank in {folder} has started in time")
+                reason = bank_folder.why_nodes_are_down(folder)
+                raise UnreachableError(reason or f"no bank runs in {folder}{_start_advice()}")
             await asyncio.sleep(_POLL_S)
             continue
         try:
@@ -210,7 +211,10 @@ def _raise_unless_starting(client: BankClient, folder: Path, has_timed_out: bool
     if len(failures) == len(client.topology.nodes) and not is_running:
         raise UnreachableError(f"no bank runs in {folder} ({sample_failure}){_start_advice()}")
     if has_timed_out:
-        raise UnreachableError(f"no node of the bank in {folder} has answered in time ({sample_failure})")
+        cause = "; its disk is full" if is_running and bank_folder.is_disk_full(folder) else ""
+        raise UnreachableError(
+            f"no node of the bank in {folder} has answered in time ({sample_failure}){cause}"
+        )
 
 
 def _start_advice() -> str:

@@ -3,8 +3,8 @@
 ``paxos-bank node`` does the same. The shared secret comes from the environment variable
 ``PAXOS_BANK_SECRET``, or from the file ``secret`` next to the topology FILE.
 
-Exit status: 0 stopped on request, 2 wrong configuration, 3 disk failure, 1 any other error. The node logs
-JSON lines to stderr. If it cannot start, it prints the reason as one line of plain text.
+Exit status: 0 stopped on request, 2 wrong configuration, 3 disk failure or deleted data folder, 1 any other
+error. The node logs JSON lines to stderr. If it cannot start, it prints the reason as one line of plain text.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from __future__ import annotations
 import argparse
 import logging
 import os
-import signal
 import socket
 import sys
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -24,6 +24,7 @@ from msgspec.structs import replace
 # A node does no linear algebra, but importing NumPy would start a thread for it on every core.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
+from consensus import bank_folder, signals
 from consensus.net import control, descriptors
 from consensus.net.reconnect import Target
 from consensus.net.secret import SECRET_VARIABLE as SECRET_VARIABLE  # programs import it from here
@@ -108,17 +109,22 @@ async def _run_node(
     try:
         node = Node(node_id, topology, folder, bootstrap, secret, sites)
         loop = asyncio.get_running_loop()
-        for signal_number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(signal_number, node.stop)
-        if health_path is None:
-            return await node.run()
-        reporting = loop.create_task(health_file.keep(health_path, node.status))
+        signals.on_stop(loop, node.stop)
+        tasks = [loop.create_task(_fail_once_deleted(data_dir, node))]
+        if health_path is not None:
+            tasks.append(loop.create_task(health_file.keep(health_path, node.status)))
         try:
             return await node.run()
         finally:
-            reporting.cancel()
+            for task in tasks:
+                task.cancel()
     finally:
         folder.close()
+
+
+async def _fail_once_deleted(data_dir: Path, node: Node) -> None:
+    with closing(bank_folder.HeldFolder(data_dir)) as held:
+        node.disk_failed(StorageError(await held.until_deleted()))
 
 
 def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:

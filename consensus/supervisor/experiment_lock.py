@@ -20,6 +20,8 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, Final
 
+from consensus import signals
+
 LOCK_HELD_VARIABLE: Final = "PAXOS_BANK_EXPERIMENT"
 """The holder of a lock sets this environment variable for its child processes, so that they skip locking."""
 FOLDER: Final = "experiments"
@@ -101,7 +103,7 @@ async def _interrupt_when_asked(folder: Path, command_id: str) -> None:
         await asyncio.sleep(POLL_S)
         with suppress(OSError):
             if (folder / FOLDER / END_REQUEST).read_text(encoding="utf-8") == command_id:
-                signal.raise_signal(signal.SIGINT)
+                signal.raise_signal(signal.SIGTERM if signals.is_ignored(signal.SIGINT) else signal.SIGINT)
                 return
 
 

@@ -40,6 +40,8 @@ class DataFolder:
         self._created_path = self.path / bank_folder.CREATED_FILE
         self._created_nodes: set[NodeId] | None = None
         self._lock_fd: int | None = None
+        self.held: bank_folder.HeldFolder | None = None
+        """From :meth:`open` to :meth:`close`."""
 
     def open(self) -> None:
         """Lock the folder, creating it if it does not exist.
@@ -62,6 +64,7 @@ class DataFolder:
             ) from error
         self._lock_fd = lock_fd
         with self._translate_os_errors():
+            self.held = bank_folder.HeldFolder(self.path)
             os.ftruncate(lock_fd, 0)
             os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
 
@@ -79,6 +82,9 @@ class DataFolder:
             os.ftruncate(self._lock_fd, 0)
             os.close(self._lock_fd)
             self._lock_fd = None
+        if self.held is not None:
+            self.held.close()
+            self.held = None
 
     def running_pid(self) -> int | None:
         try:
@@ -189,7 +195,9 @@ class DataFolder:
 def require_running(folder: Path) -> None:
     """Refuse a data folder in which nothing runs: its ports may be those of the bank it was copied from."""
     if bank_folder.is_stopped(folder):
-        raise FolderError(f"no bank runs in {folder}; start it first")
+        raise FolderError(
+            bank_folder.why_nodes_are_down(folder) or f"no bank runs in {folder}; start it first"
+        )
 
 
 def write_durably(path: Path, text: str | bytes, mode: int = 0o644) -> None:

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from consensus import project
+from consensus import project, signals
 
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -48,11 +48,10 @@ def keep_exit_statuses() -> None:
 def cancelled_on_sigterm() -> Iterator[None]:
     """Within the block, SIGTERM cancels the current task, so that it stops its processes on the way out.
 
-    If the signal has a handler already, such as the site's or that of an enclosing block, that one stays.
+    If the signal is ignored or has a handler already, such as the site's or an enclosing block's, that stays.
     """
-    if threading.current_thread() is not threading.main_thread() or callable(
-        signal.getsignal(signal.SIGTERM)
-    ):
+    is_taken = signals.is_ignored(signal.SIGTERM) or callable(signal.getsignal(signal.SIGTERM))
+    if is_taken or threading.current_thread() is not threading.main_thread():
         yield
         return
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
@@ -80,11 +79,19 @@ def die_with_parent(parent: int) -> None:
 def make_die_with_parent_hook() -> Callable[[], None]:
     """Return a ``preexec_fn`` that makes the child process die when this process exits.
 
-    The returned function takes no lock, so it is safe even if this process has other threads.
+    The child does not inherit an ignored SIGTERM, with which this process stops it. The returned function
+    takes no lock, so it is safe even if this process has other threads.
     """
     if _LIBC is None:
-        return partial(_register_with_guardian, _guardian_stdin_fd())
-    return partial(die_with_parent, os.getpid())
+        tie_to_parent = partial(_register_with_guardian, _guardian_stdin_fd())
+    else:
+        tie_to_parent = partial(die_with_parent, os.getpid())
+
+    def hook() -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        tie_to_parent()
+
+    return hook
 
 
 def _guardian_stdin_fd() -> int:

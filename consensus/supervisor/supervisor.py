@@ -23,6 +23,8 @@ from consensus.supervisor.process import Child, Report, StartupProgress, never_r
 DISK_FAILURE: Final = 3
 _POLL_S: Final = 0.1
 _FOLDER_POLL_S: Final = 0.5
+_DELETION_POLL_S: Final = 0.2
+"""Below the first back-off: a node that has noticed the deletion earlier must not be started again."""
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """Starting the bank fails if a node that has no data yet still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0
@@ -351,6 +353,17 @@ class Supervisor:
             if exit_status == CONFIG_ERROR or fails_first_start:
                 raise StartError(f"node {node} {process.child.describe_exit()}; {_end_of_log(process.child)}")
 
+    async def kill_once_deleted(self) -> str:
+        """Wait until the data folder is deleted, and return a sentence that says so.
+
+        The processes are killed, since at an orderly stop they would write into a new folder of that name.
+        """
+        assert self.bank.folder.held is not None
+        reason = await self.bank.folder.held.until_deleted(_DELETION_POLL_S)
+        for process in filter(None, (*self.processes.values(), self.site_process)):
+            process.kill()
+        return reason
+
     async def stop(self) -> None:
         for task in self._background_tasks:
             task.cancel()
@@ -360,7 +373,8 @@ class Supervisor:
         if self._control_server is not None:
             self._control_server.close()
             self._control_server = None
-            self.bank.folder.socket_path.unlink(missing_ok=True)
+            if (held := self.bank.folder.held) is not None:
+                held.remove(self.bank.folder.socket_path.name)
         if self.site_process is not None:
             await self.site_process.child.stop(_SITE_STOP_TIMEOUT_S)
         await self.bank.stop()

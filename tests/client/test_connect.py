@@ -8,6 +8,7 @@ import threading
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -35,7 +36,7 @@ from consensus.protocol.messages.client import (
     Submit,
 )
 from consensus.protocol.topology import Topology
-from consensus.supervisor.folder import DataFolder
+from consensus.supervisor.folder import DataFolder, FolderError, require_running
 from tests.client.fake_node import SECRET, FakeBank, FakeNode, start_fake_bank
 from tests.waiting import until
 
@@ -115,6 +116,25 @@ async def test_stopped_bank_is_not_waited_for(fake_bank: FakeBank, tmp_path: Pat
     monkeypatch.setattr("consensus.client.connecting.TIMEOUT_S", 86_400)  # a call that waits would never end
     with pytest.raises(UnreachableError, match=r"no bank runs in .*Connect call failed.*start one"):
         await connect(tmp_path / "var")
+
+
+@pytest.mark.parametrize(("free_bytes", "cause"), [(4_096, "its disk is full"), (1 << 40, "logs")])
+async def test_a_bank_whose_nodes_are_all_down_is_not_called_stopped(
+    fake_bank: FakeBank, tmp_path: Path, mark_running, monkeypatch, free_bytes: int, cause: str
+) -> None:
+    folder = tmp_path / "var"
+    mark_running(folder)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=free_bytes))
+    async with connect(folder) as bank:
+        (folder / "node-1").mkdir()
+        (folder / "node-1" / "lock").touch()
+        await fake_bank.stop()
+        with pytest.raises(ClientError, match=f"runs, but all its nodes are down.*{cause}"):
+            await bank.transfer(1, 2, 1, deadline_s=1)
+    with pytest.raises(UnreachableError, match=cause):
+        await connect(folder, timeout_s=0.1)
+    with pytest.raises(FolderError, match=cause):
+        require_running(folder)
 
 
 async def test_starting_bank_is_waited_for(fake_bank: FakeBank, tmp_path: Path, mark_running) -> None:

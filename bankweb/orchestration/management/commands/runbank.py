@@ -6,16 +6,16 @@ import argparse
 import asyncio
 import contextlib
 import os
-import signal
 import socket
 import sys
 from pathlib import Path
 from typing import Any, Final
 
 from django.conf import settings
-from django.core.management.base import CommandParser
+from django.core.management.base import CommandError, CommandParser
 
 from bankweb.light_command import LightCommand, default_data_folder
+from consensus import signals
 from consensus.client.rest import RestApi
 from consensus.net import descriptors
 from consensus.protocol import topology_file
@@ -80,13 +80,10 @@ class Command(LightCommand):
     async def _run(self, options: dict[str, Any]) -> None:
         supervisor, site_url = self._prepare(options)
         stop_requested = asyncio.Event()
-        loop = asyncio.get_running_loop()
-        for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            loop.add_signal_handler(signal_number, stop_requested.set)
+        signals.on_stop(asyncio.get_running_loop(), stop_requested.set)
         stop_task = asyncio.create_task(stop_requested.wait())
         start_task = asyncio.create_task(supervisor.start())
         await asyncio.wait({start_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
-        stop_task.cancel()
         if not start_task.done():  # a signal arrived during the start
             start_task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -94,15 +91,20 @@ class Command(LightCommand):
             return
         start_task.result()  # raises if the start failed
         folder = supervisor.bank.folder
+        assert folder.held is not None
+        deletion = asyncio.create_task(supervisor.kill_once_deleted())
         try:
             token = os.environ.get("PAXOS_BANK_TOKEN") or folder.secret("token")
             url = f"{site_url}/?token={token}"
             self._announce(supervisor.bank.topology, folder, url, open_browser=not options["no_open"])
-            await stop_requested.wait()
+            await asyncio.wait({deletion, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+            if deletion.done():
+                raise CommandError(f"{deletion.result()}; the bank has stopped")
             self._report("stopping")
         finally:
-            folder.url_path.unlink(missing_ok=True)
-            (folder.path / BROWSER_PAGE).unlink(missing_ok=True)
+            deletion.cancel()
+            folder.held.remove(folder.url_path.name)
+            folder.held.remove(BROWSER_PAGE)
             await supervisor.stop()
 
     def _prepare(self, options: dict[str, Any]) -> tuple[Supervisor, str]:

@@ -90,8 +90,11 @@ class Command(LightCommand):
                 self.stderr.write(f"{missing}; until it does, the site listens only on {options['host']}")
                 command_line.listen_later(later, _endpoint)
         endpoint = _endpoint(options["host"], options["port"])
+        command_line.stop_once_deleted(settings.BANK_DATA)
         # No access log, and no limit on the lifetime of a websocket.
         command_line.run(["-e", endpoint, "-v", "0", "--websocket_timeout", "-1", "bankweb.asgi:application"])
+        if command_line.failure:
+            raise CommandError(f"{command_line.failure}; the site has stopped")
 
 
 def _address(text: str) -> Address:
