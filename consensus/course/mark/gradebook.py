@@ -142,13 +142,13 @@ def _name_columns(table: Table, columns: Sequence[int], students: list[Person]) 
         return [PersonColumns(list(parts), [], []).person_in(row).words for row in table.rows]
 
     parts = [each for each in columns if any(name and words.issuperset(name) for name in names_in([each]))]
-    for count in (1, 2, 3):
-        found = {each: names_in(each) for each in combinations(parts[:_NAME_PARTS_MAX], count)}
-        fitting = {each: len(wanted.intersection(names)) for each, names in found.items()}
-        if most := max(fitting.values(), default=0):
-            first, *rivals = (each for each in found if fitting[each] == most)
-            return list(first) if all(found[each] == found[first] for each in rivals) else []
-    return []
+    choices = [each for count in (1, 2, 3) for each in combinations(parts[:_NAME_PARTS_MAX], count)]
+    found = {each: names_in(each) for each in choices}
+    fitting = {each: len(wanted.intersection(names)) for each, names in found.items()}
+    if not (most := max(fitting.values(), default=0)):
+        return []
+    first, *rivals = (each for each in choices if fitting[each] == most)
+    return [] if any(len(each) == len(first) and found[each] != found[first] for each in rivals) else [*first]
 
 
 def _index_of(values: Sequence[str]) -> _Index:

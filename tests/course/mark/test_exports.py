@@ -343,6 +343,7 @@ def test_a_refusal_lists_the_headings_that_come_closest(wanted):
         (CLASS, "識別子,Nota\n参加者71,{}\n参加者72,{}\n"),
         (CLASS, "Grupo,Nombre completo,Nota\n72,Ü One,{}\n71,Ü Two,{}\n"),
         (CLASS, "Prénom,Nom,Nota\nÜ,One,{}\nÜ,Two,{}\n"),
+        (csv_of("Name,Link", ("Ü One", RIGHT), ("Two", WRONG)), "Prénom,Nom,Nota\nÜ,One,{}\n,Two,{}\n"),
         (csv_of("Username,Link", ("s1", RIGHT), ("s2", WRONG)), "Tunnus,Nota\ns1,{}\ns2,{}\n"),
     ],
 )
