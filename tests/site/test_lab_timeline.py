@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace as Run
+
 import pytest
 
 from bankweb.lab.timeline import FAMILIES, layout_of_schedule, layout_of_verify_run
@@ -54,7 +56,7 @@ async def test_simulation_shows_only_the_faults_that_happened() -> None:
 
     # The second finds its node down already, and the third comes after the run.
     schedule = [Fault(at_us, "crash", 2, for_us=10**9) for at_us in (1_000, 2_000, 10**10)]
-    run = {"kind": "simulation", "result": report([run_seed(7, 300, schedule)])}
+    run = Run(kind="simulation", result=report([run_seed(7, 300, schedule)]))
     (bar,) = fault_layout(run)["bars"]
     assert (bar.lane, bar.begin, fault_count(run)) == ("n2", 0.001, 1)
     assert bar.end < 100, "the simulation ends all faults before it checks that the bank recovers"
@@ -66,7 +68,7 @@ async def test_simulation_shows_that_nothing_commits_while_every_node_is_down() 
 
     nodes = config_of(7).topology.nodes
     schedule = [Fault(300_000, "crash", node, for_us=1_000_000) for node in nodes]
-    layout = fault_layout({"kind": "simulation", "result": report([run_seed(7, 3_000, schedule)])})
+    layout = fault_layout(Run(kind="simulation", result=report([run_seed(7, 3_000, schedule)])))
     (down,) = lanes_of(layout)["n1"]
     assert layout["commit_count"] == sum(count for *_, count in layout["commits"])
     starts = [x for x, *_ in layout["commits"]]
@@ -93,7 +95,7 @@ async def test_each_way_to_fail_a_verification_turns_its_check_red(changes, viol
         "operations": 9, "acknowledged_lost": 0, "anomalies": [], "conserved": True, "available": True,
         "unavailable_ms_max": 3.0,
     }  # fmt: skip
-    found = findings({"kind": "verify", "result": result | changes})
+    found = findings(Run(kind="verify", result=result | changes))
     assert [index for index, finding in enumerate(found) if not finding.holds] == violated
 
 
@@ -120,8 +122,9 @@ async def test_backups_and_restores_are_neither_drawn_nor_counted_as_faults() ->
         for at_s, kind in ((0, "backup"), (1, "kill"), (2, "backup"), (9, "restore"))
         for phase in ("begin", "end")
     ]
-    run = {"kind": "verify", "result": None, "progress": {"faults": faults, "seconds": 10}}
+    run = Run(kind="verify", result=None, progress={"faults": faults, "seconds": 10})
     layout = fault_layout(run)
     assert (layout["bars"], layout["besides"]) == ([("kill", "n1", 1, 2)], {"backup": 2, "restore": 1})
     assert fault_count(run) == 1
-    assert fault_count(run | {"result": {"faults_injected": {"kill": 1, "backup": 2, "restore": 1}}}) == 1
+    run.result = {"faults_injected": {"kill": 1, "backup": 2, "restore": 1}}
+    assert fault_count(run) == 1
