@@ -321,3 +321,33 @@ def test_a_hub_moves_at_the_second_attempt():
 def test_random_runs_detect_mutation(mutation, monkeypatch):
     mutation(monkeypatch)
     assert any(run_seed(seed, 4_000, small=False).failure for seed in range(32, 72))
+
+
+def test_members_whose_age_lies_in_the_future_stop_giving_way():
+    bank = DistantBank()
+    bank.pay(11, 1), bank.pay(11, 1)
+    bank.request(1, Submit(SESSION, 0, [Item(number, (1, -1, 11, 1), (), 10**15) for number in (900, 901)]))
+    for _ in range(50):
+        bank.pay(11, 1), bank.pay(11, 1)
+        bank.hop()
+        bank.run(20)
+    assert [bank.client.status_by_number.get(number) for number in (900, 901)] == [0, 0]
+
+
+def test_a_member_whose_payer_has_begun_to_move_is_sent_again_instead_of_aborted():
+    bank = bank_with((11, 1), (11, 1))
+    bank.run(1)
+    bank.pay(1, 11), bank.pay(2, 11)
+    bank.run(1)
+    moves = bank.replica(1).machine.state.moves
+    returning = bank.replica(1).admission.convoys.returning
+
+    def return_beside_a_move(convoy):
+        moves.migrating[2] = 1
+        yield from returning(convoy)
+        del moves.migrating[2]
+
+    bank.replica(1).admission.convoys.returning = return_beside_a_move
+    bank.hop(12)
+    assert statuses(bank) == [0, 0, 0, None]
+    assert [(each.numbers, each.reason) for each in bank.refusals(1)] == [([4], Refusal.MIGRATING)]

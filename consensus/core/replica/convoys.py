@@ -91,8 +91,9 @@ class Convoys:
         arrivals = self._arrivals.pop(convoy.convoy, {})
         for session, item in convoy.transfers:
             since_us = arrivals.get(TxId(session, item.number), now_us)
-            # An age from a clock that is ahead would make it give way again and again.
-            yield session, item if now_us - since_us < patience_us else replace(item, age_us=1), since_us
+            # An age from a clock that is ahead would make it give way until its patience ends.
+            is_overdue = now_us - since_us >= patience_us // 2
+            yield session, replace(item, age_us=1) if is_overdue else item, since_us
 
     def clear(self) -> None:
         self.unfunded.clear()
