@@ -1,9 +1,10 @@
 """Decides at a leader who gets an account next, who waits, and who gives up. All of it is volatile.
 
 An account is *held* while a prepared transaction has locked it in the replicated state, or while a request
-has *claimed* it, from its start until its entry is applied. A request starts with all its accounts or none.
-Until then it is a *waiter*, with a *place* in the queue of each account, oldest first. Safety depends on none
-of this, since every entry checks the locks when it is applied. ``waits_for`` says what is in a waiter's way::
+has *claimed* it, from its start until its locks have taken over. A request starts with all its accounts or
+none. Until then it is a *waiter*, with a *place* in the queue of each account, oldest first. Safety depends
+on none of this, since every entry checks the locks when it is applied. ``waits_for`` says what is in a
+waiter's way, and the rest follows from that::
 
     dispatch   it waits for nothing: it starts. A transaction within the cluster needs no claim for that
     _judge     it is a prepare, and waits for an older transaction: it gives way (``lock_conflict``)
@@ -22,18 +23,18 @@ they can take a *turn*, the first place in its queue. A turn that times out goes
 That is all for the sandbox, and for a bank with older nodes. **With convoys** (feature level 6), an account
 can serve hundreds of waiters at once, and these rules are added. docs/protocol/convoys.md has the reasons.
 
-* A place is no lock. It keeps a free account for at most ``lock_wait_ms``, and transactions within the
-  cluster overtake it. A prepare gives way only to holders, and a waiter times out only if one of its accounts
-  was held throughout the last ``lock_wait_ms``.
+* A place is no lock. A prepare gives way only to holders, and transactions within the cluster overtake all
+  places. A waiter times out only if one of its accounts was held throughout the last ``lock_wait_ms``.
+  Otherwise it waits as long again, but a client's transaction then gives up its places at free accounts.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
 * A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
   account gather here. Places in that queue count for nothing, and nobody times out behind that claim.
 * A commit *hands over* its accounts when it is proposed. A prepare can thus arrive before the commit that it
-  follows, so it outwaits a holder of its own coordinator, for up to ``patience_us`` (by default a second).
+  follows, so it outwaits a holder of its own coordinator, for as long as that coordinator waits for it.
 * A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
-  transaction waits there for up to ``patience_us``. A prepare gives way to an older transaction of this
-  cluster only once that is *stuck*: it has reported that it waits at a participant. Every member of a cycle
-  is stuck, so the one behind the oldest gives way, or overtakes if only places lead there.
+  transaction waits there for up to ``patience_us``, by default a second. A prepare gives way to an older
+  transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
+  member of a cycle is stuck, so the one behind the oldest gives way, or overtakes if only places lead there.
 * A convoy has one participant. Once it holds accounts there it waits no more, so nobody gives way to it.
 """
 
@@ -108,6 +109,8 @@ class Waiter(Struct, eq=False):
     place: tuple[int, int, TxId]
     deadline_us: int
     respects_places: bool
+    given_up: frozenset[AccountId] = frozenset()
+    """Where its place holds nobody back any more."""
 
 
 class Obstacle(Struct):
@@ -194,19 +197,18 @@ class Scheduler:
     def waits_for(self, waiter: Waiter, accounts: Collection[AccountId] | None = None) -> Iterator[Obstacle]:
         """The obstacles at its accounts, or at ``accounts``: first the holders, and then the places."""
         accounts = waiter.accounts if accounts is None else accounts
-        own, now_us = self._state().accounts.places, self._ctx.now_us
+        ctx, own = self._ctx, self._state().accounts.places
         for account in accounts:
+            queue = self._queues[account]
             # If a receiver's claims bring no commit, each waiter may try, and learn the reason for itself.
-            if account in own or now_us - self._queues[account].since_us < self._ctx.patience_us:
+            if account in own or not queue.is_held or ctx.now_us - queue.since_us < ctx.patience_us:
                 for holder in self._holders(account):
                     yield Obstacle(account, holder, True)
         for account in accounts if waiter.respects_places else ():
-            queue = self._queues[account]
-            has_lapsed = not queue.is_held and now_us - queue.since_us >= self._wait_us
-            if not self._ctx.has_convoys or (account in own and not has_lapsed):
-                for ahead in queue.waiters:
-                    if ahead.place >= waiter.place:
-                        break
+            for ahead in self._queues[account].waiters if account in own or not ctx.has_convoys else ():
+                if ahead.place >= waiter.place:
+                    break
+                if account not in ahead.given_up:
                     yield Obstacle(account, ahead.request, False)
             # Bulks and moves look at the applied locks, and a bulk takes its own without a claim.
             if type(waiter.request) is TurnRequest and (self._bulk_slot or account in self.handed_over):
@@ -218,9 +220,11 @@ class Scheduler:
         accounts = set(waiter.accounts)
         while accounts:
             seen |= accounts
-            obstacles = list(self.waits_for(waiter, accounts))
-            yield from obstacles
-            ahead = {each.party for each in obstacles if isinstance(each.party, Request) and not each.holds}
+            ahead: set[Request] = set()
+            for obstacle in self.waits_for(waiter, accounts):
+                yield obstacle
+                if isinstance(obstacle.party, Request) and not obstacle.holds:
+                    ahead.add(obstacle.party)
             accounts = {account for request in ahead for account in request.accounts} - seen
 
     # --- starting --------------------------------------------------------------------------
@@ -342,11 +346,11 @@ class Scheduler:
         if awaited := self._queues.keys() & accounts:
             self._changed += awaited
             for waiter in [w for w in self._prepares.values() if not awaited.isdisjoint(w.accounts)]:
-                self._judge(waiter, among=(tx,))
+                self._judge(waiter, holder=tx)
 
-    def _judge(self, waiter: Waiter, among: Container[TxId] | None = None) -> None:
-        """Apply wait-die to a prepare that has just met its obstacles, or those ``among`` them."""
-        rivals = self._older_rivals(waiter, among)
+    def _judge(self, waiter: Waiter, holder: TxId | None = None) -> None:
+        """Apply wait-die to a prepare that has just met its obstacles, or a new ``holder``."""
+        rivals = [r for r in self._older_rivals(waiter, only_holders=bool(holder)) if holder in (None, r.tx)]
         foreign = [rival for rival in rivals if rival.coordinator != self._ctx.cluster.id]
         if len(foreign) < len(rivals) and not self._is_patient(waiter):
             waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
@@ -363,14 +367,12 @@ class Scheduler:
         """A convoy can arrive before this leader has learnt of the feature level."""
         return self._ctx.has_convoys or self._is_patient(waiter)
 
-    def _older_rivals(self, waiter: Waiter, among: Container[TxId] | None) -> list[Party]:
-        obstacles = self.waits_for(waiter)
-        if self._ctx.has_convoys:
-            obstacles = takewhile(_holds, obstacles)
-        rivals = [each.party for each in obstacles if self._may_wait(each)]
-        return [
-            r for r in rivals if r and _age(r) < _age(waiter.request) and (among is None or r.tx in among)
-        ]
+    def _older_rivals(self, waiter: Waiter, only_holders: bool) -> Iterator[Party]:
+        for obstacle in self.waits_for(waiter):
+            if not obstacle.holds and (only_holders or self._ctx.has_convoys):
+                return
+            if obstacle.party and self._may_wait(obstacle) and _age(obstacle.party) < _age(waiter.request):
+                yield obstacle.party
 
     def _may_wait(self, obstacle: Obstacle) -> bool:
         """Whether its transaction may yet wait for a lock in another cluster."""
@@ -380,9 +382,9 @@ class Scheduler:
         is_done = _is_convoy(party) or self._is_decided(party)
         return party.coordinator == self._ctx.cluster.id or not is_done
 
-    def give_way_to(self, undecided: Container[TxId]) -> None:
+    def give_way_to(self, undecided: Container[TxId], only_holders: bool = False) -> None:
         for waiter in list(self._prepares.values()):
-            if self._older_rivals(waiter, undecided):
+            if any(rival.tx in undecided for rival in self._older_rivals(waiter, only_holders)):
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
 
     def on_stuck(self, txs: Iterable[TxId]) -> None:
@@ -394,7 +396,7 @@ class Scheduler:
             return
         self._has_new_waits = False
         stuck = self._stuck = set(filter(self._is_open, self._stuck))
-        self.give_way_to(stuck)
+        self.give_way_to(stuck, only_holders=True)
         for waiter in self._prepares.values():
             if waiter.respects_places and self._is_beside_convoys(waiter):
                 parties = (each.party for each in self._waits_indirectly_for(waiter))
@@ -413,32 +415,37 @@ class Scheduler:
         """Each waiter whose ``lock_wait_ms`` are over times out, or gets as many again."""
         now_us = self._ctx.now_us
         for waiter in list(takewhile(lambda each: each.deadline_us <= now_us, self.waiters.values())):
-            holds = list(takewhile(_holds, self.waits_for(waiter)))
-            blamed = [hold.account for hold in holds if self._has_lasted_too_long(waiter, hold)]
-            if blamed or not (holds or self._is_beside_convoys(waiter)):
+            if (blamed := self._blame(waiter)) is not None:
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, blamed)
-            else:
-                waiter.deadline_us = now_us + self._wait_us
-                self.waiters[waiter.request.tx] = self.waiters.pop(waiter.request.tx)
-                self._changed += waiter.accounts  # a place ahead of it may have lapsed
+                continue
+            waiter.deadline_us = now_us + self._wait_us
+            self.waiters[waiter.request.tx] = self.waiters.pop(waiter.request.tx)
+            if self._ctx.has_convoys and type(waiter.request) is Transaction:
+                waiter.given_up |= {account for account in waiter.accounts if not self._holders(account)}
+            self._changed += waiter.accounts
         self.dispatch()
 
-    def _has_lasted_too_long(self, waiter: Waiter, hold: Obstacle) -> bool:
-        ctx, request, queue, holder = self._ctx, waiter.request, self._queues[hold.account], hold.party
-        assert holder is not None
-        is_long = queue.is_held and ctx.now_us - queue.since_us >= self._wait_us
-        if self._is_beside_convoys(waiter) and not (
-            is_long and hold.account in self._state().accounts.places
-        ):
-            return False
+    def _blame(self, waiter: Waiter) -> list[AccountId] | None:
+        """The accounts for which it times out, or None if it may wait on."""
+        holds = list(takewhile(_holds, self.waits_for(waiter)))
+        if self._is_beside_convoys(waiter):
+            holds = [hold for hold in holds if self._has_lasted_too_long(waiter.request, hold)]
+        elif not holds:
+            return []
         places = (each.party for each in self.waits_for(waiter) if not each.holds)
-        if self._is_decided(holder) and not any(party and party.coordinator for party in places):
+        if holds and not any(party and party.coordinator for party in places):  # it is the next in line
+            holds = [hold for hold in holds if not (hold.party and self._is_decided(hold.party))]
+        return [hold.account for hold in holds] or None
+
+    def _has_lasted_too_long(self, request: Request, hold: Obstacle) -> bool:
+        ctx, queue, holder = self._ctx, self._queues[hold.account], hold.party
+        assert holder is not None
+        is_lock = hold.account in self._state().accounts.places and holder.tx not in self._postponed
+        if not (is_lock and queue.is_held and ctx.now_us - queue.since_us >= self._wait_us):
             return False
-        if ctx.now_us - request.arrived_us >= ctx.patience_us:
+        if type(request) is TurnRequest or ctx.now_us - request.arrived_us >= ctx.patience_us:
             return True
-        if type(request) is Prepare:
-            return not (ctx.has_convoys and holder.coordinator == request.coordinator)
-        return type(request) is TurnRequest or not queue.is_patient
+        return holder.coordinator != request.coordinator if type(request) is Prepare else not queue.is_patient
 
     # --- what the log does -----------------------------------------------------------------
 
@@ -510,6 +517,12 @@ class Scheduler:
     def is_pending(self, tx: TxId) -> bool:
         return tx in self.waiters or tx in self._postponed
 
+    def cancel_prepare(self, tx: TxId) -> None:
+        if tx in self._prepares:
+            self.withdraw(self._prepares[tx])
+        elif request := self._postponed.pop(tx, None):
+            self._release(tx, request.accounts)
+
     def on_bulk_proposed(self, slot: Slot) -> None:
         self._bulk_slot = slot
 
@@ -534,4 +547,6 @@ class Scheduler:
         if not accounts:
             postponed, self._postponed = self._postponed, {}
             for request in postponed.values():
+                for account in self._queues.keys() & request.accounts:
+                    self._queues[account].since_us = self._ctx.now_us
                 request.run(request)

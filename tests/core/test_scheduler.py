@@ -189,11 +189,13 @@ def test_a_turn_that_times_out_goes_on_without_its_account(leader):
 # --- with convoys; account 1 is a receiver in another cluster ---------------------------------
 
 
-def test_a_place_keeps_a_free_account_for_one_lock_wait():
+def test_a_waiter_gives_up_a_free_account_after_one_lock_wait_and_for_good():
     leader = Leader(has_convoys=True)
     leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12), leader.cross("C", 12)
     leader.wait(100)
     assert (leader.started, leader.aborted) == ("AC", {})
+    leader.cross("D", 12), leader.end("C")
+    assert leader.started == "ACD"
     leader.wait(900)
     assert leader.aborted == {"B": TIMEOUT}
 
@@ -213,6 +215,42 @@ def test_the_claims_on_a_receiver_abort_nobody_and_lapse_if_they_bring_no_commit
     leader.end("A", is_commit)
     leader.wait(550)
     assert (leader.started, leader.aborted) == (started, {})
+
+
+def test_a_claim_on_a_receiver_that_was_long_awaited_in_vain_still_counts():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 1)
+    leader.wait(600)
+    leader.cross("C", 11, 1)
+    leader.wait(600)
+    leader.cross("D", 12, 1), leader.cross("E", 13, 1)
+    assert leader.started == "AD"
+
+
+@pytest.mark.parametrize("is_decided", [False, True])
+def test_a_prepare_that_waits_for_a_read_makes_nobody_time_out(is_decided):
+    leader = Leader(has_convoys=True)
+    leader.scheduler.pause(frozenset([11]))
+    leader.prepare("A", 11), leader.local("B", 11, 12)
+    leader.wait(190)
+    if is_decided:
+        leader.scheduler.cancel_prepare(leader.requests["A"].tx)
+    leader.scheduler.pause(frozenset())
+    leader.wait(50)
+    assert (leader.started, leader.aborted) == ("B" if is_decided else "A", {})
+
+
+def test_the_work_of_a_release_and_of_a_deadline_is_linear(leader, monkeypatch):
+    made = []
+    obstacle = scheduler_module.Obstacle
+    monkeypatch.setattr(scheduler_module, "Obstacle", lambda *fields: made.append(0) or obstacle(*fields))
+    leader.prepare("A", *range(11, 21))
+    for number in range(100):
+        leader.prepare(chr(200 + number), *range(11, 21), older_ms=1)
+    for event in (lambda: leader.end("A"), lambda: leader.wait(100)):
+        made.clear()
+        event()
+        assert 0 < len(made) < 25 * 100
 
 
 def test_a_convoy_that_times_out_blames_only_the_accounts_that_were_held_all_the_time():
