@@ -28,14 +28,15 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
   Otherwise it waits as long again, but a client's transaction then gives up its places at free accounts.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
 * A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
-  account gather here. Places in that queue count for nothing, and nobody times out behind that claim.
+  account gather here. Places in that queue count for nothing, and nobody times out behind that claim. If the
+  claims bring no commit for ``patience_us``, the waiters ignore them, and each gets its own answer.
 * A commit *hands over* its accounts when it is proposed. A prepare can thus arrive before the commit that it
   follows, so it outwaits a holder of its own coordinator, for as long as that coordinator waits for it.
 * A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
   transaction waits there for up to ``patience_us``, by default a second. A prepare gives way to an older
   transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
   member of a cycle is stuck, so the one behind the oldest gives way, or overtakes if only places lead there.
-* A convoy has one participant. Once it holds accounts there it waits no more, so nobody gives way to it.
+* Another cluster's convoy that holds accounts here waits for nothing more, so nobody gives way to it.
 """
 
 from __future__ import annotations
@@ -197,15 +198,19 @@ class Scheduler:
     def waits_for(self, waiter: Waiter, accounts: Collection[AccountId] | None = None) -> Iterator[Obstacle]:
         """The obstacles at its accounts, or at ``accounts``: first the holders, and then the places."""
         accounts = waiter.accounts if accounts is None else accounts
-        ctx, own = self._ctx, self._state().accounts.places
+        ctx, own_accounts = self._ctx, self._state().accounts.places
         for account in accounts:
             queue = self._queues[account]
-            # If a receiver's claims bring no commit, each waiter may try, and learn the reason for itself.
-            if account in own or not queue.is_held or ctx.now_us - queue.since_us < ctx.patience_us:
+            is_fruitless = queue.is_held and ctx.now_us - queue.since_us >= ctx.patience_us
+            if account in own_accounts or not is_fruitless:
                 for holder in self._holders(account):
                     yield Obstacle(account, holder, True)
-        for account in accounts if waiter.respects_places else ():
-            for ahead in self._queues[account].waiters if account in own or not ctx.has_convoys else ():
+        if not waiter.respects_places:
+            return
+        for account in accounts:
+            if ctx.has_convoys and account not in own_accounts:
+                continue
+            for ahead in self._queues[account].waiters:
                 if ahead.place >= waiter.place:
                     break
                 if account not in ahead.given_up:
@@ -351,14 +356,16 @@ class Scheduler:
     def _judge(self, waiter: Waiter, holder: TxId | None = None) -> None:
         """Apply wait-die to a prepare that has just met its obstacles, or a new ``holder``."""
         rivals = [r for r in self._older_rivals(waiter, only_holders=bool(holder)) if holder in (None, r.tx)]
-        foreign = [rival for rival in rivals if rival.coordinator != self._ctx.cluster.id]
-        if len(foreign) < len(rivals) and not self._is_patient(waiter):
+        if any(rival.coordinator == self._ctx.cluster.id for rival in rivals) and not self._is_patient(
+            waiter
+        ):
             waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
             return
-        for rival in foreign:
-            self._ask(rival)
+        for rival in rivals:
+            if rival.coordinator != self._ctx.cluster.id:
+                self._ask(rival)
         if self._is_beside_convoys(waiter) and any(map(self._may_wait, self._waits_indirectly_for(waiter))):
-            self._ask(waiter.request)
+            self._ask(waiter.request)  # this reports it as stuck
 
     def _is_patient(self, waiter: Waiter) -> bool:
         return any(self._queues[account].is_patient for account in waiter.accounts)
@@ -415,7 +422,8 @@ class Scheduler:
         """Each waiter whose ``lock_wait_ms`` are over times out, or gets as many again."""
         now_us = self._ctx.now_us
         for waiter in list(takewhile(lambda each: each.deadline_us <= now_us, self.waiters.values())):
-            if (blamed := self._blame(waiter)) is not None:
+            blamed = self._blame(waiter)
+            if blamed or not (self._is_beside_convoys(waiter) or any(map(self._holders, waiter.accounts))):
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, blamed)
                 continue
             waiter.deadline_us = now_us + self._wait_us
@@ -425,27 +433,27 @@ class Scheduler:
             self._changed += waiter.accounts
         self.dispatch()
 
-    def _blame(self, waiter: Waiter) -> list[AccountId] | None:
-        """The accounts for which it times out, or None if it may wait on."""
+    def _blame(self, waiter: Waiter) -> list[AccountId]:
+        """The held accounts for which it may not wait on."""
         holds = list(takewhile(_holds, self.waits_for(waiter)))
         if self._is_beside_convoys(waiter):
             holds = [hold for hold in holds if self._has_lasted_too_long(waiter.request, hold)]
-        elif not holds:
-            return []
         places = (each.party for each in self.waits_for(waiter) if not each.holds)
         if holds and not any(party and party.coordinator for party in places):  # it is the next in line
             holds = [hold for hold in holds if not (hold.party and self._is_decided(hold.party))]
-        return [hold.account for hold in holds] or None
+        return [hold.account for hold in holds]
 
     def _has_lasted_too_long(self, request: Request, hold: Obstacle) -> bool:
         ctx, queue, holder = self._ctx, self._queues[hold.account], hold.party
         assert holder is not None
-        is_lock = hold.account in self._state().accounts.places and holder.tx not in self._postponed
-        if not (is_lock and queue.is_held and ctx.now_us - queue.since_us >= self._wait_us):
+        is_excused = hold.account not in self._state().accounts.places or holder.tx in self._postponed
+        if is_excused or not queue.is_held or ctx.now_us - queue.since_us < self._wait_us:
             return False
         if type(request) is TurnRequest or ctx.now_us - request.arrived_us >= ctx.patience_us:
             return True
-        return holder.coordinator != request.coordinator if type(request) is Prepare else not queue.is_patient
+        if type(request) is Prepare:
+            return holder.coordinator != request.coordinator
+        return not queue.is_patient
 
     # --- what the log does -----------------------------------------------------------------
 
