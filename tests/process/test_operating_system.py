@@ -17,6 +17,8 @@ import pytest
 from consensus import bank_folder
 from consensus.client.rest import RestApi
 from consensus.protocol import topology_file
+from consensus.storage import label
+from consensus.storage.files import Files
 from consensus.supervisor import ports
 from consensus.supervisor.folder import DataFolder
 from tests.process.served import ROOT, WAIT_S, RunningBank, until
@@ -133,6 +135,8 @@ def test_a_command_cleans_up_after_its_terminal_has_closed(tmp_path):
 def test_a_server_stops_once_its_data_folder_is_deleted_and_leaves_the_next_alone(tmp_path, name, status):
     folder, others = tmp_path / "var", {"url", "supervisor.sock", "open.html"}
     with started(name, tmp_path) as process:
+        if name == "node":  # it writes its label by path, which would fail with another message
+            until(lambda: label.read(Files(), folder / "node-1").bank, "the bank has its identity")
         folder.rename(tmp_path / "moved")
         folder.mkdir()
         for file in others:
