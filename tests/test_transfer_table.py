@@ -260,6 +260,9 @@ DATES, NAMES = ("2027-01-03", "2027-01-04"), ("Ann", "Bob")
     [
         *((with_notes(*DATES, last), 4) for last in ("Total", "Nodes", "", "-", "92780", "".join(DATES))),
         *((with_notes(*NAMES, last), 4) for last in ("TOTAL:", "Summe März", "Итого", "合計", "", "AnnBob")),
+        (with_notes("drinks for all", "rent", "Total"), 4),
+        (with_notes("Total Energies", "Total Energies", "Total"), 4),
+        (with_notes("Som Lee", "Bob", "Total of May"), 4),
         (with_notes("", "", "Jimlar"), 4),
         (with_notes("INV-1", "INV-2", "Jimlar"), 4),
         (with_notes(*NAMES, "Grand total", "11,2,5"), 4),

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import accumulate, takewhile, zip_longest
 from typing import Final, Literal
 
@@ -60,18 +60,23 @@ def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]])
     has_no_new_account = all(own in (sum(others), len(others), *others) for own, others in accounts)
     for own, *others in cells:
         kind, kinds = _kind_of(own), set(map(_kind_of, set(others)))
-        has_label = bool(_LABEL.search(_plain(own))) and not any(map(_LABEL.search, map(_plain, set(others))))
-        is_label = has_label and bool(_LABEL.fullmatch(_plain(own)))
+        has_label = any(_stands_out(finds, own, others) for finds in (_LABEL.search, _LABEL.fullmatch))
+        is_only_label = _LABEL.fullmatch(_plain(own)) and not any(map(_LABEL.fullmatch, map(_plain, others)))
         lacks_figure = kind in ("empty", "words") and kinds <= {"number", "date"}
         is_unlike = kind not in kinds and not (kind == "code" and "words" in kinds)
         is_joined = own == "".join(others) and own not in others  # how pandas sums text
         if (
             (sums_accounts and (has_label or is_unlike or is_joined))
-            or (has_no_new_account and (is_label or lacks_figure))
+            or (has_no_new_account and (is_only_label or lacks_figure))
             or (has_label and lacks_figure)
         ):
             return True
     return False
+
+
+def _stands_out(finds: Callable[[str], object], own: str, others: list[str]) -> bool:
+    """Some other names or memos may have such a word too, as "drinks for all" does."""
+    return bool(finds(_plain(own))) and not all(finds(_plain(other)) for other in others)
 
 
 def _plain(cell: str) -> str:
