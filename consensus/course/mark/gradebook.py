@@ -113,18 +113,19 @@ _Index = dict[str, set[int]]
 def _student_columns(table: Table, students: list[Person], chosen: str) -> PersonColumns:
     """Those that the headings name, and those that have the names or identifiers of these ``students``."""
     names, spare_names, ids = person_columns(table)
-    everything = range(len(table.headings))
+    stems = list(map(meaning.stem, table.headings))
+    candidates = [column for column, stem in enumerate(stems) if not meaning.SOMEBODY_ELSE.fullmatch(stem)]
     if chosen:
         column = table.column(chosen, "students")
         if _name_columns(table, [column], students):
             return PersonColumns([column], [], [])
-        return PersonColumns(names or _name_columns(table, everything, students), spare_names, [column])
-    indexes = [_index_of([one_line(row.cells[column]) for row in table.rows]) for column in everything]
+        return PersonColumns(names or _name_columns(table, candidates, students), spare_names, [column])
+    indexes = [_index_of([one_line(row.cells[column]) for row in table.rows]) for column in range(len(stems))]
     for values in zip(*(person.ids for person in students), strict=True):
         keys = set(map(_plain, values))
         if all(keys.isdisjoint(indexes[column]) for column in ids):
-            ids = ids + [column for column in everything if _identifies(indexes[column], keys)]
-    return PersonColumns(names or _name_columns(table, everything, students), spare_names, ids)
+            ids = ids + [column for column in candidates if _identifies(indexes[column], keys)]
+    return PersonColumns(names or _name_columns(table, candidates, students), spare_names, ids)
 
 
 def _identifies(index: _Index, keys: set[str]) -> bool:

@@ -351,6 +351,12 @@ def test_students_are_found_under_headings_in_any_language(answers, book):
     assert filled(answers, book.format("", "").encode(), "Nota")[0].decode() == book.format(1, 0.5)
 
 
+def test_a_student_is_not_found_in_the_column_of_partners():
+    answers = csv_of("Name,Email,Link", ("Ann", A, RIGHT), ("Bob", B, WRONG))
+    book = f"Name,Partner,Grade\nAnn,{B},{{}}\nBob,{A},{{}}\n"
+    assert filled(answers, book.format("", "").encode())[0].decode() == book.format(1, 0.5)
+
+
 @pytest.mark.parametrize(
     "book",
     ["Número,Grupo,Nota\n71,72,{}\n72,71,{}\n", "Alumno,Pareja,Nota\nÜ One,Ü Two,{}\nÜ Two,Ü One,{}\n"],
