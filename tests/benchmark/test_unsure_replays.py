@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
+
 import pytest
 
 from consensus.benchmark.generator import LoadError
@@ -119,6 +123,13 @@ def test_unknown_zone_is_refused_if_it_matters(replay):
 def test_zone_of_a_region_follows_its_clocks(replay, later):
     read = replay(*timed("31 Mar 2024 01:59:58 Europe/Berlin", later))
     assert (read.length_s, read.ignored_zone) == (pytest.approx(7, abs=1), "")
+
+
+def test_zone_of_a_region_is_known_on_a_system_without_time_zones():
+    """The package tzdata then has them."""
+    program = "from consensus.benchmark.replay.zones import Zones; print(Zones().offset_s('ASIA/TOKYO', 0))"
+    environment = os.environ | {"PYTHONTZPATH": ""}
+    assert int(subprocess.check_output([sys.executable, "-c", program], env=environment)) == 9 * 3_600
 
 
 @pytest.mark.parametrize(
