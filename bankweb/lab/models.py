@@ -6,7 +6,6 @@ from typing import Final
 
 from django.db import models
 
-from bankweb.observatory import recordings
 from bankweb.runs.records import Records, Run
 
 SIMULATION: Final = "simulation"
@@ -25,11 +24,6 @@ class Verdict(Run):
 
     It is a separate column so that lists can show it without loading the whole result.
     """
-
-    @property
-    def is_playable(self) -> bool:
-        """Whether it has a recording that has not been deleted since."""
-        return recordings.find(self.recording) is not None
 
 
 KEPT_MAX: Final = 200

@@ -29,6 +29,7 @@ from bankweb.lab.schemas import ScenarioRequest, VerdictDetail, VerdictRequest
 from bankweb.lab.service import PRIVATE, shell_line
 from bankweb.lab.service import lab as service
 from bankweb.lab.shelf import shelf
+from bankweb.observatory import recordings
 from bankweb.observatory.context import place_of
 from bankweb.rest.bodies import checked
 from bankweb.rest.body_limit import shows_refusal
@@ -78,7 +79,7 @@ async def _runs(page: str) -> dict[str, Any]:
     kinds = (SCENARIO,) if page == "scenarios" else (SIMULATION, VERIFY)
     rows = [api.summary(row) for row in newest if row.kind in kinds]
     unfinished = any(row.status not in FINISHED_STATUSES for row in rows)
-    playable = await asyncio.to_thread(lambda: {row.pk for row in newest if row.is_playable})
+    playable = await asyncio.to_thread(lambda: {row.pk for row in newest if recordings.find(row.recording)})
     return {"rows": rows, "unfinished": unfinished, "playable": playable, "rows_page": page}
 
 
@@ -131,7 +132,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
         "failures_left": max(0, failure_count - FAILURES_MAX),
         "verified": sorted((run.result or {}).get("unavailable_ms", {}).items()),
         "panel": scenario_panel(row, visitor(request)) if kind == SCENARIO else None,
-        "recorded": row.is_playable,
+        "recorded": recordings.find(row.recording) is not None,
         "snippets": {
             "shell": shell_line(row),
             "curl": post_snippets(request, route, _body_to_repeat_run(kind, parameters))["curl"],

@@ -7,8 +7,18 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import UNSET, Meta, UnsetType
 
 from bankweb.orchestration.bank import topology
-from bankweb.rest.bodies import Ballot, Body, Document, OneOf, Page, RequestBody, Time, about, example
-from bankweb.rest.schema import ACCOUNT
+from bankweb.rest.bodies import (
+    ACCOUNT,
+    Ballot,
+    Body,
+    Document,
+    OneOf,
+    Page,
+    RequestBody,
+    Time,
+    about,
+    example,
+)
 from consensus.client.arguments import INT_MAX
 from consensus.protocol.faults import STATES
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN

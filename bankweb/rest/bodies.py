@@ -27,6 +27,8 @@ IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
 """A Paxos ballot: ``[round, node]``."""
 
+ACCOUNT: Final = "x-account"
+"""A schema key that marks an integer as an account number. ``ledger.schemas.finish`` adds the upper bound."""
 BY_NAME: Final[dict[str, type[Body]]] = {}
 """All structs by name; the OpenAPI document uses the same names."""
 

@@ -86,10 +86,6 @@ def to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
     return schema
 
 
-ACCOUNT: Final = "x-account"
-"""A schema key that marks an integer as an account number. ``ledger.schemas.finish`` adds the upper bound."""
-
-
 def _returned_struct(handler: Callable[..., Any]) -> type[Body]:
     returned = get_type_hints(handler)["return"]
     (struct,) = get_args(returned) if get_origin(returned) is Answer else (returned,)
