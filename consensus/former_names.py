@@ -366,7 +366,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "bankweb.redistribution.traffic": {"HOT": "HOT_ACCOUNTS_MAX"},
     "bankweb.redistribution.urls": {"ONE": "DETAIL_PATH"},
-    "bankweb.rest.cursors": {"listed": "page_body"},
+    "bankweb.rest.cursors": dict.fromkeys(("listed", "page_body"), "bankweb.former.rest:page_body"),
     "bankweb.rest.fields": {"no_body": "require_empty_body"},
     "bankweb.rest.problems": {"SHOWN_MAX": "BRIEF_MAX", "shown": "brief"},
     "bankweb.rest.snippets": {"posting": "post_snippets"},

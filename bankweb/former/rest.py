@@ -6,10 +6,12 @@ import functools
 from typing import Any, Final
 
 import msgspec
+from django.http import HttpRequest
 from msgspec import inspect
 from rest_framework import serializers
 
 from bankweb.rest.bodies import Body
+from bankweb.rest.cursors import next_url
 from bankweb.rest.schema import to_openapi
 
 _FIELD_BY_TYPE: Final[dict[type[inspect.Type], type[serializers.Field]]] = {
@@ -36,6 +38,10 @@ def page_of(item: type[serializers.Serializer]) -> type[serializers.Serializer]:
     return type(
         f"{item.__name__.removesuffix('Serializer')}PageSerializer", (serializers.Serializer,), fields
     )
+
+
+def page_body(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
+    return {"results": results, "next": next_url(request, cursor)}
 
 
 @functools.cache

@@ -107,15 +107,6 @@ def allowed_values(values: Iterable[str]) -> Meta:
     return Meta(extra_json_schema={"enum": list(values)})
 
 
-def page_of(item: type[Body]) -> Any:
-    """Create the struct for a page of ``item`` results (see :mod:`bankweb.rest.cursors`)."""
-    next_url = Annotated[str | None, about("Address of the next page; null at the end.")]
-    # The same as list[item], which a type checker rejects because item is a variable.
-    results_type = list.__class_getitem__(item)
-    fields: Any = [("results", results_type), ("next", next_url)]
-    return msgspec.defstruct(f"{item.__name__}Page", fields, bases=(Body,), module=item.__module__)
-
-
 def read_body(request: HttpRequest, kind: type[BodyType]) -> BodyType:
     return checked(read_json(request), kind)
 

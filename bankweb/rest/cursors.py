@@ -6,7 +6,7 @@ The URL of the next page has a *cursor* in its query string: an integer that mar
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from django.db.models import Model
 from django.http import HttpRequest
@@ -45,16 +45,3 @@ async def newest_rows(
     limit = query["limit"]
     rows = await fetch_newest(limit + 1, query["cursor"])  # an extra row reveals a next page
     return rows[:limit], next_url(request, rows[limit - 1].pk if len(rows) > limit else None)
-
-
-def page_body(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
-    return {"results": results, "next": next_url(request, cursor)}
-
-
-async def newest_page(
-    request: HttpRequest,
-    fetch_newest: Callable[[int, int | None], Awaitable[Sequence[Row]]],
-    to_document: Callable[[Row], dict[str, Any]],
-) -> dict[str, Any]:
-    rows, next_page = await newest_rows(request, fetch_newest)
-    return {"results": [to_document(row) for row in rows], "next": next_page}

@@ -96,7 +96,7 @@ def _returned_struct(handler: Callable[..., Any]) -> type[Body]:
 
 def documented(
     summary: str,
-    ok: Any = None,
+    ok: dict[Any, Any] | None = None,
     *,
     body: Any = None,
     params: Sequence[Param | OpenApiParameter] = (),
@@ -121,9 +121,7 @@ def documented(
     parameters = [param.documented() if isinstance(param, Param) else param for param in params]
 
     def decorate(handler: View) -> View:
-        responses: dict[Any, Any] = (
-            dict(ok) if isinstance(ok, dict) else dict.fromkeys(statuses, ok or _returned_struct(handler))
-        )
+        responses: dict[Any, Any] = dict(ok or dict.fromkeys(statuses, _returned_struct(handler)))
         may_be_unconfirmed = 503 in errors and handler.__name__ != "get"
         for status in sorted(error_statuses | ({504} if may_be_unconfirmed else set())):
             titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)

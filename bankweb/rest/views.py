@@ -67,11 +67,8 @@ def _encoded(result: Body | Answer[Body] | HttpResponse) -> HttpResponse:
 
 
 def answer(body: Any, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
-    return raw_answer(_encoder.encode(body), status, headers)
-
-
-def raw_answer(body: bytes, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
-    return HttpResponse(body, "application/json", status, headers=headers)
+    """JSON for the script of a page, outside the REST API."""
+    return HttpResponse(_encoder.encode(body), "application/json", status, headers=headers)
 
 
 def attachment(content: str | bytes, media_type: str, file_name: str) -> HttpResponse:
