@@ -123,10 +123,8 @@ class Aborts:
             for message in each.messages if type(each) is Requests else ():
                 for item in message.items if type(message) is Submit else ():
                     transfer = self._note(message.session, item.number, item.age_us or ctx.wall_us, item.legs)
-                    transfer.legs, transfer.stamped_s = (
-                        item.legs,
-                        -math.inf if item.age_us else transfer.began_s,
-                    )
+                    transfer.legs = item.legs
+                    transfer.stamped_s = -math.inf if item.age_us else transfer.began_s
         for send in outputs.sends:
             if type(send.message) is TxPrepare:
                 for row in send.message.rows:
@@ -219,13 +217,11 @@ class Aborts:
 
     def _cause(self, abort):
         transfer, gave_up_s = abort.transfer, self._gave_up_s(abort)
-        whole_s = max(self._lock_wait_s, gave_up_s - transfer.began_s)
-        for span_s in (whole_s, self._lock_wait_s):
-            if self._locked_s(transfer, max(transfer.began_s, gave_up_s - span_s), gave_up_s) > span_s / 2:
-                return "locks"
+        if self._locked_s(transfer, gave_up_s) > self._lock_wait_s / 2:
+            return "locks"
         if abort.status == Status.LOCK_CONFLICT and transfer.attempts:
             since_s = transfer.attempts[-1].proposed_s
-            if self._older_rivals(transfer, since_s, gave_up_s):
+            if self._must_die(transfer, since_s, gave_up_s):
                 return "wait-die"
             if self._is_in_cycle(transfer, since_s, gave_up_s):
                 return "a cycle"
@@ -241,8 +237,9 @@ class Aborts:
             if lock.holder not in own and not transfer.accounts.isdisjoint(lock.accounts)
         ]
 
-    def _locked_s(self, transfer, from_s, to_s):
-        locked_s = 0
+    def _locked_s(self, transfer, to_s):
+        """For how much of the last ``lock_wait_ms`` of its wait some account of it was locked."""
+        locked_s, from_s = 0, max(transfer.began_s, to_s - self._lock_wait_s)
         for lock in sorted(self._locks_on(transfer, from_s, to_s), key=lambda lock: lock.from_s):
             if not self._only_seems_older(lock.holder, transfer):
                 begin_s, end_s = max(from_s, lock.from_s), min(to_s, lock.to_s)
@@ -251,47 +248,52 @@ class Aborts:
         return locked_s
 
     def _only_seems_older(self, other, transfer):
-        """Whether a wrong clock puts ``other`` first, although it came more than a lock wait later."""
-        is_late = other is not None and other.stamped_s > transfer.began_s + self._lock_wait_s
+        """Whether a wrong clock puts ``other`` first, although it queued more than a lock wait later."""
+        queued_s = transfer.attempts[-1].proposed_s if transfer.attempts else transfer.began_s
+        is_late = other is not None and other.stamped_s > queued_s + self._lock_wait_s
         return is_late and other.age_us < transfer.age_us
 
-    def _undecided(self, from_s, to_s):
-        return [
-            each for each in self._transactions.values() if each.began_s <= to_s and each.ended_s >= from_s
-        ]
-
-    def _older_rivals(self, transfer, from_s, to_s):
-        """The older, undecided transactions across clusters that need an account that it pays."""
-        own = {attempt.carrier for attempt in transfer.attempts}
-        remote = transfer.accounts - {transfer.legs[0]}
+    def _rivals(self, transfer, from_s, to_s):
+        """The transactions that are undecided in this time, besides its last convoy and its fellows."""
+        own = {attempt.carrier for attempt in transfer.attempts[-1:]}
         return [
             other
-            for other in self._undecided(from_s, to_s)
-            if (other.age_us, other.id) < (transfer.age_us, transfer.id) and other not in own
-            if not remote.isdisjoint(other.accounts) and len(self._clusters_of(other)) > 1
-            if not self._only_seems_older(other, transfer)
+            for other in self._transactions.values()
+            if other.began_s <= to_s and other.ended_s >= from_s and other is not transfer
+            if own.isdisjoint(attempt.carrier for attempt in other.attempts)
         ]
+
+    def _is_older(self, other, transfer):
+        is_stamped_older = (other.age_us, other.id) < (transfer.age_us, transfer.id)
+        return is_stamped_older and not self._only_seems_older(other, transfer)
+
+    def _must_die(self, transfer, from_s, to_s):
+        """Whether an older, undecided transaction across clusters needs an account that it pays."""
+        receivers = set(transfer.legs[2::2])
+        return any(
+            self._is_older(other, transfer) and len(self._clusters_of(other)) > 1
+            for other in self._rivals(transfer, from_s, to_s)
+            if not receivers.isdisjoint(other.accounts)
+        )
 
     def _is_in_cycle(self, transfer, from_s, to_s):
         """A transaction waits for the holders of its accounts, and for older ones that need them too."""
-        undecided, carrier = self._undecided(from_s, to_s), transfer.attempts[-1].carrier
         holds = defaultdict(set)
         for lock in self._locks:
             if lock.from_s < to_s and lock.to_s > from_s:
                 holds[lock.holder].update(lock.accounts)
+        holds[transfer] |= holds[transfer.attempts[-1].carrier]
+        parties = [transfer, *self._rivals(transfer, from_s, to_s)]
         reached, unvisited = set(), [transfer]
         while unvisited:
             waiter = unvisited.pop()
-            lacks = waiter.accounts - holds[carrier if waiter is transfer else waiter]
-            for other in undecided:
-                if self._only_seems_older(other, waiter):
-                    continue
-                in_its_way = other.accounts if other.age_us < waiter.age_us else holds[other]
-                is_itself = other is waiter or (waiter is transfer and other is carrier)
-                if not is_itself and other not in reached and not lacks.isdisjoint(in_its_way):
+            lacks = waiter.accounts - holds[waiter]
+            for other in parties:
+                in_its_way = other.accounts if self._is_older(other, waiter) else holds[other]
+                if other not in reached and not lacks.isdisjoint(in_its_way):
                     reached.add(other)
                     unvisited.append(other)
-        return carrier in reached
+        return transfer in reached
 
     def _explain(self, abort):
         transfer, gave_up_s = abort.transfer, self._gave_up_s(abort)
@@ -303,24 +305,25 @@ class Aborts:
         for lock in self._locks_on(transfer, transfer.began_s, gave_up_s):
             accounts = sorted(transfer.accounts.intersection(lock.accounts))
             text = f"{lock.holder or 'a move'} locks {accounts} until {ms(lock.to_s)}"
-            is_unfair = self._only_seems_older(lock.holder, transfer)
-            events.append((lock.from_s, text + is_unfair * ", but is first only by a wrong clock"))
-        rivals = [each for each in self._undecided(gave_up_s, gave_up_s) if each.accounts & transfer.accounts]
-        older = {str(sorted(each.accounts)[:20]): None for each in rivals if each.age_us < transfer.age_us}
-        events.append(
-            (gave_up_s, f"older, undecided transactions need {', '.join(older) or 'nothing of it'}")
-        )
+            if self._only_seems_older(lock.holder, transfer):
+                text += ", but is first only by a wrong clock"
+            events.append((lock.from_s, text))
+        older = {
+            tuple(sorted(other.accounts)[:20])
+            for other in self._rivals(transfer, gave_up_s, gave_up_s)
+            if other.accounts & transfer.accounts and self._is_older(other, transfer)
+        }
+        events.append((gave_up_s, f"older, undecided transactions need the accounts {sorted(older)[:10]}"))
         for attempt in transfer.attempts:
             carrier = attempt.carrier
             events.append((attempt.proposed_s, f"it is proposed as {carrier}, on {sorted(carrier.accounts)}"))
             if voted_s := self._no_votes_s.get((*carrier.id, attempt.slot)):
                 events.append((voted_s, f"a participant refuses {carrier} for a lock"))
         events.append((abort.proposed_s, f"its abort is proposed: {abort.status.name.lower()}"))
-        locked_s = self._locked_s(transfer, transfer.began_s, gave_up_s)
         head = (
             f"{transfer} has the legs {transfer.legs}, in clusters {sorted(self._clusters_of(transfer))}. "
-            f"It arrived at {transfer.began_s:.4f} s and waited {ms(gave_up_s)}, "
-            f"{1e3 * locked_s:.0f} ms of them for the locks of others."
+            f"It arrived at {transfer.began_s:.4f} s and waited {ms(gave_up_s)}. "
+            f"Locks cover {self._locked_s(transfer, gave_up_s) / self._lock_wait_s:.0%} of the last wait."
         )
         lines = [f"{ms(time_s):>10}  {text}" for time_s, text in sorted(events)[-LINES_MAX:]]
         return "\n".join([head, *lines])
