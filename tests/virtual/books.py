@@ -27,6 +27,8 @@ class Single:
     ended_s: float = math.inf
     outcome: str = UNKNOWN
     reason: str | None = None
+    stored: object = None
+    """The outcome as the bank has logged it."""
 
 
 @dataclass
@@ -69,7 +71,7 @@ class Books(Recorder):
     def answer(self, single, result):
         flat_legs = sum(single.legs, ())  # a client that resolves another's transaction lacks them
         self.record_transfer_answer(str(single.id), msgspec.structs.replace(result, legs=flat_legs).to_json())
-        single.outcome, single.reason = result.outcome, result.reason
+        single.outcome, single.reason, single.stored = result.outcome, result.reason, result.stored
         if result.outcome != UNKNOWN:
             single.ended_s = time.monotonic()
 

@@ -3,14 +3,16 @@
 import asyncio
 import itertools
 import time
+from functools import partial
 
 from consensus.client.bank import age_now_us
+from consensus.client.errors import TransactionError
 from consensus.client.results import TRANSIENT, UNKNOWN
 from consensus.protocol.messages.client import Level
 from consensus.verification.checker.history import READ
 from tests.virtual.books import current_payment
+from tests.virtual.saves import SAVE_S
 
-SAVE_S = 0.001
 BULK_SIZES = (1, 5, 60, 400, 1_500, 9_000)
 BULK_SIZE_WEIGHTS = (60, 60, 60, 15, 4, 1)
 STALENESS_MS = 100
@@ -69,6 +71,14 @@ class Traffic:
         return [(employer, employee, 1) for employee in self._staff]
 
 
+async def _result_of(call):
+    """Also from a client that raises."""
+    try:
+        return await call
+    except TransactionError as error:
+        return error.result
+
+
 class Customers:
     def __init__(self, world):
         self._world, self._plan, self._books = world, world.plan, world.books
@@ -80,10 +90,16 @@ class Customers:
     def _amount(self):
         return self._random.randint(1, self._plan.amount_max)
 
+    def _timeout(self):
+        """Cancels the call inside it, if the seed does that."""
+        is_cancelled = self._plan.cancels and self._world.is_open and self._random.random() < 0.4
+        return asyncio.timeout(self._random.uniform(0, 0.1) if is_cancelled else None)
+
     # --- single transfers ---
 
     async def teller(self):
-        async with self._world.bank.client() as client, asyncio.TaskGroup() as group:
+        # Only a client that raises keeps the outcome of a cancelled call.
+        async with self._world.bank.client(raises=self._plan.cancels) as client, asyncio.TaskGroup() as group:
             await client.ready()
             while self._world.is_open:
                 count = self._random.choice((3, self._plan.wave, self._plan.wave))
@@ -106,8 +122,14 @@ class Customers:
     async def _submit(self, client, legs, age_us):
         single = self._books.new_single(client.new_tx_id(), legs)
         deadline_s = self._random.choice((None, None, None, 0.01, 0.2)) if self._plan.faults else None
-        with self._world.waits.single():
-            result = await client.submit(legs, tx_id=single.id, age_us=age_us, deadline_s=deadline_s)
+        try:
+            with self._world.waits.single():
+                async with self._timeout():
+                    call = client.submit(legs, tx_id=single.id, age_us=age_us, deadline_s=deadline_s)
+                    result = await _result_of(call)
+        except TimeoutError:
+            self._world.seen["transfer cancelled"] += 1
+            return await self.resolve(client, single)
         self._books.answer(single, result)
         self._world.seen[f"transfer {result.reason or result.outcome}"] += 1
         if result.outcome == UNKNOWN:
@@ -116,7 +138,9 @@ class Customers:
         return result
 
     async def resolve(self, client, single):
-        self._books.answer(single, await client.resolve(single.id, payer=single.legs[0][0]))
+        result = await _result_of(client.resolve(single.id, payer=single.legs[0][0]))
+        self._books.answer(single, result)
+        return result
 
     # --- bulks ---
 
@@ -142,18 +166,21 @@ class Customers:
 
     async def pay(self, client, payment, deadline_s=None):
         async def save(progress):
-            await asyncio.sleep(SAVE_S)
-            payment.progress = progress
-            await asyncio.sleep(SAVE_S)
+            await self._world.saves.save(partial(setattr, payment, "progress", progress))
 
         if payment.progress is not None:
             payment.resumed_from.append(payment.progress)
             self._world.seen["resume"] += 1
         current_payment.set(payment)
-        is_saved = "kill_client" in self._plan.faults or self._random.random() < 0.5
-        payment.result = await client.transfer_many(
-            *payment.columns, save=save if is_saved else None, resume=payment.progress, deadline_s=deadline_s
-        )
+        may_be_killed = "kill_client" in self._plan.faults or self._plan.has_bad_saves
+        options = {"save": save} if may_be_killed or self._random.random() < 0.5 else {}
+        try:
+            async with self._timeout():
+                payment.result = await client.transfer_many(
+                    *payment.columns, resume=payment.progress, deadline_s=deadline_s, **options
+                )
+        except TimeoutError as error:
+            payment.result = error.__context__.result
         payment.progress = payment.result.progress
         self._world.seen[f"payment {payment.result.reason or 'complete'}"] += 1
 

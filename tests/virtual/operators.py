@@ -4,7 +4,7 @@ import asyncio
 import copy
 import time
 from contextlib import contextmanager
-from typing import NamedTuple
+from functools import partial
 
 from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
@@ -12,23 +12,9 @@ from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
-from tests.virtual.customers import SAVE_S
 
-
-class Saved(NamedTuple):
-    path: object
-    began_s: float
-    ended_s: float
-
-    def outcome_of(self, single):
-        """What a single transfer is after this backup is restored. The library cannot be asked for that."""
-        if single.ended_s < self.began_s:
-            return single.outcome
-        return "undone" if single.began_s > self.ended_s else UNKNOWN
-
-
-RESET = Saved(None, 0, 0)
-"""A reset is like a restore of the new bank."""
+RESET = None
+"""In place of a backup's path: a reset is like a restore of the new bank."""
 
 
 class Operators:
@@ -109,8 +95,7 @@ class Operators:
         if batch.phase:
             self._world.waits.check("batch", time.time() - batch.began_s)
             self._world.seen[f"batch {batch.phase}"] += 1
-        await asyncio.sleep(SAVE_S)
-        self._batches[batch.number] = copy.copy(batch)
+        await self._world.saves.save(partial(self._batches.__setitem__, batch.number, copy.copy(batch)))
 
     # --- audits, backups and restores ---
 
@@ -135,7 +120,7 @@ class Operators:
     async def back_up(self, admin):
         path, began_ns = self._bank.folder / f"backup-{len(self.backups)}", time.monotonic_ns()
         await backup.save(admin, path, report=lambda line: None)
-        self.backups.append(Saved(path, began_ns / 1e9, time.monotonic()))
+        self.backups.append(path)
         rows = backup_file.read(path).accounts()
         values = {account: (version, balance) for account, balance, version in rows}
         self._world.books.saw(BACKUP, began_ns, values)
@@ -148,4 +133,4 @@ class Operators:
                 with self._may_fail_under_faults("reset" if saved is RESET else "restore"):
                     if saved is RESET:
                         return await admin.reset()
-                    return await backup.restore(admin, saved.path, report=lambda line: None)
+                    return await backup.restore(admin, saved, report=lambda line: None)

@@ -19,6 +19,7 @@ THRESHOLDS = {
     "consensus.client.bulk_call:WINDOW": (100, 500),
     "consensus.client.bulk_call:SMALL": (4,),
     "consensus.client.bulk_call:BULK_MAX": (40, 200),
+    "consensus.client.bulks:RELEASE_S": (0.05,),
     "consensus.client.canaries:RENEW_S": (0.5,),
     "consensus.core.replica.transfer:CHUNK_STREAM_BYTES": (1_000,),
     "consensus.storage.checkpoint:PIECE_ROWS": (50,),
@@ -47,6 +48,10 @@ class Plan:
     backups: bool
     faults: tuple
     fault_gap_s: float
+    has_bad_saves: bool
+    """Whether ``save`` functions are slow, and programs are killed in them."""
+    cancels: bool
+    """Whether programs cancel their calls."""
 
     @property
     def sessions_max(self):
@@ -81,24 +86,17 @@ def draw_plan(seed):
         backups=random.random() < 0.3,
         faults=faults,
         fault_gap_s=pick((0.1, 0.4)),
+        has_bad_saves=bool(faults) and random.random() < 0.4,
+        cancels=bool(faults) and random.random() < 0.3,
     )
     if random.random() < 0.3:
-        plan = replace(plan, setup=replace(setup, skews_s=_draw_skews(random, plan)))
+        processes = (*setup.topology().nodes, "teller 0", "payer 0", "mover", "restorer")
+        plan = replace(plan, setup=replace(setup, skews_s={name: pick(SKEWS_S) for name in processes}))
     if tellers and setup.clusters > 2 and random.random() < 0.3:
         return _as_stream(plan, pick(("market", "market", "market", "hub")), ("dead_coordinator",))
     if tellers and setup.clusters > 1 and plan.setup.skews_s and random.random() < 0.3:
         return _as_stream(replace(plan, setup=replace(plan.setup, far_s=0.015)), "hub", ())
     return plan
-
-
-def _draw_skews(random, plan):
-    """The nodes of a cluster share a clock."""
-    skews_s = {
-        f"{kind} {number}": random.choice(SKEWS_S) for kind in ("teller", "payer") for number in (0, 1)
-    }
-    for cluster in plan.setup.topology().clusters:
-        skews_s |= dict.fromkeys(cluster.members, random.choice(SKEWS_S))
-    return skews_s
 
 
 def _as_stream(plan, pattern, faults):
@@ -114,6 +112,8 @@ def _as_stream(plan, pattern, faults):
         teller_pattern=pattern,
         payers=0,
         faults=faults,
+        has_bad_saves=False,
+        cancels=False,
     )
 
 
@@ -143,7 +143,7 @@ def _draw_setup(random, is_payroll):
             "batch_bytes": pick((2_048, 8_192, 49_152, 49_152)),
             "batch_transactions": pick((4, 512, 512)),
             "window_slots": pick((1, 8, 8)),
-            "checkpoint_slots": pick((60, 10_000)),
+            "checkpoint_slots": pick((15, 60, 10_000, 10_000)),
             "retain_slots": pick((2, 4_096)),
         },
         constants=constants,

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutations import scheduler, users
+from tests.mutations import restarts, scheduler, users
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
@@ -58,6 +58,10 @@ def test_a_seed_gives_the_same_history_in_another_process():
     assert f"seed {seed}: {run_seed(seed).digest}" in output
 
 
+def has_a_dead_coordinator(plan):
+    return "dead_coordinator" in plan.faults
+
+
 # The filters only save time: they skip the seeds that lack the load in question.
 DETECTIONS = {
     scheduler.a_new_head_is_never_woken: (
@@ -68,6 +72,24 @@ DETECTIONS = {
     users.evicted_bids_are_opened_again: (
         "paid_twice:|Error: a second resume",
         lambda plan: plan.evicts and plan.payers,
+    ),
+    scheduler.a_place_counts_as_a_lock: ("aborts have no cause", has_a_dead_coordinator),
+    scheduler.members_fail_with_their_convoys: ("aborts have no cause", has_a_dead_coordinator),
+    restarts.outcomes_are_released_before_they_are_saved: (
+        "on a healthy bank: session_expired",
+        lambda plan: plan.has_bad_saves and plan.payers and not plan.evicts,
+    ),
+    restarts.a_batch_is_sent_before_it_is_saved: (
+        "the mover's report is wrong|accounts did not move",
+        lambda plan: plan.has_bad_saves and plan.moves,
+    ),
+    restarts.a_restore_forgets_that_members_are_undecided: (
+        "the answers do not explain",
+        lambda plan: plan.backups and plan.tellers,
+    ),
+    restarts.a_checkpoint_forgets_who_is_in_a_convoy: (
+        "replicas differ in slot",
+        lambda plan: plan.tellers and plan.faults and not plan.backups,
     ),
 }
 

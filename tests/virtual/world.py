@@ -3,15 +3,19 @@
 import asyncio
 import time
 from collections import Counter
+from contextlib import contextmanager
 from functools import partial
 from random import Random
 from typing import NamedTuple
 
+import msgspec
 import pytest
 
 from consensus.client import bulk_call
 from consensus.client.formation import form
-from consensus.client.results import FORGOTTEN, SESSION_EXPIRED, UNKNOWN
+from consensus.client.results import FORGOTTEN, REFUSED, SESSION_EXPIRED, UNKNOWN, cluster_of_ballot
+from consensus.core.bank.machine import Machine
+from consensus.core.bank.origin import Origin
 from consensus.supervisor.audit import audit
 from consensus.verification.checker.history import AUDIT
 from tests.virtual.aborts import Aborts
@@ -21,6 +25,7 @@ from tests.virtual.customers import Customers, Traffic
 from tests.virtual.faults import Faults
 from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
+from tests.virtual.saves import Saves
 from tests.virtual.waits import Waits
 
 RESTORE_LOAD_S = 0.25
@@ -49,10 +54,12 @@ class World:
         self.bank, self.plan, self._seed = bank, plan, seed
         self.books, self.waits, self.seen = Books(bank.topology), Waits(plan), Counter()
         self.traffic = Traffic(bank.topology, self.random("traffic"))
+        self.saves = Saves(self)
         self._customers, self._operators = Customers(self), Operators(self)
         self._processes = {}
         self._faults = Faults(bank, self.random("faults"), self._processes, self.seen)
         self._closes_at_s = 0
+        self._first_incarnation = 0
 
     def random(self, purpose):
         return Random(f"{purpose} {self._seed}")
@@ -69,7 +76,7 @@ class World:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(bulk_call, "Run", self.books.new_run)
             self.waits.watch_copies(patch)
-            with Aborts(self.bank).watching() as aborts:
+            with _comparing_replicas(), Aborts(self.bank).watching() as aborts:
                 await self._load(self._programs(), self.plan.load_s)
             self.seen += aborts.check(self._faults.struck_s)
             if self.plan.setup.init:
@@ -78,6 +85,7 @@ class World:
             await self._resume_again()
             await self._check()
             self.waits.is_healthy = False
+            self._first_incarnation = self.bank.leader(1).replica.incarnation
             backups = [*self._operators.backups, RESET] if self.plan.backups else []
             for saved in self.random("restores").sample(backups, min(2, len(backups))):
                 await self._restore(saved)
@@ -167,7 +175,39 @@ class World:
 
         async with self.bank.client() as client, self.bank.admin() as admin:
             await asyncio.gather(*(resolve(payment) for payment in self.books.payments if payment.progress))
-            self.books.check_balances(await self._balances_at_rest(admin), saved.outcome_of)
+            outcomes = await self._singles_after_restore(client, admin)
+            self.books.check_balances(await self._balances_at_rest(admin), lambda single: outcomes[single.id])
+
+    async def _singles_after_restore(self, client, admin):
+        """The outcomes by id, found as the site does: by the clusters' origins, or else by a resolve."""
+        topology, incarnation = self.bank.topology, self._first_incarnation
+        origins = {
+            cluster.id: msgspec.convert((await admin.call(cluster.members[0], "origin"))["origin"], Origin)
+            for cluster in topology.clusters
+        }
+
+        async def outcome_of(single):
+            if not any(origin.may_inherit(incarnation) for origin in origins.values()):
+                return "undone"
+            tx, stored = str(single.id), single.stored
+            if stored is not None:
+                is_held = origins[cluster_of_ballot(stored.ballot, topology)].holds(
+                    tx, incarnation, stored.slot
+                )
+                if is_held is not None:
+                    return single.outcome if is_held else "undone"
+            # A refused transfer is undecided in the backup if a move has cancelled its attempt only later.
+            is_undecided = any(origin.holds(tx, incarnation, 0) is None for origin in origins.values())
+            if single.outcome == REFUSED and not is_undecided:
+                return REFUSED
+            result = await client.resolve(single.id, payer=single.legs[0][0])
+            self.seen[f"after a restore: {result.reason or result.outcome}"] += 1
+            assert result.outcome != UNKNOWN or self.plan.evicts, f"{single} is now {result}"
+            return result.outcome
+
+        singles = self.books.singles
+        outcomes = await asyncio.gather(*map(outcome_of, singles))
+        return {single.id: outcome for single, outcome in zip(singles, outcomes, strict=True)}
 
     async def _balances_at_rest(self, admin):
         def nothing_is_prepared():
@@ -178,6 +218,27 @@ class World:
         assert findings["conserved"] and findings["replicas_agree"], findings
         async with self.bank.client() as client:
             return await client.balances(self._operators.owners)
+
+
+@contextmanager
+def _comparing_replicas():
+    """Each slot must have the same results on every replica, also after a start from a checkpoint.
+
+    The states at the end would not show a difference, because clients let the nodes delete their outcomes.
+    """
+    apply, first_results = Machine.apply, {}
+
+    def apply_and_compare(machine, slot, batch):
+        results = apply(machine, slot, batch)
+        first = first_results.setdefault((machine.own, slot), results)
+        assert results == first, (
+            f"replicas differ in slot {slot} of cluster {machine.own}: {results}, {first}"
+        )
+        return results
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Machine, "apply", apply_and_compare)
+        yield
 
 
 def _describe(payment):
