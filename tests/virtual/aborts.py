@@ -40,6 +40,10 @@ class Transaction:
     accounts: set = field(default_factory=set)
     attempts: list = field(default_factory=list)
 
+    @property
+    def age(self):
+        return self.age_us, self.id
+
     def __str__(self):
         name = "convoy" if self.id.session.endswith(CONVOY_SUFFIX) else "transaction"
         return f"{name} {self.id.session.hex()[:4]}-{self.id.number}"
@@ -264,16 +268,16 @@ class Aborts:
         ]
 
     def _is_older(self, other, transfer):
-        is_stamped_older = (other.age_us, other.id) < (transfer.age_us, transfer.id)
-        return is_stamped_older and not self._only_seems_older(other, transfer)
+        return other.age < transfer.age and not self._only_seems_older(other, transfer)
 
     def _must_die(self, transfer, from_s, to_s):
         """Whether an older, undecided transaction across clusters needs an account that it pays."""
         receivers = set(transfer.legs[2::2])
+        is_alone = transfer.attempts[-1].carrier is transfer  # then ages decide, however wrong they are
         return any(
-            self._is_older(other, transfer) and len(self._clusters_of(other)) > 1
+            other.age < transfer.age and (is_alone or not self._only_seems_older(other, transfer))
             for other in self._rivals(transfer, from_s, to_s)
-            if not receivers.isdisjoint(other.accounts)
+            if not receivers.isdisjoint(other.accounts) and len(self._clusters_of(other)) > 1
         )
 
     def _is_in_cycle(self, transfer, from_s, to_s):
