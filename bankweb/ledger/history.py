@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from django.conf import settings
 from django.urls import reverse
-from msgspec.structs import asdict, replace
 
 from bankweb.ledger import account_order, records, undone
 from bankweb.ledger.account_order import Entry, Gap
@@ -230,8 +229,11 @@ def describe(record: Record, created: datetime.datetime, now: Transaction | None
     now = now or answered
     is_revived = answered.outcome != COMMITTED and now.outcome == COMMITTED
     is_undone = answered.outcome == COMMITTED and {ABORTED: True, UNKNOWN: None}.get(now.outcome, False)
-    result = replace(now, resolved_in=answered.resolved_in) if is_revived else answered
-    transfer = Transfer(legs[0][0], *legs[1]) if len(legs) == 2 and legs[0][1] < 0 else None
+    result = now if is_revived else answered
+    transfer = None
+    if len(legs) == 2 and legs[0][1] < 0:
+        (sender, _), (receiver, amount) = legs
+        transfer = Transfer(sender=sender, receiver=receiver, amount=amount)
     text = _outcome_sentence(answered, transfer, is_undone=bool(is_undone))
     if is_revived:
         text += " After a restore, it has committed."
@@ -241,7 +243,16 @@ def describe(record: Record, created: datetime.datetime, now: Transaction | None
         change = "replaced by another" if undone.is_other_bank(record.bank) else "reset or restored"
         text += f" The bank was {change} since, which may have undone it."
     return KeptTransaction(
-        **asdict(result),
+        id=record.tx,
+        outcome=result.outcome,
+        reason=result.reason,
+        kind=result.kind,
+        clusters=result.clusters,
+        positions=result.positions,
+        accounts=result.accounts,
+        epoch=result.epoch,
+        latency_ms=result.latency_ms,
+        resolved_in=answered.resolved_in,
         legs=legs,
         sender=transfer.sender if transfer else None,
         receiver=transfer.receiver if transfer else None,
