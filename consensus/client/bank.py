@@ -972,7 +972,7 @@ class BankClient:
             self._readiness_changed.set()
             if old_incarnation:  # 0 means that this is the first contact, not a reset
                 self._reset()
-            else:
+            elif not self._bulks.first_incarnation:  # it stays that of the first bank
                 self._bulks.first_incarnation = incarnation
         return True
 

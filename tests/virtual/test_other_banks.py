@@ -125,6 +125,24 @@ async def test_a_running_call_does_not_follow_its_client_into_another_bank(bank)
         assert (await client.transfer_many(*COLUMNS)).committed == 4
 
 
+@on_virtual_bank(SETUP)
+async def test_a_call_keeps_its_incarnation_when_its_client_changes_banks(bank):
+    await have_identity(bank)
+    async with bank.admin() as admin:
+        await admin.reset()
+    bank.kill(2)
+    async with bank.client() as client:
+        assert not client.incarnation, "the call begins before any node has answered"
+        saves = []
+        call = asyncio.create_task(client.transfer_many(*COLUMNS, deadline_s=30, save=saves.append))
+        await asyncio.sleep(1)
+        await form_anew(bank)
+        result = await call
+    assert result.reason == "other_bank"
+    # With another number, a bank restored from the first one's backup would report paid rows as not run.
+    assert [decode_progress(each).incarnation for each in (saves[0], result.progress)] == [2, 2]
+
+
 @pytest.mark.parametrize("nameless", ["nothing", "progress", "bank"])
 @on_virtual_bank(SETUP)
 async def test_a_missing_identity_is_no_mismatch(bank, monkeypatch, nameless):
