@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from consensus import signals
+from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 
 LOCK_HELD_VARIABLE: Final = "PAXOS_BANK_EXPERIMENT"
 """The holder of a lock sets this environment variable for its child processes, so that they skip locking."""
@@ -134,7 +135,8 @@ async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], N
         await asyncio.sleep(POLL_S)
     listener = asyncio.create_task(_interrupt_when_asked(folder, about["id"]))
     try:
-        yield
+        with cancelled_on_sigterm():  # the bank runs on, so the command must end its faults
+            yield
     finally:
         listener.cancel()
         lock_or_holder.release()

@@ -131,6 +131,30 @@ def test_a_command_cleans_up_after_its_terminal_has_closed(tmp_path):
     assert (tmp_path / "cleaned").exists() and not folder.exists()
 
 
+ENDED_BY_THE_SITE = """
+import asyncio, pathlib, signal, sys
+from consensus.cli import command
+from consensus.supervisor.experiment_lock import ask_to_end, claimed, commands
+
+async def work(folder):
+    async with claimed(folder, {"what": "scenario", "title": "A scenario"}, print):
+        try:
+            ask_to_end(folder, commands(folder)[0]["id"])
+            await asyncio.Event().wait()
+        finally:
+            (folder / "cleaned").touch()
+
+signal.signal(signal.SIGINT, signal.SIG_IGN)
+sys.exit(command.run("scenario", work(pathlib.Path(sys.argv[1]))))
+"""
+
+
+def test_a_background_job_cleans_up_when_the_site_ends_it(tmp_path):
+    command = [sys.executable, "-c", ENDED_BY_THE_SITE, tmp_path]
+    assert subprocess.run(command, cwd=ROOT, timeout=WAIT_S, check=False).returncode == 130
+    assert (tmp_path / "cleaned").exists()
+
+
 @pytest.mark.parametrize(("name", "status"), [("runbank", 1), ("node", 3), ("site", 1)])
 def test_a_server_stops_once_its_data_folder_is_deleted_and_leaves_the_next_alone(tmp_path, name, status):
     folder, others = tmp_path / "var", {"url", "supervisor.sock", "open.html"}
