@@ -97,7 +97,7 @@ async def _act(request: HttpRequest, row: Bulk) -> None:
         if request.POST.get("shown_in") != str(shown_in):
             raise Problem("conflict", OUTDATED)
         await _confirm(row, actor_of(request), set(request.POST.getlist("seen")), shown_in)
-    else:
+    elif bulks.is_unfinished(row):  # any other may expire now, and its key would then pay all of it again
         await bulks.send_rest(row, actor_of(request), FORM_WAIT_S)
 
 

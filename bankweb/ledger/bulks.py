@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from django.conf import settings
 from django.db import Error as DatabaseError
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 
 from bankweb import store
 from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
@@ -111,17 +111,19 @@ async def send(
     wait_s: float,
     file: bytes | None = None,
     only_in: int = 0,
+    bulk_id: str = "",
 ) -> Bulk:
     """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
 
-    A draft pays nothing unless the bank is in the incarnation ``only_in``, if that is given.
+    A draft pays nothing unless the bank is in the incarnation ``only_in``, if that is given. ``bulk_id``
+    names the stored request that is continued, which then does not expire.
 
     Raises:
         Problem: the key belongs to another request (422), or the request could not be stored (503).
             Nothing was done then.
     """
     request = _request_of(actor, owner, key, transfers, name, file)
-    request.row.incarnation = only_in or None
+    request.row.id, request.row.incarnation = bulk_id or request.row.id, only_in or None
     row = await keys.run_once(Key(owner, key, request.row.body_hash), _begin(request, actor, transfers))
     if row.id not in _running:
         return row
@@ -131,7 +133,8 @@ async def send(
 
 
 async def send_rest(row: Bulk, actor: str, wait_s: float, only_in: int = 0) -> Bulk:
-    return await send(actor, row.owner, row.key, await transfers_of(row), row.name, wait_s, only_in=only_in)
+    transfers = await transfers_of(row)
+    return await send(actor, row.owner, row.key, transfers, row.name, wait_s, only_in=only_in, bulk_id=row.id)
 
 
 async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
@@ -352,9 +355,11 @@ async def describe(row: Bulk) -> schemas.BulkResult:
 
 def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
     """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner."""
-    _delete_expired(EXPIRED_PER_REQUEST * len(attempts))
+    expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
+    delete_first(EXPIRED_PER_REQUEST * len(attempts), expired.order_by("updated"))
     rows = []
     for (wanted, columns, file), token, actor in attempts:
+        delete_first(1, expired.filter(owner=wanted.owner, key=wanted.key))
         row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
         if row is None:
             row = wanted
@@ -377,10 +382,10 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
     return rows
 
 
-def _delete_expired(portion: int) -> None:
+def _expired() -> QuerySet[Bulk]:
     old = Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
     is_recent_upload = ~Q(name="") & Q(is_draft=False, updated__gte=now() - datetime.timedelta(UPLOAD_DAYS))
-    delete_first(portion, old.exclude(UNFINISHED | is_recent_upload).order_by("updated"))
+    return old.exclude(UNFINISHED | is_recent_upload)
 
 
 def _log_action(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:

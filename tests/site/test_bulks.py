@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import datetime
 import gzip
 import importlib
 import re
@@ -13,6 +14,7 @@ import msgspec
 import pytest
 from asgiref.sync import sync_to_async
 from django.core.files.base import ContentFile
+from django.db.models import F
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
 from consensus.client.bulks import Progress, encode_progress
@@ -311,6 +313,40 @@ async def clerk(site: Site, settings) -> Clerk:
 
 def hidden_fields(page: str) -> dict[str, str]:
     return dict(re.findall(r'type="hidden" name="(seen|shown_in)" value="(\w+)"', page))
+
+
+async def two_days_pass() -> None:
+    from bankweb.ledger.models import Bulk
+
+    await settled()
+    await Bulk.objects.aupdate(updated=F("updated") - datetime.timedelta(days=2))
+
+
+@pytest.mark.parametrize("is_dropped", [False, True], ids=["completed", "dropped"])
+async def test_an_old_page_does_not_pay_an_expired_request_again(clerk: Clerk, bank: FakeBank, is_dropped):
+    bank.verdicts = ["commit", "refused:no_majority"]
+    request = (await send(clerk.site)).json
+    assert request["state"] == "incomplete"
+    await (clerk.confirm(request["url"], do="drop") if is_dropped else send(clerk.site))
+    await two_days_pass()
+    bank.submitted.clear()
+    await clerk.confirm(request["url"])
+    assert bank.submitted == []
+
+
+async def test_an_expired_preview_that_is_confirmed_shows_its_result(clerk: Clerk):
+    url = await clerk.preview("1,2,7\n")
+    await two_days_pass()
+    await clerk.confirm(url)
+    assert (await clerk.site.get(f"/api{url}")).json.get("statuses") == ["committed"]
+
+
+async def test_an_expired_key_is_free_even_if_older_requests_await_deletion(site: Site, monkeypatch):
+    monkeypatch.setattr("bankweb.ledger.bulks.EXPIRED_PER_REQUEST", 1)
+    await send(site, key="older")
+    first = await send(site)
+    await two_days_pass()
+    assert (await send(site)).json["id"] != first.json["id"]
 
 
 async def test_a_preview_from_before_a_restore_pays_nothing(clerk: Clerk, bank: FakeBank):
