@@ -88,6 +88,8 @@ def trim_runs() -> None:
     run_folders = [path for path in folder().glob("live-*") if path.is_dir()]
     for path in newest_first(run_folders, _last_write_time)[RUNS_MAX:]:
         shutil.rmtree(path, ignore_errors=True)  # two recordings may begin at once
+        if path.exists():
+            _log.warning("the old recording %s could not be deleted", path)
     for path in folder().glob("*.part"):
         with contextlib.suppress(FileNotFoundError):
             if time.time() - path.stat().st_mtime > ABANDONED_S:
