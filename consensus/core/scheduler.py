@@ -525,6 +525,18 @@ class Scheduler:
     def is_pending(self, tx: TxId) -> bool:
         return tx in self.waiters or tx in self._postponed
 
+    def on_owner_changed(self, accounts: Iterable[AccountId]) -> list[Transaction]:
+        """Clients' transactions were routed by the old owners. Returns the waiting ones, to route anew."""
+        stale = []
+        for account in accounts if self._ctx.has_convoys else ():
+            if type(claim := self.claims.get(account)) is Transaction:
+                self._release(claim.tx, [account])
+            for waiter in self.queue_of(account):
+                if type(waiter.request) is Transaction:
+                    self.withdraw(waiter)
+                    stale.append(waiter.request)
+        return stale
+
     def cancel_prepare(self, tx: TxId) -> None:
         if tx in self._prepares:
             self.withdraw(self._prepares[tx])

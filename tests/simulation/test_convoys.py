@@ -351,3 +351,28 @@ def test_a_member_whose_payer_has_begun_to_move_is_sent_again_instead_of_aborted
     bank.hop(12)
     assert statuses(bank) == [0, 0, 0, None]
     assert [(each.numbers, each.reason) for each in bank.refusals(1)] == [([4], Refusal.MIGRATING)]
+
+
+def behind_a_dead_cluster(*transfers):
+    bank = bank_with((1, 21), (1, 22))
+    for node in (7, 8, 9):
+        bank.crash(node)
+    bank.hop()
+    for transfer in transfers:
+        bank.pay(*transfer)
+    return bank
+
+
+def test_a_waiter_whose_receiver_moves_here_becomes_a_local_transfer():
+    bank = behind_a_dead_cluster((1, 11))
+    bank.step(4, Move(b"a plan", 0, 1, (11,)))
+    bank.hop(110)
+    assert (bank.client.outcome(3).status, bank.client.outcome(3).parts) == (0, ())
+    assert commits_begun(bank) == 1
+
+
+def test_a_waiter_whose_payer_moves_away_is_sent_there_at_once():
+    bank = behind_a_dead_cluster((2, 21))
+    bank.step(1, Move(b"a plan", 0, 2, (2,)))
+    bank.hop(10)
+    assert [(each.numbers, each.reason) for each in bank.refusals(1)] == [([3], Refusal.WRONG_OWNER)]
