@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import sqlite3
 from collections.abc import AsyncIterator, Callable
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -24,13 +25,14 @@ def _fill_database() -> None:
 
     A filler table takes the free pages. Then dummy sessions take what is left in the session table's pages.
     """
+    tomorrow = timezone.now() + timedelta(days=1)  # a sign-in would delete expired sessions, and so make room
     with connection.cursor() as cursor:
         cursor.execute("CREATE TABLE filler (bytes)")
         cursor.execute("PRAGMA max_page_count = 1")
         _write_until_full(lambda size: cursor.execute("INSERT INTO filler VALUES (zeroblob(%s))", [size]))
     _write_until_full(
         lambda size: Session.objects.create(
-            session_key=secrets.token_hex(16), session_data="x" * size, expire_date=timezone.now()
+            session_key=secrets.token_hex(16), session_data="x" * size, expire_date=tomorrow
         )
     )
 

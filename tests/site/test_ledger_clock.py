@@ -21,8 +21,8 @@ async def test_a_request_from_the_future_is_not_taken_for_a_running_one():
 
     now = datetime.datetime.now(datetime.UTC)
     with pytest.raises(Problem, match="still at work"):
-        keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, "", now))
-    keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, "", now + HOUR))
+        keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, now))
+    keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, now + HOUR))
     assert [bulks.is_running(Bulk(updated=at)) for at in (now, now + HOUR)] == [True, False]
 
 
