@@ -44,6 +44,13 @@ class Transaction:
     def age(self):
         return self.age_us, self.id
 
+    def age_at(self, time_s):
+        """A transaction that is refused and sent again gets a new age, but its locks keep the earlier one."""
+        ages_us = [
+            each.age_us for each in self.attempts if each.carrier is self and each.proposed_s <= time_s
+        ]
+        return min(ages_us, default=self.age_us), self.id
+
     def __str__(self):
         name = "convoy" if self.id.session.endswith(CONVOY_SUFFIX) else "transaction"
         return f"{name} {self.id.session.hex()[:4]}-{self.id.number}"
@@ -56,6 +63,7 @@ class Attempt:
     carrier: Transaction
     proposed_s: float
     slot: int
+    age_us: int
 
 
 @dataclass
@@ -182,7 +190,7 @@ class Aborts:
                 self._convoys[carrier] = cluster
                 carrier.stamped_s = min(member.stamped_s for member in members)
             for each in (carrier, *members):
-                each.attempts.append(Attempt(carrier, proposed_s, slot))
+                each.attempts.append(Attempt(carrier, proposed_s, slot, item.age_us))
 
     def _note_outcomes(self, result, decided, proposed_s):
         for number, outcome in zip(result.numbers, result.outcomes, strict=True):
@@ -275,7 +283,7 @@ class Aborts:
         receivers = set(transfer.legs[2::2])
         is_alone = transfer.attempts[-1].carrier is transfer  # then ages decide, however wrong they are
         return any(
-            other.age < transfer.age and (is_alone or not self._only_seems_older(other, transfer))
+            other.age_at(to_s) < transfer.age and (is_alone or not self._only_seems_older(other, transfer))
             for other in self._rivals(transfer, from_s, to_s)
             if not receivers.isdisjoint(other.accounts) and len(self._clusters_of(other)) > 1
         )
