@@ -13,8 +13,10 @@ from dataclasses import dataclass, field
 import pytest
 
 from consensus.core.bank.machine import Applied, Machine
+from consensus.core.proposal_queue import ProposalQueue
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import InputGroup, Requests
+from consensus.protocol.messages import entries
 from consensus.protocol.messages.client import Status, Submit
 from consensus.protocol.messages.entries import Convoy, CrossPrepare, Decide
 from consensus.protocol.messages.txn import TxPrepare, TxVote
@@ -96,6 +98,7 @@ class Aborts:
         self._held = defaultdict(dict)
         self._moved = defaultdict(set)
         self._no_votes_s = {}
+        self._abort_queued_s = {}
         self._aborts = {}
         self._slots = Counter()
 
@@ -103,7 +106,7 @@ class Aborts:
 
     @contextmanager
     def watching(self):
-        step, apply = Replica.step, Machine.apply
+        step, apply, add_control = Replica.step, Machine.apply, ProposalQueue.add_control
 
         def step_and_note(replica, now_us, input):
             outputs = step(replica, now_us, input)
@@ -118,7 +121,13 @@ class Aborts:
                 self._on_slot(machine.own, machine.state, batch, results)
             return results
 
+        def add_and_note(queue, entry):
+            if type(entry) is entries.Abort:  # it may wait long for a slot
+                self._abort_queued_s[entry.session, entry.number] = time.monotonic()
+            return add_control(queue, entry)
+
         with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(ProposalQueue, "add_control", add_and_note)
             patch.setattr(Replica, "step", step_and_note)
             patch.setattr(Machine, "apply", apply_and_note)
             yield self
@@ -222,9 +231,9 @@ class Aborts:
         return set().union(*({topology.initial_owner(id).id, *self._moved[id]} for id in transfer.accounts))
 
     def _gave_up_s(self, abort):
-        """When the participant voted no, or else when the coordinator proposed the abort."""
+        """When the participant voted no, or else when the coordinator queued the abort."""
         if abort.attempt is None:
-            return abort.proposed_s
+            return self._abort_queued_s.get(abort.transfer.id, abort.proposed_s)
         return self._no_votes_s.get((*abort.attempt.carrier.id, abort.attempt.slot), abort.proposed_s)
 
     def _cause(self, abort):
