@@ -112,6 +112,7 @@ class Waiter(Struct, eq=False):
     respects_places: bool
     given_up: frozenset[AccountId] = frozenset()
     """Where its place holds nobody back any more."""
+    is_stuck: bool = False
 
 
 class Obstacle(Struct):
@@ -364,8 +365,10 @@ class Scheduler:
         for rival in rivals:
             if rival.coordinator != self._ctx.cluster.id:
                 self._ask(rival)
-        if self._is_beside_convoys(waiter) and any(map(self._may_wait, self._waits_indirectly_for(waiter))):
-            self._ask(waiter.request)  # this reports it as stuck
+        if self._is_beside_convoys(waiter) and not waiter.is_stuck:
+            waiter.is_stuck = any(map(self._may_wait, self._waits_indirectly_for(waiter)))
+            if waiter.is_stuck:
+                self._ask(waiter.request)
 
     def _is_patient(self, waiter: Waiter) -> bool:
         return any(self._queues[account].is_patient for account in waiter.accounts)
