@@ -47,11 +47,10 @@ class Transaction:
         return self.age_us, self.id
 
     def age_at(self, time_s):
-        """A transaction that is refused and sent again gets a new age, but its locks keep the earlier one."""
-        ages_us = [
-            each.age_us for each in self.attempts if each.carrier is self and each.proposed_s <= time_s
-        ]
-        return min(ages_us, default=self.age_us), self.id
+        """A transaction that is sent again gets a new age. It waits with that of its next attempt."""
+        attempts = [each for each in self.attempts if each.carrier is self]
+        begun = sum(each.proposed_s <= time_s for each in attempts)
+        return min((each.age_us for each in attempts[: begun + 1]), default=self.age_us), self.id
 
     def __str__(self):
         name = "convoy" if self.id.session.endswith(CONVOY_SUFFIX) else "transaction"
