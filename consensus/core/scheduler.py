@@ -35,7 +35,8 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 * A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
   transaction waits there for up to ``patience_us``, by default a second. A prepare gives way to an older
   transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
-  member of a cycle is stuck, so the one behind the oldest gives way, or overtakes if only places lead there.
+  member of a cycle is stuck, so the one behind the oldest gives way. Any other prepare that waits for a
+  stuck holder, even through the places of others, overtakes all places from then on.
 * Another cluster's convoy that holds accounts here waits for nothing more, so nobody gives way to it.
 """
 
@@ -408,11 +409,11 @@ class Scheduler:
         stuck = self._stuck = set(filter(self._is_open, self._stuck))
         self.give_way_to(stuck, only_holders=True)
         for waiter in self._prepares.values():
-            if waiter.respects_places and self._is_beside_convoys(waiter):
-                parties = (each.party for each in self._waits_indirectly_for(waiter))
-                if any(p and p.tx in stuck and _age(p) < _age(waiter.request) for p in parties):
-                    waiter.respects_places = False
-                    self._changed += waiter.accounts
+            may_overtake = waiter.respects_places and self._is_beside_convoys(waiter)
+            parties = (each.party for each in self._waits_indirectly_for(waiter))
+            if may_overtake and any(party and party.tx in stuck for party in parties):
+                waiter.respects_places = False
+                self._changed += waiter.accounts
 
     # --- timing out ------------------------------------------------------------------------
 

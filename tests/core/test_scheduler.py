@@ -304,3 +304,13 @@ def test_the_work_of_looking_past_a_waiting_bulk_is_linear_in_its_accounts():
     accounts.passes = 0
     leader.prepare("C", *range(12, 21))
     assert (leader.started, accounts.passes) == ("AC", 1)
+
+
+def test_an_older_prepare_behind_a_stuck_holder_overtakes_those_who_queued_long_before():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, 1), leader.cross("B", 12, 1)
+    leader.wait(60)
+    leader.prepare("C", 11, 12, older_ms=500)
+    leader.stuck("A")
+    leader.end("A", is_commit=False)
+    assert (leader.started, leader.aborted) == ("AC", {})
