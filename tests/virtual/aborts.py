@@ -261,7 +261,8 @@ class Aborts:
         """For how much of the last ``lock_wait_ms`` of its wait some account of it was locked."""
         locked_s, from_s = 0, max(transfer.began_s, to_s - self._lock_wait_s)
         for lock in sorted(self._locks_on(transfer, from_s, to_s), key=lambda lock: lock.from_s):
-            if not self._only_seems_older(lock.holder, transfer):
+            is_long = lock.from_s <= to_s - self._lock_wait_s and lock.to_s >= to_s  # whoever came first
+            if is_long or not self._only_seems_older(lock.holder, transfer):
                 begin_s, end_s = max(from_s, lock.from_s), min(to_s, lock.to_s)
                 locked_s += max(0, end_s - begin_s)
                 from_s = max(from_s, end_s)
