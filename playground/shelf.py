@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -10,6 +11,7 @@ from typing import Any, Final
 import msgspec
 from django.utils.text import slugify
 
+from consensus.simulation.sandbox.exercises.exercise import warnings_on
 from consensus.simulation.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
 from consensus.simulation.sandbox.play import Request, play
 from consensus.simulation.sandbox.stories import Story
@@ -65,6 +67,7 @@ def own_exercises(file: Path) -> list[dict[str, Any]]:
         raise BuildError(f"{file}: {error.strerror}") from None
     except ValueError as error:
         raise BuildError(f"{file}: {error}") from None
+    sys.stderr.writelines(f"Warning: {warning}\n" for each in exercises for warning in warnings_on(each))
     return [msgspec.to_builtins(each.published()) | {"chapter": COURSE_CHAPTER} for each in exercises]
 
 

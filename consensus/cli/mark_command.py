@@ -20,7 +20,7 @@ from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.results import Marks
 from consensus.course.mark.table import BYTES_MAX, ColumnError, Purpose
 from consensus.simulation.sandbox.exercises import files
-from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
+from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of, warnings_on
 from consensus.simulation.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
 from consensus.text_files import read_start
@@ -100,6 +100,8 @@ def main(options: dict[str, Any]) -> int:
         sandbox = _sandbox_of(options["playground"])
         exercises, file = _exercises(options["exercise"])
         _check_outputs(options, file)
+        for exercise in exercises if file else ():
+            sys.stderr.writelines(f"Warning: {warning}\n" for warning in warnings_on(exercise))
         if options["answers"] is None:
             _print_links(exercises, sandbox or marking.LOCAL_SANDBOX, options)
         else:

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from consensus.protocol.types import NodeId
 from consensus.protocol.vocabulary import NO_OP
+from consensus.simulation.sandbox import migrations
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
 from consensus.simulation.sandbox.one_value.outlook import may_be_chosen
@@ -214,6 +215,23 @@ def _is_owned(at: BankAtBeat, account: int, cluster: int) -> bool:
     return at.bank.shape.account_named(account) in at.bank.ahead[cluster].accounts
 
 
+def _is_frozen(at: BankAtBeat, account: int) -> bool:
+    return migrations.is_frozen(at.bank.ahead, at.bank.shape.account_named(account))
+
+
+def _is_copied(at: BankAtBeat, account: int) -> bool:
+    copied = {copy.id for state in at.bank.ahead.values() for copy in migrations.copies_in(state)}
+    return at.bank.shape.account_named(account) in copied
+
+
+def _move_is(*stages: migrations.Stage) -> Callable[..., bool]:
+    def holds(at: BankAtBeat, account: int) -> bool:
+        bank = at.bank
+        return migrations.stage_of(bank.ahead, bank.acceptances, bank.shape.account_named(account)) in stages
+
+    return holds
+
+
 def _leads(at: BankAtBeat, node: NodeId) -> bool:
     replica = at.bank.nodes[node].replica
     return replica is not None and replica.leader is not None
@@ -233,6 +251,11 @@ _OF_A_BANK: Final = (
     ),
     _Kind("account 1 is locked", _is_locked),
     _Kind("account 1 is in cluster 2", _is_owned),
+    _Kind("account 1 is frozen", _is_frozen),
+    _Kind("account 1 is copied", _is_copied),
+    _Kind("account 1's move has flipped", _move_is("flipped", "finished")),
+    _Kind("account 1's move has finished", _move_is("finished")),
+    _Kind("account 1's move has rolled back", _move_is("rolled back")),
     _Kind("n1 leads", _leads),
     _Kind("n1 is down", lambda at, node: not at.bank.nodes[node].up),
     _event("n1 crashes", lambda at, node: at.bank.crashes[node]),
@@ -257,6 +280,7 @@ _PLACES: Final = {
 }
 _NEGATIONS: Final = {
     " is not ": " is ",
+    " has not ": " has ",
     " does not crash": " crashes",
     r" does not (\w+)": r" \1s",
     "^nothing ": "a value ",

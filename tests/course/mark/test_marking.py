@@ -239,6 +239,21 @@ def test_a_teachers_file_is_checked_and_its_link_can_be_answered(run, tmp_path):
     assert run("--exercise", f"{file}:second", answers, "--output", answers)[0] == 2
 
 
+@pytest.mark.parametrize(
+    ("goal", "warnings"),
+    [
+        ("account 1's move has flipped, account 1 is not in cluster 1", 1),
+        ("account 1's move has flipped and account 1 is not in cluster 1", 0),
+        ("account 1 is frozen, account 1's move has flipped", 0),
+    ],
+)
+def test_a_teacher_is_warned_of_an_order_that_the_solution_does_not_show(run, tmp_path, goal, warnings):
+    file = tmp_path / "mine.yaml"
+    file.write_text(f"{{name: mine, title: T, task: Do., bank: 2x1, goal: [{goal}], solution: [move 1 2]}}")
+    status, _, errors = run("--exercise", file)
+    assert (status, errors.count("same instant")) == (0, warnings)
+
+
 def test_nothing_is_written_while_the_column_of_answers_is_in_doubt(run, tmp_path):
     answers, book, filled = (tmp_path / name for name in ("a.csv", "book.csv", "filled.csv"))
     answers.write_text(table_of(("name", "work", "remark"), ("S1", RIGHT, ""), ("S2", RIGHT, TASK)))

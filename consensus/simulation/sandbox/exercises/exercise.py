@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import pairwise
 from typing import Final
 from urllib.parse import urlencode
 
@@ -91,6 +92,19 @@ def check(exercise: Exercise) -> None:
     if attempt(msgspec.structs.replace(request, ahead=BEATS_MAX)).is_solved:
         raise RefusedError("goal: It comes true without any move, if the student only presses Play.")
     _check_answers(exercise)
+
+
+def warnings_on(exercise: Exercise) -> list[str]:
+    """What may be unfair in an exercise that has passed the check."""
+    beats = play(exercise.request(exercise.start + exercise.solution)).beats
+    reached = [beat.reached for beat in beats if beat.reached is not None]
+    return [
+        f"{exercise.name}: its solution meets “{first}” and “{second}” in the same instant. A right answer "
+        "may meet them the other way round, and would fail. If the order does not matter, "
+        "join them with “and”."
+        for before, after in pairwise(reached)
+        for first, second in pairwise(exercise.goal[before:after])
+    ]
 
 
 def _check_answers(exercise: Exercise) -> None:

@@ -246,3 +246,64 @@
     - [kill 1]
     - [1, kill 1]
     - [3, kill 1]
+
+- name: before-the-flip
+  title: Between freeze and flip
+  level: easy
+  task: Account 1 is moving. Crash n1 between the freeze and the flip, and let the move finish all the same.
+  bank: 2x1
+  start: [move 1 2]
+  allowed: [kill, restart]
+  goal: [n1 crashes while account 1 is frozen, account 1’s move has finished]
+  hints:
+    - The freeze is on n1’s disk, so n1 finds the move again.
+    - Only n1 can log the flip. It must come back.
+  solution: [kill 1, restart 1]
+  must_pass:
+    - [1, restart 1]
+  must_fail:
+    - [2, restart 1]
+    - [4, restart 1]
+    - [kill 1]
+    - [restart 2]
+
+- name: copied-in-vain
+  title: Copied in vain
+  level: medium
+  task: Let cluster 2 log its copy of account 1, and get the move rolled back all the same. Then move the account after all.
+  bank: 2x1
+  start: [move 1 2]
+  allowed: [deliver, hold, drop, cut, mend, move]
+  goal: [account 1’s move has rolled back while account 1 is copied, account 1’s move has finished]
+  hints:
+    - The source flips only when it hears that the copy is logged, and it does not wait for ever.
+    - Cut the link after the copy. Mend it after the rollback, and click account 1.
+  solution: [until 2 copy chosen, cut 1-2, until 1 rollback chosen, mend 1-2, move 1 2]
+  must_pass:
+    - [1, drop 2-1 MoveReply 2, cut 1-2, 4, mend 1-2, until 2 drop chosen, move 1 2]
+  must_fail:
+    - [cut 1-2, until 1 rollback chosen, mend 1-2, move 1 2]
+    - [1, drop 2-1 MoveReply 2]
+    - [1, cut 1-2, until 1 rollback chosen, mend 1-2]
+
+- name: unknown-flip
+  title: A flip that nobody knows
+  level: exam
+  task: Kill cluster 1’s leader when the flip is chosen, but before any node knows that. Let the move finish all the same.
+  bank: 2x3
+  start: [move 1 2]
+  allowed: [kill, stand]
+  goal:
+    - cluster 1’s leader crashes while account 1’s move has flipped and account 1 is frozen
+    - account 1’s move has finished
+  hints:
+    - The flip is chosen as soon as a majority has accepted it. The account stays frozen until a node applies it.
+    - The next leader finds the flip in a promise. Leave the cluster a majority.
+  solution: [until 1 flip accepted, kill 1]
+  must_pass:
+    - [kill 6, until 1 flip accepted, kill 1, stand 2]
+  must_fail:
+    - [until 1 flip proposed, kill 1]
+    - [until 1 flip chosen, kill 1]
+    - [until 1 flip accepted, kill 1, kill 2]
+    - [until 1 flip accepted, kill 2]

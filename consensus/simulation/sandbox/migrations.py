@@ -1,0 +1,57 @@
+"""How far the move of an account has come, and who serves the account meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Literal
+
+from consensus.core.bank.migration_state import PartAnswer, Phase
+from consensus.core.bank.state import BankState
+from consensus.protocol.codec import decode_batch
+from consensus.protocol.messages.entries import MoveFlip, MoveRollback
+from consensus.protocol.messages.migration import MovedAccount, Step
+from consensus.protocol.types import AccountId, ClusterId
+from consensus.simulation.chosen import Acceptances
+
+States = Mapping[ClusterId, BankState]
+Stage = Literal["", "undecided", "flipped", "finished", "rolled back"]
+
+
+def is_frozen(states: States, account: AccountId) -> bool:
+    return any(account in state.moves.migrating for state in states.values())
+
+
+def copies_in(state: BankState) -> list[MovedAccount]:
+    """Those that a destination has logged, and has neither activated nor dropped."""
+    return [copy for batch in state.moves.incoming.values() for copy in batch.accounts]
+
+
+def stage_of(states: States, logs: Mapping[ClusterId, Acceptances], account: AccountId) -> Stage:
+    """Of the account's latest move. A move is decided when its entry is chosen, whoever knows that."""
+    moves = [
+        (part, source, answer)
+        for source, state in states.items()
+        for part, answer in state.moves.parts.items()
+        if account in answer.taken
+    ]
+    if not moves:
+        return ""
+    _, source, answer = max(moves, key=lambda move: move[0])
+    if answer.phase == Phase.MIGRATING:
+        return _unapplied_decision(states[source], logs[source], answer)
+    if answer.phase == Phase.ROLLED_BACK:
+        return "rolled back"
+    batch = states[source].moves.batches.get(answer.number)
+    is_active = batch is None or states[batch.destination].moves.step((source, answer.number)) == Step.ACTIVE
+    return "finished" if is_active else "flipped"
+
+
+def _unapplied_decision(state: BankState, log: Acceptances, answer: PartAnswer) -> Stage:
+    """The first one counts, so the search ends at a gap."""
+    slot = state.slot + 1
+    while slot in log.chosen:
+        for entry in decode_batch(log.chosen[slot].value).entries:
+            if isinstance(entry, MoveFlip | MoveRollback) and entry.number == answer.number:
+                return "flipped" if isinstance(entry, MoveFlip) else "rolled back"
+        slot += 1
+    return "undecided"
