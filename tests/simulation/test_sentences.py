@@ -89,6 +89,14 @@ def the_leaders_count_is_told_as_the_truth(patch):
     patch.setattr(rounds, "_standing", unheard)
 
 
+def repeated_messages_have_no_arrow(patch):
+    patch.setattr(picture, "_passed_trips", lambda moment, first_trip: [])
+
+
+def repeated_requests_have_no_arrow(patch):
+    patch.setattr(picture, "_passed_requests", lambda moment: [])
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("mutation", "complaint"),
@@ -98,6 +106,8 @@ def the_leaders_count_is_told_as_the_truth(patch):
         (chosen_is_told_once_it_is_known, "chosen without a word"),
         (chosen_is_drawn_once_it_is_known, "another meaning of chosen"),
         (the_leaders_count_is_told_as_the_truth, "This is false: .* not chosen"),
+        (repeated_messages_have_no_arrow, "has no arrow"),
+        (repeated_requests_have_no_arrow, "No arrow brings"),
     ],
 )
 def test_the_random_runs_find_a_false_narrator(monkeypatch, mutation, complaint):

@@ -18,6 +18,7 @@ from consensus.protocol.types import TxId
 from consensus.protocol.vocabulary import ENTRIES, MESSAGES
 from consensus.simulation.sandbox.words import is_worth_naming
 from consensus.simulation.scene import SESSION
+from tests.simulation.arrows import Arrows
 
 
 class Sent(NamedTuple):
@@ -1081,7 +1082,9 @@ class Claims:
 def witnessed(run):
     """The beats of a run, each of which is checked."""
     witness = Witness(run.bank)
+    arrows = Arrows(witness)
     for beat in run.beats():
+        arrows.check(beat.scene)
         check_beat(witness, beat, run.facts)
         yield beat
 

@@ -20,6 +20,14 @@ test("an arrow runs from the beat in which a message leaves to the one in which 
   assert.deepEqual(trips(exchangeOfBeats(beats, 2)), [[0, 1, "arrived"], [0, 2, "arrived"]]);
 });
 
+test("a message that leaves and arrives between two beats has an arrow, after that of its question", () => {
+  const answered = beat([]);
+  Object.assign(answered.scene, { passed: [{ id: "b", from: 1, to: 2, label: "abort!", start: 0.5, end: 1 }], landed: { a: 0.5 } });
+  const exchange = exchangeOfBeats([beat([{ id: "a", from: 2, to: 1, label: "decided?" }]), answered], 1);
+  assert.deepEqual(trips(exchange), [[0, 0.5, "arrived"], [0.5, 1, "arrived"]]);
+  assert.doesNotMatch(JSON.stringify(diagramOf(exchange, { top: 0, width: 1200, height: 500 }, () => ({}))), /NaN/);
+});
+
 test("a message to a node that has died does not arrive", () => {
   const beats = [beat([{ id: "a", from: 1, to: 2 }]), beat([], ["up", "down", "up"])];
   assert.deepEqual(trips(exchangeOfBeats(beats, 1)), [[0, 1, "lost"]]);

@@ -58,6 +58,10 @@ class Bank(ManualCluster):
         """Those that a candidate has collected in its last campaign. It forgets them when it leads."""
         self.notes: list[Note] = []
         """What has happened since the caller last replaced this list."""
+        self.arrivals: dict[Trip, int] = {}
+        """The messages that have arrived since the caller last cleared this, each with its time."""
+        self.taken: dict[tuple[NodeId, Request], int] = {}
+        """Likewise the requests that a leader has queued, to propose them later."""
         self.ahead: dict[ClusterId, BankState] = {}
         """The state of the replica that has applied the most, even if its process has died since."""
         self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
@@ -312,6 +316,7 @@ class Bank(ManualCluster):
         for trip in trips:
             if self.reaches(trip.source, trip.target):
                 frames.setdefault((trip.source, trip.target), []).append(trip)
+                self.arrivals[trip] = self.now_us
         for (source, target), frame in frames.items():
             messages = [trip.message for trip in frame]
             if self.watchman is not None:
@@ -330,6 +335,9 @@ class Bank(ManualCluster):
         self.notes.append(Note("asked", node, request))
         self.request(node, self.client.send(self.now_us, request, node))
         self.settle(node)
+        replica, tx = self.nodes[node].replica, TxId(SESSION, request.number)
+        if replica is not None and (replica.queue.pending or tx in replica.scheduler.waiters):
+            self.taken[node, request] = self.now_us
 
     # --- faults ------------------------------------------------------------------------------
 

@@ -12,6 +12,7 @@ from consensus.simulation.manual_cluster import Flight, Note
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
 from consensus.simulation.sandbox.facts import Fact
+from consensus.simulation.sandbox.network import Trip
 from consensus.simulation.scene import SESSION, role_of
 
 Fields = dict[str, Any]
@@ -103,6 +104,11 @@ class Moment:
             for message in input.messages
             if type(message) is kind
         ]
+
+    def has_brought(self, trip: Trip) -> bool:
+        """Whether it has arrived in this happening."""
+        arrived = (trip.target, trip.message) in self.received(type(trip.message))
+        return arrived and self.bank.arrivals.get(trip) == self.bank.now_us
 
     def cluster(self, node: NodeId) -> int:
         return self.bank.topology.cluster_by_node[node].id

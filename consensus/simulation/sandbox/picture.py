@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from consensus.core.paxos.paxos import Phase
@@ -48,6 +49,7 @@ def scene_of(
         "requests": [cards.request_of(bank, request, is_blocked) for request in bank.client.requests],
         "faults": _faults(bank),
         "arcs": _arcs(bank),
+        **_between_beats(moment, first_trip),
     }
     if bank.shape.is_unreplicated:
         for cluster in clusters:
@@ -231,28 +233,73 @@ def _confirmations(moment: Moment, node: NodeId) -> Mark:
 
 
 def _messages(bank: Bank, news: list[News], first_trip: int) -> list[Mark]:
-    marks, homes = [], bank.topology.cluster_by_node
+    marks = []
     deposing = next(filter(bank.deposes, bank.network.trips), None)
     for trip in bank.network.trips:
-        mark = scene.message_of(trip.source, trip.target, trip.message) | {
-            "id": f"m{trip.id}",
-            "name": trip.name,
-        }
+        mark = _trip(bank, trip) | {"name": trip.name}
         if _serves_a_read(bank, trip):
             mark["type"] = "read.confirm" if mark["type"] == "heartbeat" else "read.ack"
         elif trip is deposing:
             mark["deposes"] = True
         elif _is_quiet(bank, trip, news, first_trip):
             mark["isQuiet"] = True
-        if isinstance(trip.message, paxos.Accepted):
-            mark["tx"] = _letter_in(bank, trip)
-        if is_between_peers(trip.message, homes[trip.source].id, homes[trip.target].id):
-            mark["isPeers"] = True
         mark["isOld"] = trip.id < first_trip
         mark["isHeld"] = trip.is_held
         mark["lost"] = bank.loses(trip)
         marks.append(mark)
     return marks
+
+
+def _trip(bank: Bank, trip: Trip) -> Mark:
+    homes = bank.topology.cluster_by_node
+    mark = scene.message_of(trip.source, trip.target, trip.message) | {"id": f"m{trip.id}"}
+    if isinstance(trip.message, paxos.Accepted):
+        mark["tx"] = _letter_in(bank, trip)
+    if is_between_peers(trip.message, homes[trip.source].id, homes[trip.target].id):
+        mark["isPeers"] = True
+    return mark
+
+
+def _between_beats(moment: Moment, first_trip: int) -> Mark:
+    """A repetition has no beat, so it can leave and arrive between two, and yet cause a record.
+
+    Such messages have ``passed``. Their ``start`` and ``end`` are shares of the way from the beat before, in
+    the order of time. ``landed`` has the ends of the other messages, so that no answer precedes its question.
+    """
+    bank = moment.bank
+    passed = [*_passed_trips(moment, first_trip), *_passed_requests(moment)]
+    if not passed:
+        return {}
+    landed = {
+        f"m{trip.id}": at_us
+        for trip, at_us in bank.arrivals.items()
+        if trip.id < first_trip and not _is_quiet(bank, trip, [], first_trip)
+    }
+    instants = {bank.now_us, *landed.values(), *(each[key] for each in passed for key in ("start", "end"))}
+    shares = {at_us: rank / len(instants) for rank, at_us in enumerate(sorted(instants), 1)}
+    return {
+        "passed": [each | {"start": shares[each["start"]], "end": shares[each["end"]]} for each in passed],
+        "landed": {name: shares[at_us] for name, at_us in landed.items()},
+    }
+
+
+def _passed_trips(moment: Moment, first_trip: int) -> Iterator[Mark]:
+    """Of equal messages the last one. Of those who keep asking in vain, only what this beat is about."""
+    bank, last = moment.bank, {}
+    for trip, at_us in bank.arrivals.items():
+        is_in_vain = isinstance(trip.message, txn.TxResolve | txn.TxPending) and not moment.has_brought(trip)
+        if trip.id >= first_trip and not is_in_vain and not _is_quiet(bank, trip, [], first_trip):
+            mark, left_us = _trip(bank, trip), at_us - bank.network.delay_us(trip.source, trip.target)
+            last[repr(mark | {"id": ""})] = mark | {"start": left_us, "end": at_us}
+    yield from last.values()
+
+
+def _passed_requests(moment: Moment) -> Iterator[Mark]:
+    """A leader may take a request in silence, and propose it a moment later."""
+    for (node, request), at_us in moment.bank.taken.items():
+        if moment.leads(node) and (node, request) not in moment.noted("asked"):
+            mark = {"from": "client", "to": node, "type": "request", "label": "again", "tx": request.letter}
+            yield mark | {"id": f"{request.letter} to {node} {at_us}", "start": at_us - 1, "end": at_us}
 
 
 def _dropped(moment: Moment) -> list[Mark]:

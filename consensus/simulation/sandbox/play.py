@@ -15,6 +15,8 @@ from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
+from consensus.protocol.messages.txn import TxDecision, TxPrepare
+from consensus.protocol.vocabulary import MESSAGES
 from consensus.simulation import scene
 from consensus.simulation.invariants import Violation
 from consensus.simulation.sandbox import moves
@@ -338,12 +340,22 @@ class Run:
         while not (is_resting := is_at_rest(bank)) and bank.pass_to_next(until_us):
             news = self._fresh_news()
             if not all(each.is_aside for each in news):
-                return self._beat([], news)
+                return self._beat(self._unseen_causes(news), news)
             self._begin_happening()
         if is_resting and not self._request.rule:
             check_at_rest(bank)
         self._end, facts = ending_of(bank)
         return self._beat(facts, [])
+
+    def _unseen_causes(self, news: list[News]) -> list[Fact]:
+        """A repetition has no beat. Without a word on it, a participant would seem to act alone."""
+        causes = [
+            fact("arrives", trip.source, other=trip.target, word=MESSAGES[type(trip.message)].noun)
+            for trip in self.bank.arrivals
+            if trip.id >= self._first_trip and isinstance(trip.message, TxPrepare | TxDecision)
+            if self._moment.has_brought(trip) and any(each.node == trip.target for each in news)
+        ]
+        return list(dict.fromkeys(causes))
 
     def _begin_happening(self, move: str = "") -> None:
         self._moment = Moment(self.bank, move)
@@ -373,6 +385,8 @@ class Run:
         marks = scene_of(moment, news, self._first_trip, self._end == "blocked", damage) if is_wanted else {}
         self._count += 1
         self._first_trip = bank.network.next_id
+        bank.arrivals.clear()
+        bank.taken.clear()
         steps = [f"{moment.cluster(each.node)} {step}" for each in news for step in each.steps]
         self._steps += steps
         self.facts = self._caption(opening, news)

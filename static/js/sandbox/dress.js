@@ -47,6 +47,7 @@ export function dress(scene, rooms = []) {
     messages: merged(scene.messages.filter((message) => !isIncidental(message))).map((message) =>
       dressMessage(message, styles),
     ),
+    passed: scene.passed?.map((message) => dressMessage(message, styles)),
   };
 }
 

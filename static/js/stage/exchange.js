@@ -5,7 +5,7 @@
  * @property {{label?: string, number?: number, ms?: number, pauseMs?: number, clusters: object[], title?: string}[]} columns instants,
  *   the present last, each with the clusters of a scene (stage.js). After a pause, `ms` counts from 0 again.
  * @property {object[]} arrows messages of a scene, each with the columns `start` and `end`; `isFlying` if it has not
- *   arrived yet
+ *   arrived yet. A fraction is an instant between two columns
  * @property {number} total how many columns there will be in the end
  * @property {object[]} clusters as they are now
  * @property {object[]} [requests] the cards of the transactions
@@ -25,15 +25,14 @@ export function exchangeOfBeats(beats, index) {
   const past = beats.slice(0, index + 1);
   for (const [column, { scene }] of past.entries()) {
     const flying = [...arrows.values()].filter(({ isFlying }) => isFlying);
-    for (const arrow of flying) Object.assign(arrow, landingOf(arrow, scene));
-    for (const message of (scene.messages ?? []).filter(({ isQuiet }) => !isQuiet)) {
+    for (const arrow of flying) Object.assign(arrow, landingOf(arrow, scene, column));
+    for (const arrow of passedArrowsOf(scene, column)) arrows.set(arrow.id, arrow);
+    for (const message of (scene.messages ?? []).filter(({ isQuiet }) => !isQuiet).flatMap(withRequest)) {
       // A message that shared another's pill left with it.
       const start = (arrows.get(message.id) ?? flying.find((arrow) => message.isOld && isAlike(arrow, message)))?.start;
-      // The cells on the lanes say which slot it is.
-      const label = message.type?.startsWith("accept") ? message.label.replace(/ slots? \S+/, "") : labelOf(message);
       arrows.set(message.id, {
         ...message,
-        label,
+        label: labelOf(message),
         isOld: false,
         start: start ?? column,
         end: column + 1,
@@ -56,11 +55,33 @@ export function exchangeOfBeats(beats, index) {
   return { columns, total, arrows: [...arrows.values()], clusters, requests, isByHand, canAdd, open: [...open] };
 }
 
+/** A scene leaves out a request that is answered at once. Between lanes there is room for both. */
+function withRequest(reply) {
+  const { id, from, to, answers } = reply;
+  return answers
+    ? [{ ...reply, id: `${id} asked`, type: "request", from: to, to: from, label: answers }, reply]
+    : [reply];
+}
+
 /** Promises cross each other's lanes, so one that reports values says whose they are. */
 function labelOf({ type, from, label, cargo = [] }) {
+  // The cells on the lanes say which slot it is.
+  if (type?.startsWith("accept")) return label.replace(/ slots? \S+/, "");
   if (type !== "promise" || cargo.length === 0) return label;
   const briefly = ({ tx, text }) => (tx ? text.replace(/.* in slot \d+/, tx) : text.replace(/ in slot \d+/, ""));
   return `Promise: n${from} has ${cargo.map(briefly).join(", ")}`;
 }
 
-const landingOf = ({ to, lost }, scene) => ({ isFlying: false, lost: lost || nodeIn(scene, to)?.state === "down" });
+const landingOf = ({ id, to, lost }, scene, column) => ({
+  isFlying: false,
+  lost: lost || nodeIn(scene, to)?.state === "down",
+  end: column - 1 + (scene.landed?.[id] ?? 1),
+});
+
+const passedArrowsOf = ({ passed = [] }, column) =>
+  passed.map((message) => ({
+    ...message,
+    label: labelOf(message),
+    start: column - 1 + message.start,
+    end: column - 1 + message.end,
+  }));

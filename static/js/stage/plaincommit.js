@@ -10,7 +10,9 @@ export function exchangeWithRecords(beats, index) {
   const messages = beats.flatMap(({ scene }) => scene.messages ?? []);
   if (!beats[0].scene.clusters[0]?.nodes[0]?.records || messages.some(({ type }) => type.startsWith("move.")))
     return exchangeOfBeats(beats, index);
-  const plain = beats.map((beat, column) => recast(beat, beats[Math.max(0, column - 1)].scene, messages));
+  const plain = beats.map((beat, column) =>
+    recast(withoutRepetitions(beat, beats[column + 1]), beats[Math.max(0, column - 1)].scene, messages),
+  );
   return { ...upTo(plain, index), whole: upTo(plain, plain.length - 1) };
 }
 
@@ -29,17 +31,14 @@ function recast({ scene, ...beat }, before, allMessages) {
     const own = { role, note: node.note.replace("leader", role), accounts: cluster.accounts, isFirst: index === 0 };
     return { ...cluster, nodes: [{ ...node, ...own, written, was: { state, doubt } }] };
   });
-  // At a blocked end, only repetitions have set out.
-  const messages = scene.messages.filter(({ isOld }) => isOld !== false || beat.end !== "blocked");
-  return { ...beat, scene: { ...scene, clusters, messages: messages.flatMap(withRequest) } };
+  return { ...beat, scene: { ...scene, clusters } };
 }
 
-/** A scene leaves out a request that is answered at once. Between lanes there is room for both. */
-function withRequest(reply) {
-  const { id, from, to, answers } = reply;
-  return answers
-    ? [{ ...reply, id: `${id} asked`, type: "request", from: to, to: from, label: answers }, reply]
-    : [reply];
+/** At a blocked end, only repetitions have set out. They matter only if the run goes on, and they can arrive. */
+function withoutRepetitions(beat, next) {
+  if (beat.end !== "blocked") return beat;
+  const messages = beat.scene.messages.filter(({ isOld, lost }) => isOld !== false || (next && !lost));
+  return { ...beat, scene: { ...beat.scene, messages } };
 }
 
 function upTo(beats, index) {

@@ -5,6 +5,8 @@
  * @typedef {object} Scene
  * @property {Cluster[]} clusters
  * @property {Message[]} [messages] those on their way
+ * @property {Message[]} [passed] those that have left and arrived since the beat before, each with its `start` and `end`
+ *   as shares of that time. `landed` then has the ends of other messages, by their ids
  * @property {{tx: string, text: string, state?: string, outcome?: string, node?: number, tone?: "bad"}[]} [requests]
  *   each has a letter, `tx`, which it wears on its messages, cells and locks
  * @property {{from: number, to: number, label?: string, fault?: string}[]} [arcs] links between clusters; with a

@@ -15,6 +15,8 @@ const STEP = { arrow: 104, label: 76, plain: 56 };
 const RECORDED_STEP = 148;
 /** On a phone they get their short names, and the last round is squeezed, at most to this. */
 const SQUEEZED_STEP = 48;
+/** The room for each instant between two columns, at which a message leaves or arrives. */
+const BETWEEN_STEP = 44;
 const PAUSE_WIDTH = 16;
 const STRETCH_MAX = 1.8;
 const HEAD = 44;
@@ -137,8 +139,12 @@ function offsetsOf({ columns, arrows }, arrowStep) {
     if (arrows.some(({ start }) => start === column)) return arrowStep;
     return label || columns[column + 1]?.label || columns[column + 1]?.pauseMs ? STEP.label : STEP.plain;
   };
+  const instants = [...new Set(arrows.flatMap(({ start, end }) => [start, end]))];
   const offsets = [0];
-  for (const step of columns.map(stepAfter)) offsets.push(offsets.at(-1) + step);
+  for (const [column, step] of columns.map(stepAfter).entries()) {
+    const between = instants.filter((instant) => instant > column && instant < column + 1);
+    offsets.push(offsets.at(-1) + Math.max(step, between.length && (between.length + 1) * BETWEEN_STEP));
+  }
   return offsets;
 }
 
@@ -152,7 +158,11 @@ function layOutColumns(exchange, left, right, arrowStep) {
   const first = exchange.first ?? Math.max(fitting, afterPause);
   const length = afterPause < 0 && exchange.first === undefined ? total * STEP.arrow : offsets.at(-1) - offsets[first];
   const stretch = Math.max(1, Math.min(STRETCH_MAX, (right - left) / length));
-  return { first, x: (column) => left + (offsets[column] - offsets[first]) * stretch };
+  const offsetAt = (instant) => {
+    const [before, after] = [offsets[Math.floor(instant)], offsets[Math.ceil(instant)]];
+    return before + (after - before) * (instant % 1);
+  };
+  return { first, x: (instant) => left + (offsetAt(instant) - offsets[first]) * stretch };
 }
 
 function layOutLanes({ clusters: all, open }, { top, height, hasClient, opens }) {
@@ -227,7 +237,7 @@ function wayOf({ from, to, start, end, look }, { lanes, left, x, columns }) {
     { x: x(end), y: lanes.get(to).y },
   ];
   const rimAt = (id, column) => {
-    const hasCell = lanes.get(id).node && column > 0 && column < columns.length && changeOf(id, columns, column, a);
+    const hasCell = lanes.get(id).node && column > 0 && columns[column] && changeOf(id, columns, column, a);
     return Math.min(0.3, (hasCell ? RIM : 2) / Math.hypot(b.x - a.x, b.y - a.y));
   };
   const head = 1 - rimAt(to, end);
