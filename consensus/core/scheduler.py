@@ -406,8 +406,9 @@ class Scheduler:
         if not (self._stuck and self._has_new_waits):
             return
         self._has_new_waits = False
-        stuck = self._stuck = set(filter(self._is_open, self._stuck))
-        self.give_way_to(stuck, only_holders=True)
+        # One that gave way at once is no longer open, but the waiters behind it would meet the same lock.
+        stuck, self._stuck = self._stuck, set(filter(self._is_open, self._stuck))
+        self.give_way_to(self._stuck, only_holders=True)
         for waiter in self._prepares.values():
             may_overtake = waiter.respects_places and self._is_beside_convoys(waiter)
             parties = (each.party for each in self._waits_indirectly_for(waiter))

@@ -25,7 +25,11 @@ class Leader:
         self.ctx.now_us, self.ctx.has_convoys = 10_000_000, has_convoys
         state = self.state = make_machine(HERE).state
         self.requests, self.started, self.aborted, self.asked, self.blamed = {}, "", {}, "", []
-        self.scheduler = Scheduler(self.ctx, lambda: state, lambda tx: True, lambda party: False, self._ask)
+        self.voted_on = ""
+        self.scheduler = Scheduler(self.ctx, lambda: state, self._is_open, lambda party: False, self._ask)
+
+    def _is_open(self, tx):
+        return chr(tx.number) not in self.voted_on
 
     def _ask(self, party):
         self.asked += chr(party.tx.number)
@@ -306,11 +310,21 @@ def test_the_work_of_looking_past_a_waiting_bulk_is_linear_in_its_accounts():
     assert (leader.started, accounts.passes) == ("AC", 1)
 
 
-def test_an_older_prepare_behind_a_stuck_holder_overtakes_those_who_queued_long_before():
+@pytest.mark.parametrize("voted_on", ["", "A"], ids=["it still waits", "its no vote came first"])
+def test_an_older_prepare_behind_a_stuck_holder_overtakes_those_who_queued_long_before(voted_on):
     leader = Leader(has_convoys=True)
     leader.cross("A", 11, 1), leader.cross("B", 12, 1)
     leader.wait(60)
     leader.prepare("C", 11, 12, older_ms=500)
+    leader.voted_on = voted_on
     leader.stuck("A")
     leader.end("A", is_commit=False)
     assert (leader.started, leader.aborted) == ("AC", {})
+
+
+def test_nobody_gives_way_to_a_stuck_holder_that_has_got_its_vote():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.prepare("B", 11)
+    leader.voted_on = "A"
+    leader.stuck("A")
+    assert leader.aborted == {}
