@@ -9,6 +9,7 @@ from consensus.client.connecting import connect
 from consensus.client.errors import (
     AbortedError,
     ClientError,
+    HistoryError,
     IncompleteError,
     OutcomeUnknownError,
     ReadError,
@@ -20,6 +21,7 @@ from consensus.client.errors import (
     UnreachableError,
 )
 from consensus.client.results import BulkResult, ReadValues, TxResult
+from consensus.client.statement import Gap, Line, Statement
 from consensus.client.sync import SyncBankClient
 from consensus.protocol.messages.client import Level
 
@@ -28,13 +30,17 @@ __all__ = [
     "BankClient",
     "BulkResult",
     "ClientError",
+    "Gap",
+    "HistoryError",
     "IncompleteError",
     "Level",
+    "Line",
     "OutcomeUnknownError",
     "ReadError",
     "ReadValues",
     "RefusedError",
     "SecretError",
+    "Statement",
     "SyncBankClient",
     "TransactionError",
     "TxResult",

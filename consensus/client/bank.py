@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
+from datetime import date
 from functools import partial
 from typing import Any, Final, Self, TypeVar
 
@@ -51,6 +52,7 @@ from consensus.client.results import (
 )
 from consensus.client.routing import Directory
 from consensus.client.session import OnDone, Pending, Session, Sessions, Unsettled
+from consensus.client.statement import Request, Statement
 from consensus.protocol.messages.client import (
     Leads,
     Level,
@@ -741,6 +743,39 @@ class BankClient:
                 )
                 futures.append(future)
         return futures
+
+    async def statement(
+        self,
+        account: AccountId,
+        *,
+        since: date | None = None,
+        until: date | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+        deadline_s: float | None = None,
+    ) -> Statement:
+        """The account's transfers, newest first, including every one that was acknowledged before the call.
+
+        Args:
+            since, until: dates or datetimes, in UTC unless they have a zone. The range includes the whole
+                day of a date, but not the moment of a datetime that is given as ``until``.
+            limit: the number of lines on a page; None for all.
+            cursor: the ``next`` of the page before. It remembers the range.
+            deadline_s: how long to wait for the account's balance; None for the topology's deadline.
+
+        Raises:
+            ValueError: an argument is malformed.
+            UnknownAccountError: there is no such account.
+            ReadError, SecretError: the account's cluster did not answer by the deadline.
+            HistoryError: the nodes are busy, or the bank was reset or restored since the first page.
+        """
+        from consensus.client.statement_call import read_statement  # loads NumPy
+
+        request = Request.checked(account, since, until, limit, cursor)
+        self._require_accounts((request.account,))
+        self.require_running()
+        read = partial(self.read, [request.account], deadline_s=self._timeout_s(deadline_s))
+        return await read_statement(self, request, read)
 
     def _require_accounts(self, accounts: Iterable[AccountId]) -> None:
         for account in accounts:

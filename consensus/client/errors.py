@@ -109,6 +109,19 @@ class ReadError(ClientError):
         super().__init__(text)
 
 
+class HistoryError(ClientError):
+    """The history cannot be read.
+
+    Attributes:
+        reason: ``busy`` if the nodes have too many queries, ``reset`` if the bank was reset or restored
+            since the first page, and ``unbalanced`` if a line does not fit the balance after it.
+    """
+
+    def __init__(self, text: str, reason: str) -> None:
+        self.reason = reason
+        super().__init__(text)
+
+
 class OperatorError(ClientError):
     """A node refuses an operator's command; the message gives the node's reason."""
 

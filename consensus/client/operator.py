@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final, Self
 
 from consensus.client.connection import NodeLink
@@ -16,6 +18,7 @@ from consensus.protocol.topology import Node
 CALL_TIMEOUT_S: Final = 5.0
 CALLS_MAX: Final = 1_000
 """Maximum number of calls without a reply on one connection."""
+_POLL_S: Final = 0.01
 
 
 class Operator:
@@ -69,10 +72,7 @@ class Operator:
         """
         if len(self._commands) >= CALLS_MAX:
             raise OperatorError(f"{CALLS_MAX} commands to {self._address} have no reply yet")
-        if self._link is None:
-            self._link = NodeLink(self._node, self._secret, Role.OPERATOR, self, name=self._name)
-            self._link.open()
-        link = self._link
+        link = self._opened_link()
 
         async def send(message: bytes) -> None:
             link.send(message)
@@ -86,6 +86,22 @@ class Operator:
         except TimeoutError:
             problem = "did not answer" if link.up else f"cannot be reached ({link.failure})"
             raise TimeoutError(f"the node at {self._address} {problem} within {timeout_s:g} s") from None
+
+    async def answers(self, timeout_s: float = CALL_TIMEOUT_S) -> bool:
+        """Whether the node is connected. Unlike :meth:`call`, it gives up when one attempt has failed."""
+        link = self._opened_link()
+        until_s = time.monotonic() + timeout_s
+        while not link.up and not link.failure and time.monotonic() < until_s:
+            self._link_changed.clear()
+            with suppress(TimeoutError):  # a failed attempt is no event
+                await asyncio.wait_for(self._link_changed.wait(), _POLL_S)
+        return link.up
+
+    def _opened_link(self) -> NodeLink:
+        if self._link is None:
+            self._link = NodeLink(self._node, self._secret, Role.OPERATOR, self, name=self._name)
+            self._link.open()
+        return self._link
 
     async def _wait_connected(self, link: NodeLink) -> None:
         while not link.up:

@@ -8,6 +8,7 @@ import os
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
+from datetime import date
 from typing import Any, Final, Self, TypeVar
 
 from consensus.client.bank import BankClient
@@ -15,6 +16,7 @@ from consensus.client.bulks import Save
 from consensus.client.checks import attach_result
 from consensus.client.errors import ClientError
 from consensus.client.results import BulkResult, ReadValues, TxResult
+from consensus.client.statement import Statement
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId
@@ -226,6 +228,23 @@ class SyncBankClient:
     ) -> dict[AccountId, int]:
         """The balances of accounts in any clusters; see :meth:`BankClient.balances`."""
         return self._call(lambda client: client.balances(accounts, level, deadline_s=deadline_s))
+
+    def statement(
+        self,
+        account: AccountId,
+        *,
+        since: date | None = None,
+        until: date | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+        deadline_s: float | None = None,
+    ) -> Statement:
+        """The account's transfers, newest first; see :meth:`BankClient.statement`."""
+        return self._call(
+            lambda client: client.statement(
+                account, since=since, until=until, limit=limit, cursor=cursor, deadline_s=deadline_s
+            )
+        )
 
     def close(self) -> None:
         """Close the client and stop its thread. A second call does nothing."""

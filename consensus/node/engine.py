@@ -23,9 +23,10 @@ from typing import Any, Final, Protocol
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import CheckpointDone, Event, Input, InputGroup, Persisted, ReplyTo, Send, Wake
 from consensus.node.clock import read_us
+from consensus.node.history import History
 from consensus.node.thrift import Thrift
 from consensus.protocol.codec import encode
-from consensus.protocol.messages.paxos import Accept, Heartbeat, HeartbeatAck
+from consensus.protocol.messages.paxos import Accept, Heartbeat, HeartbeatAck, StateChunk
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, Position, Slot
 from consensus.storage.checkpoint import CheckpointWriter
@@ -117,6 +118,7 @@ class Engine:
         seed = int.from_bytes(os.urandom(8), "big")
         self.replica = Replica(me, topology, opened.recovered, seed, wall_offset_us())
         self.replica.apply_group_slots = APPLY_GROUP_SLOTS
+        self.history = History(self.replica, files, opened.checkpoint_path.parent)
         self._thrift = Thrift(self.replica, host.transmit)
         for data_loss in filter(None, (opened.loss, self.replica.damage)):
             _log.error("this node does not vote until it has caught up: %s", data_loss)
@@ -173,7 +175,7 @@ class Engine:
         if outputs.replies:
             host.reply(outputs.replies, now_us)
         if outputs.checkpoint is not None:
-            self._checkpoints.begin(outputs.checkpoint)
+            self._checkpoints.begin(outputs.checkpoint, self.history.prepare_write())
         if outputs.truncate_to:
             self.journal.drop_below(outputs.truncate_to)
         deadline_us = replica.wake_at_us
@@ -194,6 +196,8 @@ class Engine:
             else:
                 if to and to[0] in members:
                     self._thrift.release()
+                    if type(message) is StateChunk and not message.index:
+                        self.history.write_soon()
                 transmit(to, data, urgent=type(message) in _URGENT_TYPES, is_idle=send.is_idle)
 
     def _timer_is_stale(self, deadline_us: int, now_us: int) -> bool:
@@ -240,7 +244,7 @@ class Engine:
 
         Returns False if the disk did not finish in time.
         """
-        self._is_closed = True
+        self._is_closed = self.history.files.is_closed = True
         self.clear_gate()
         if self._timer is not None:
             self._timer.cancel()
@@ -260,6 +264,7 @@ class Engine:
         self._host.end_turn()
 
     def _on_checkpoint_done(self, slot: Slot) -> None:
+        self.history.on_checkpoint_done(slot)
         self.step(CheckpointDone(slot))
 
     def _on_disk_failed(self, error: StorageError) -> None:

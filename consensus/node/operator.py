@@ -1,15 +1,16 @@
 """The commands that operators send to a node: their arguments, and what each does.
 
-A node executes commands even while it simulates a failure. docs/protocol/operator-commands.md describes every
-command and its reply.
+A node executes commands even while it simulates a failure, except queries of its history.
+docs/protocol/operator-commands.md describes every command and its reply.
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Annotated, Any, Final, NamedTuple, Protocol
 
@@ -21,11 +22,13 @@ from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
 from consensus.core.replica.transfer import StateReader
 from consensus.core.step_io import Cut, Hold, Move
+from consensus.history.holdings import LINES_MAX
 from consensus.net.wire import Wire
 from consensus.node.access_stats import ROWS_MAX, AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
+from consensus.node.history import History, TooManyQueries
 from consensus.node.membership import Membership
 from consensus.node.sampling import SAMPLED_PER_S
 from consensus.node.telemetry import Telemetry
@@ -215,6 +218,26 @@ class _AccessArgs(_Args):
     limit: Annotated[int, msgspec.Meta(ge=1, le=ROWS_MAX)] = ROWS_MAX
 
 
+class _HistoryArgs(_Args):
+    """See ``client.history.Source``."""
+
+    bank: str | None
+    incarnation: int
+    cluster: int
+
+
+class _BlockArgs(_HistoryArgs):
+    slot: Count
+    offset: Count
+
+
+class _ChangesArgs(_HistoryArgs):
+    account: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
+    low: Count
+    high: Count
+    lines: Annotated[int, msgspec.Meta(ge=1, le=LINES_MAX)]
+
+
 class CommandHandler:
     """Executes each command, and sends the reply on the connection (``wire``) that delivered the command."""
 
@@ -224,6 +247,7 @@ class CommandHandler:
         """Distinguishes this process from a later one."""
         self._restore_reader: StateReader | None = None
         self._claim: _Claim | None = None
+        self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
             "status": (_Args, lambda args, wire: node.status()),
             **{
@@ -276,6 +300,15 @@ class CommandHandler:
                 _AccessArgs,
                 lambda args, wire: node.access.document(args.pairs, args.sets, args.reads, args.limit),
             ),
+            "history_holdings": (_HistoryArgs, lambda args, wire: self._history(args).holdings()),
+            "history_block": (
+                _BlockArgs,
+                lambda args, wire: self._history(args).chunk(args.slot, args.offset),
+            ),
+            "history_changes": (
+                _ChangesArgs,
+                lambda args, wire: self._history(args).search(args.account, args.low, args.high, args.lines),
+            ),
             "nemesis": (Tampering, self._nemesis),
             "hash": (_HashArgs, lambda args, wire: inspect.hash_at(node.replica, args.slot)),
             "counters": (_CountersArgs, lambda args, wire: node.counters(args.reset)),
@@ -288,10 +321,13 @@ class CommandHandler:
 
     def execute(self, wire: Wire, commands: list[Command]) -> None:
         for command in commands:
-            reply = codec.encode(self._answer(wire, command))
-            if len(reply) > REPLY_BYTES_MAX:
-                reply = codec.encode(_refusal(command, "the reply is too large; request fewer rows"))
-            wire.send(reply)
+            reply = self._answer(wire, command)
+            if isinstance(reply.body, Coroutine):
+                task = asyncio.get_running_loop().create_task(_answer_later(wire, command, reply.body))
+                self._answering.add(task)
+                task.add_done_callback(self._answering.discard)
+            else:
+                _send(wire, command, reply)
 
     def forget(self, wire: Wire) -> None:
         if self._claim is not None and self._claim.wire is wire:
@@ -307,11 +343,8 @@ class CommandHandler:
         try:
             args = msgspec.convert(command.args, args_type)
             body = self._run_and_fit_reply(handler, args, wire)
-        except (msgspec.ValidationError, CommandError) as error:
-            return _refusal(command, str(error))
-        except Exception:
-            _log.exception("the command %s failed", command.name)
-            return _refusal(command, "the command failed; the node's log has the reason")
+        except Exception as error:
+            return _failure(command, error)
         return CommandReply(command.id, True, {} if body is None else body)
 
     def _run_and_fit_reply(self, handler: Callable[[Any, Wire], Any], args: Any, wire: Wire) -> Any:
@@ -330,6 +363,15 @@ class CommandHandler:
                 second_half = body["views"][len(body["views"]) // 2 :]
                 body = {**body, "views": second_half, "truncated": True}
         return body
+
+    def _history(self, args: _HistoryArgs) -> History:
+        node = self._node
+        is_same_log = (args.incarnation, args.cluster) == (node.incarnation, node.replica.ctx.cluster.id)
+        if not is_same_log or args.bank not in (None, node.folder.label.bank):
+            raise CommandError("this node has the history of another bank, incarnation or cluster")
+        if node.faults.failed:
+            raise CommandError("this node simulates a failure")
+        return node.engine.history
 
     # --- claims ----------------------------------------------------------------------
 
@@ -536,6 +578,28 @@ class CommandHandler:
 
     def _accounts(self, args: _AccountsArgs, wire: Wire) -> dict[str, Any]:
         return inspect.accounts(self._node.replica, args.ids, args.after, args.limit, args.changed)
+
+
+async def _answer_later(wire: Wire, command: Command, body: Coroutine[Any, Any, object]) -> None:
+    try:
+        reply = CommandReply(command.id, True, await body)
+    except Exception as error:
+        reply = _failure(command, error)
+    _send(wire, command, reply)
+
+
+def _send(wire: Wire, command: Command, reply: CommandReply) -> None:
+    data = codec.encode(reply)
+    if len(data) > REPLY_BYTES_MAX:
+        data = codec.encode(_refusal(command, "the reply is too large; request fewer rows"))
+    wire.send(data)
+
+
+def _failure(command: Command, error: Exception) -> CommandReply:
+    if isinstance(error, msgspec.ValidationError | CommandError | TooManyQueries):
+        return _refusal(command, str(error))
+    _log.error("the command %s failed", command.name, exc_info=error)
+    return _refusal(command, "the command failed; the node's log has the reason")
 
 
 def _refusal(command: Command, reason: str) -> CommandReply:

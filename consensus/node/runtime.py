@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from consensus.client.history import Replicas, Source
 from consensus.client.operator import Operator
 from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
@@ -31,6 +32,7 @@ from consensus.node.access_stats import AccessRecords, Heat
 from consensus.node.clock import read_us
 from consensus.node.engine import STOP_TIMEOUT_S, Engine, describe_journal, wall_offset_us
 from consensus.node.faults import Faults
+from consensus.node.history_filling import Filling
 from consensus.node.latency import Latencies
 from consensus.node.membership import Membership
 from consensus.node.operator import NOT_FORMED, CommandHandler
@@ -162,6 +164,7 @@ class Node:
     def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
+        self._filling = Filling(engine.history, self._history_peers)
         self.telemetry.set_incarnation(self.incarnation)
         engine.replica.trace_level = self.telemetry.level
         engine.replica.sample(*self.telemetry.sample)
@@ -206,6 +209,7 @@ class Node:
         exit_status = await self._exit_status
         warning_task.cancel()
         self._end_inquiry()
+        self._filling.stop()
         await self._server.stop()
         await self._peers.stop()
         for site in self._sites:
@@ -423,6 +427,8 @@ class Node:
 
     def peer_connected(self, node: NodeId, name: str, wire: Wire) -> None:
         self._update_send_tracing(node, name, wire)
+        if node in self.replica.ctx.others:
+            self._filling.ask_again()
 
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None:
         if self.faults.failed or (not incarnation and self._seeks_its_bank()):
@@ -512,6 +518,7 @@ class Node:
             "bank": self.label.bank,
             "shut_out": bool(trouble),
             **describe_journal(self.engine),
+            "history": self._filling.status(self.replica.acceptor.learner or self.replica.is_receiving_state),
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started_s, 3),
             "exposed": self._exposed,
@@ -606,6 +613,10 @@ class Node:
         tls = self.topology.nodes[node].tls
         return Operator(address.host, address.port, self._secret, name=f"node {self.me}", tls=tls)
 
+    def _history_peers(self) -> Replicas | None:
+        source = Source(self.label.bank, self.incarnation, self.replica.ctx.cluster.id)
+        return None if self.faults.failed else Replicas(source, self.replica.ctx.others, self._dial)
+
     def switch_incarnation(self, incarnation: int, learner: bool) -> None:
         """Discard the state, record the new ``incarnation`` on disk and announce it on every connection.
 
@@ -616,6 +627,7 @@ class Node:
         is_joining = learner and not self.incarnation
         if self._inquiry is not None and (incarnation >= self._inquiry.incarnation or not is_joining):
             self._end_inquiry()
+        self._filling.stop()
         self.engine.close()
         lives = self.replica.lives.known
         try:

@@ -82,6 +82,7 @@ class Limits(msgspec.Struct, frozen=True):
     retain_bytes: int = 4 << 20
     segment_bytes: int = 8 << 20
     peer_queue_bytes: int = 8 << 20
+    history_bytes: int = 256 << 20
 
 
 class Topology(msgspec.Struct, frozen=True, dict=True):

@@ -334,7 +334,8 @@ def dump(topology: Topology) -> str:
             value = getattr(settings, key)
             if value == int(value):
                 value = int(value)  # write 25 instead of 25.0
-            lines += [f"  # {spec.comment}", f"  {key}: {value}"]
+            is_omitted = key in topology_keys.NEW_KEYS and value == getattr(type(settings)(), key)
+            lines += [f"  # {spec.comment}", f"  {'# ' * is_omitted}{key}: {value}"]
     return "\n".join(lines) + "\n"
 
 

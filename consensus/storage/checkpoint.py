@@ -88,13 +88,14 @@ class CheckpointWriter:
     def busy(self) -> bool:
         return self._capture is not None
 
-    def begin(self, capture: Capture) -> None:
+    def begin(self, capture: Capture, first: Callable[[], object] = lambda: None) -> None:
+        """The thread calls ``first`` before it writes the checkpoint."""
         assert self._capture is None, "one checkpoint at a time"
         self._capture = capture
         self._pieces = SimpleQueue()
         thread = threading.Thread(
             target=self._run,
-            args=(capture.slot, capture.replace, self._pieces),
+            args=(capture.slot, capture.replace, self._pieces, first),
             name="checkpoint",
             daemon=True,
         )
@@ -131,8 +132,15 @@ class CheckpointWriter:
 
     # --- on the thread -----------------------------------------------------------
 
-    def _run(self, slot: Slot, is_whole_state: bool, pieces: SimpleQueue[list[Row] | None]) -> None:
+    def _run(
+        self,
+        slot: Slot,
+        is_whole_state: bool,
+        pieces: SimpleQueue[list[Row] | None],
+        first: Callable[[], object],
+    ) -> None:
         failure: StorageError | None = None
+        first()
         try:
             database = self._open_transaction()
             if database is None:

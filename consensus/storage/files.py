@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 _fdatasync: Final = getattr(os, "fdatasync", os.fsync)  # macOS has only fsync
 
 
-def run_in_thread(work: Callable[[], None], name: str) -> threading.Thread | None:
+def run_in_thread(work: Callable[[], object], name: str) -> threading.Thread | None:
     """Run ``work`` on a new thread, or on the calling thread if the system allows no further thread.
 
     Containers limit the total number of processes and threads. Returns the new thread, or None if the work

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+import yaml
 from hypothesis import strategies as st
 
 from consensus.protocol import topology_file, topology_keys
@@ -74,7 +75,7 @@ def test_generated_topology_survives_dump_and_parse(
 
 
 def test_every_key_of_the_file_has_a_comment() -> None:
-    lines = dump(generate()).splitlines()
+    lines = dump(generate()).replace("# history_bytes:", "history_bytes:").splitlines()
     checked_keys: set[str] = set()
     for previous_line, line in zip(["", *lines], lines, strict=False):
         key = line.strip().removeprefix("- ").partition(":")[0]
@@ -312,3 +313,9 @@ def test_topology_built_in_code_is_validated_too() -> None:
     )
     with pytest.raises(TopologyError, match=r"timings\.resend_ms: must be 1–60000, not 0"):
         topology_file.validate(invalid_topology)
+
+
+def test_a_key_that_earlier_releases_refuse_is_written_only_if_it_was_changed() -> None:
+    assert "history_bytes" not in yaml.safe_load(dump(generate()))["limits"]
+    small = msgspec.structs.replace(generate(), limits=Limits(history_bytes=1 << 20))
+    assert yaml.safe_load(dump(small))["limits"]["history_bytes"] == 1 << 20

@@ -4,6 +4,7 @@ import asyncio
 
 from consensus.client.exclusive import BankBusyError
 from consensus.client.rollout import rollout
+from consensus.history.holdings import Span, without
 from tests.virtual.bank import until
 
 KINDS = (
@@ -26,12 +27,14 @@ SPANS_S = (0.02, 0.3, 1.2, 3.5)
 class Faults:
     """``programs`` has the process of each client program, by name.
 
-    ``struck_s`` says when a fault first struck each cluster.
+    ``struck_s`` says when a fault first struck each cluster. ``only_copies`` has the slots of each cluster
+    that no running node but a wiped one had in its history.
     """
 
     def __init__(self, bank, random, programs, seen):
         self._bank, self._random, self._programs, self._seen = bank, random, programs, seen
         self.struck_s = {}
+        self.only_copies = {}
         self._wiped_clusters = set()
         self._down = set()
         self._has_rolled_out = False
@@ -76,6 +79,12 @@ class Faults:
         if node not in self._down and len(cluster.members) > 1 and cluster.id not in self._wiped_clusters:
             self._wiped_clusters.add(cluster.id)
             self._down.add(node)
+            histories = {
+                me: each.engine.history for me, each in self._bank.nodes.items() if me in cluster.members
+            }
+            own = histories.pop(node).holdings().spans if node in histories else [Span(1, 2**62)]
+            others = [span for history in histories.values() for span in history.holdings().spans]
+            self.only_copies[cluster.id] = [part for span in own for part in without(span, others)]
             self._bank.kill(node)
             self._bank.wipe(node)
             await self._start_later(node, span_s)

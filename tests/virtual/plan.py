@@ -27,6 +27,12 @@ THRESHOLDS = {
     "consensus.redistribution.mover:BASELINE_WAIT_S": (0.1,),
 }
 """Each has one of these values in half of the seeds, and its own in the others."""
+SMALL_HISTORY = {
+    "consensus.node.notes:BLOCK_ROWS": 30,
+    "consensus.node.history:CHUNK_BYTES": 2_000,
+    "consensus.client.account_changes:LINES_MAX": 25,
+}
+"""These hold for the odd seeds."""
 SKEWS_S = (0, 0, 0.05, 2, -2, 3_600)
 
 
@@ -69,6 +75,7 @@ def draw_plan(seed):
     payers = pick((0, 0, 1, 2)) if tellers else 2
     is_payroll = payers and random.random() < (0.2 if tellers else 0.6)
     setup = _draw_setup(random, is_payroll)
+    setup.constants.update(SMALL_HISTORY if seed % 2 else {})
     faults = tuple(random.sample(KINDS, pick((0, 0, 1, 3, len(KINDS)))))
     if random.random() < 0.05:
         faults = ("rollout",)

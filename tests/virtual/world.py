@@ -26,6 +26,7 @@ from tests.virtual.faults import Faults
 from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
 from tests.virtual.saves import Saves
+from tests.virtual.statements import check_after_restore, check_statements
 from tests.virtual.waits import Waits
 
 RESTORE_LOAD_S = 0.25
@@ -158,6 +159,8 @@ class World:
         self.books.check_history()
         self.books.check_balances(balances)
         assert {row.id: row.cluster for row in rows} == self._operators.owners, "the mover's report is wrong"
+        random, only_copies = self.random("statements"), self._faults.only_copies
+        self.seen += await check_statements(self.bank, self.books, random, only_copies)
 
     async def _restore(self, saved):
         programs = {
@@ -176,7 +179,9 @@ class World:
         async with self.bank.client() as client, self.bank.admin() as admin:
             await asyncio.gather(*(resolve(payment) for payment in self.books.payments if payment.progress))
             outcomes = await self._singles_after_restore(client, admin)
-            self.books.check_balances(await self._balances_at_rest(admin), lambda single: outcomes[single.id])
+            balances = await self._balances_at_rest(admin)
+        self.books.check_balances(balances, lambda single: outcomes[single.id])
+        await check_after_restore(self.bank, balances, self.random("statements"), self._faults.only_copies)
 
     async def _singles_after_restore(self, client, admin):
         """The outcomes by id, found as the site does: by the clusters' origins, or else by a resolve."""

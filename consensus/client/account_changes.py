@@ -1,0 +1,107 @@
+"""Finds an account's changes by their versions. Any cluster may have paid it, so all are asked. Internal."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from consensus.client.errors import HistoryError
+from consensus.client.history import Replicas
+from consensus.history.blocks import Change
+from consensus.history.holdings import CAUSES, LINES_MAX, Cause
+from consensus.protocol.types import AccountId
+
+HEDGE_S: Final = 0.5
+"""After this time without the answer, the next replicas are asked too."""
+ELECTION_S: Final = 1.0
+"""How long one statement waits in all for a cluster to have a leader."""
+PAUSE_S: Final = 0.05
+
+
+class AccountChanges:
+    """Every commit raises an account's version by one, so it is known what is missing."""
+
+    def __init__(self, account: AccountId, clusters: Sequence[Replicas]) -> None:
+        self._account, self._clusters = account, clusters
+        self._found: dict[int, Change] = {}
+        self._low, self._high = 1, 0
+        """Each version from ``_low`` to ``_high`` is either in ``_found``, or with no node that answers."""
+        self._patience_s = ELECTION_S
+
+    async def newest(self, high: int, above: int, lines_ahead: int = 1) -> Change | None:
+        """The newest known change with a version up to ``high`` and higher than ``above``.
+
+        About ``lines_ahead`` lines are fetched at once, for the calls that follow.
+        """
+        if not self._low <= high <= self._high:
+            lines = min(lines_ahead, LINES_MAX)
+            await self._fetch(max(above + 1, high - lines + 1), high, lines)
+        if high in self._found:
+            return self._found[high]
+        if all(version > high for version in self._found) and self._low > above + 1:
+            await self._fetch(above + 1, self._low - 1, lines=1)
+        version = max((version for version in self._found if above < version <= high), default=0)
+        return self._found.get(version)
+
+    def explain(self) -> tuple[Cause, str]:
+        """Why a version was not found. Nobody knows which cluster decided it."""
+        causes = {each.source.cluster: why for each in self._clusters if (why := each.cause())}
+        # If all claim to have everything, one has lost its leader a moment ago.
+        cause: Cause = max(causes.values(), key=list(CAUSES).index, default="unreachable")
+        names = ", ".join(str(cluster) for cluster in causes if causes[cluster] == cause)
+        where = f" (cluster{'s' * (',' in names)} {names})" if names and cause != "restore" else ""
+        return cause, f"{CAUSES[cause].capitalize()}{where}."
+
+    async def _fetch(self, low: int, high: int, lines: int) -> None:
+        self._found, self._low, self._high = {}, low, high
+        await self._ask_in_turn(lines)
+        while self._missing() and self._patience_s > 0 and any(map(_may_elect, self._clusters)):
+            began_s = time.monotonic()
+            await asyncio.sleep(PAUSE_S)
+            await self._ask_in_turn(lines)
+            self._patience_s -= time.monotonic() - began_s
+        if self._missing() and any(each.busy for each in self._clusters):
+            raise HistoryError("the nodes are busy with other queries of the history; try again", "busy")
+
+    def _missing(self) -> tuple[int, int] | None:
+        """The lowest and the highest of the versions that are still wanted."""
+        low, high = self._low, self._high
+        while high in self._found:
+            high -= 1
+        while low in self._found:
+            low += 1
+        return (low, high) if low <= high else None
+
+    async def _ask_in_turn(self, lines: int) -> None:
+        """Ask one replica of each cluster, and the next ones only for what is still missing."""
+        candidates = [(cluster, cluster.candidates) for cluster in self._clusters]
+        asking: set[asyncio.Task[list[Change]]] = set()
+        turn = 0
+        try:
+            while missing := self._missing():
+                asking |= {
+                    asyncio.create_task(cluster.changes(nodes[turn], self._account, *missing, lines))
+                    for cluster, nodes in candidates
+                    if turn < len(nodes)
+                }
+                if not asking:
+                    break
+                turn, next_turn_s = turn + 1, time.monotonic() + HEDGE_S
+                while asking and self._missing() and (wait_s := next_turn_s - time.monotonic()) > 0:
+                    done, asking = await asyncio.wait(asking, timeout=wait_s, return_when="FIRST_COMPLETED")
+                    for task in done:
+                        self._take(task.result(), lines)
+        finally:
+            for task in asking:
+                task.cancel()
+
+    def _take(self, changes: list[Change], lines: int) -> None:
+        if sum(len(change.lines) for change in changes) >= lines:  # it may have older ones, too
+            self._low = max(self._low, changes[-1].version)
+        self._found = {c.version: c for c in (*self._found.values(), *changes) if c.version >= self._low}
+
+
+def _may_elect(cluster: Replicas) -> bool:
+    return bool(cluster.holdings) and not cluster.has_leader

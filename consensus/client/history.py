@@ -1,0 +1,205 @@
+"""Asks the replicas of a cluster for its history, with the operator commands ``history_…``. Internal."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Any, Final, NamedTuple, Protocol, Self, TypeVar
+
+import msgspec
+
+from consensus.client.connection import BankIdentity
+from consensus.client.errors import OperatorError
+from consensus.client.operator import Operator
+from consensus.history.blocks import Block, Change, Chunk, Damaged, Found, Sealed, checked
+from consensus.history.holdings import BUSY, CAUSES, Cause, Holdings, Span, explained, widest, without
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
+
+T = TypeVar("T")
+
+ASK_TIMEOUT_S = 5.0
+_UNKNOWN_COMMAND: Final = "there is no command"
+"""How releases up to 0.6 refuse."""
+
+
+class Source(NamedTuple):
+    """Whose history is meant. A node refuses if it is another's; a ``bank`` of None matches any."""
+
+    bank: str | None
+    incarnation: int
+    cluster: ClusterId
+
+
+class Client(Protocol):
+    """What is needed of a ``BankClient`` that has heard from a node."""
+
+    topology: Topology
+    identity: BankIdentity
+    incarnation: int
+
+    @property
+    def leaders(self) -> dict[ClusterId, NodeId]: ...
+    @property
+    def failures(self) -> dict[NodeId, str]: ...
+    def operator(self, node: NodeId) -> Operator: ...
+
+
+class Missing(NamedTuple):
+    span: Span
+    cause: Cause
+
+
+class Replicas:
+    """Connections to ``nodes``, which are tried in their order, and what each has last said that it holds.
+
+    A node that is ``silent`` or ``outdated`` is not asked again. The ``busy`` ones are among the silent.
+    """
+
+    def __init__(self, source: Source, nodes: Iterable[NodeId], dial: Callable[[NodeId], Operator]) -> None:
+        self.source = source
+        self.nodes = list(nodes)
+        self.holdings: dict[NodeId, Holdings] = {}
+        self.silent: set[NodeId] = set()
+        self.busy: set[NodeId] = set()
+        self.outdated: set[NodeId] = set()
+        self._dial = dial
+        self._operators: dict[NodeId, Operator] = {}
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.gather(*(operator.close() for operator in self._operators.values()))
+
+    @property
+    def candidates(self) -> list[NodeId]:
+        """First come those that have answered before."""
+        nodes = (node for node in self.nodes if node not in self.silent and node not in self.outdated)
+        return sorted(nodes, key=lambda node: node not in self.holdings)
+
+    async def _ask(self, node: NodeId, name: str, reply_type: type[T], **args: int) -> T | None:
+        if node not in self._operators:
+            self._operators[node] = self._dial(node)
+        arguments: dict[str, Any] = self.source._asdict() | args
+        try:
+            if not await self._operators[node].answers(ASK_TIMEOUT_S):
+                raise ConnectionError
+            reply = await self._operators[node].call(name, timeout_s=ASK_TIMEOUT_S, **arguments)
+        except (TimeoutError, ConnectionError, OperatorError) as error:
+            self._give_up_on(node, str(error))
+            return None
+        return None if reply is None else msgspec.convert(reply, reply_type)
+
+    def _give_up_on(self, node: NodeId, reason: str) -> None:
+        self.holdings.pop(node, None)
+        (self.outdated if _UNKNOWN_COMMAND in reason else self.silent).add(node)
+        if BUSY in reason:
+            self.busy.add(node)
+
+    # --- what they hold --------------------------------------------------------------------
+
+    async def survey(self) -> None:
+        async def ask(node: NodeId) -> None:
+            if holdings := await self._ask(node, "history_holdings", Holdings):
+                self.holdings[node] = holdings
+
+        await asyncio.gather(*map(ask, self.candidates))
+
+    @property
+    def has_leader(self) -> bool:
+        """Whether a leader has answered. Without one, the newest commits may not have been applied."""
+        return any(holdings.leads for holdings in self.holdings.values())
+
+    @property
+    def applied(self) -> Slot:
+        return max((holdings.applied for holdings in self.holdings.values()), default=0)
+
+    def last_held(self, up_to: Slot) -> Slot:
+        spans = (span for holdings in self.holdings.values() for span in holdings.spans)
+        return max((min(span.last, up_to) for span in spans if span.first <= up_to), default=0)
+
+    def missing(self, whole: Span) -> list[Missing]:
+        """The slots that no node has which answered. Another may have those that would count as lost."""
+        spans = (span for holdings in self.holdings.values() for span in holdings.spans)
+        excuses = widest(*(holdings.excuses for holdings in self.holdings.values()))
+        unexcused: Cause = "unreachable" if self.silent else "upgrade" if self.outdated else "lost"
+        parts = (part for gap in without(whole, spans) for part in explained(gap, excuses))
+        return [Missing(span, unexcused if cause == "lost" else cause) for span, cause in parts]
+
+    def cause(self) -> Cause | None:
+        """Why a commit of this cluster may not be found; None if they have every one."""
+        causes = {each.cause for each in self.missing(Span(1, self.applied))}
+        if not self.has_leader:
+            causes.add("upgrade" if self.outdated else "unreachable")
+        return max(causes, key=list(CAUSES).index, default=None)
+
+    # --- reading -----------------------------------------------------------------------------
+
+    async def changes(
+        self, node: NodeId, account: AccountId, low: int, high: int, lines: int
+    ) -> list[Change]:
+        """See ``History.search``."""
+        found = await self._ask(
+            node, "history_changes", Found, account=account, low=low, high=high, lines=lines
+        )
+        if found is None:
+            return []
+        self.holdings[node] = found.holdings
+        return found.changes
+
+    async def block(self, slot: Slot) -> Sealed | None:
+        """The block that has ``slot``. A node that has lost it meanwhile is asked anew what it holds."""
+        for node in sorted(self.holdings, key=lambda node: self.holdings[node].leads):
+            if self.holdings[node].has(slot):
+                if block := await self._fetch(node, slot):
+                    return block
+                if node in self.holdings and (
+                    holdings := await self._ask(node, "history_holdings", Holdings)
+                ):
+                    self.holdings[node] = holdings
+                    if holdings.has(slot) and (block := await self._fetch(node, slot)):
+                        return block
+        return None
+
+    async def _fetch(self, node: NodeId, slot: Slot) -> Sealed | None:
+        data = b""
+        while chunk := await self._ask(node, "history_block", Chunk, slot=slot, offset=len(data)):
+            data += chunk.data
+            if len(data) >= chunk.size or not chunk.data:
+                try:
+                    checked(data)
+                except Damaged:
+                    return None
+                return Sealed(chunk.span, data)
+        return None
+
+    async def all_blocks(self, last: Slot) -> AsyncIterator[Block | Missing]:
+        """The slots up to ``last`` in their order, each once. Call :meth:`survey` first."""
+        slot = 1
+        while slot <= last:
+            part: Block | Missing
+            if sealed := await self.block(slot):
+                part = sealed.open().within(Span(slot, last))
+            elif (missing := self.missing(Span(slot, last))) and missing[0].span.first == slot:
+                part = missing[0]
+            else:  # they claim to have it, but do not deliver
+                for node in [node for node, holdings in self.holdings.items() if holdings.has(slot)]:
+                    self._give_up_on(node, "")
+                continue
+            yield part
+            slot = part.span.last + 1
+
+
+@asynccontextmanager
+async def replicas_of(client: Client) -> AsyncIterator[Sequence[Replicas]]:
+    """Those of each cluster. Followers come first, to spare the leader, and nodes that seem down last."""
+    ranks = dict.fromkeys(client.leaders.values(), 1) | dict.fromkeys(client.failures, 2)
+    async with AsyncExitStack() as stack:
+        clusters = []
+        for cluster in client.topology.clusters:
+            source = Source(client.identity.name or None, client.incarnation, cluster.id)
+            nodes = sorted(cluster.members, key=lambda node: ranks.get(node, 0))
+            clusters.append(await stack.enter_async_context(Replicas(source, nodes, client.operator)))
+        yield clusters

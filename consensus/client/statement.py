@@ -1,0 +1,129 @@
+"""An account's statement, and the request for one. docs/protocol/history.md says how it proves itself."""
+
+from __future__ import annotations
+
+from datetime import UTC, date, datetime, time, timedelta
+from typing import Final, NamedTuple
+
+import msgspec
+
+from consensus.client.arguments import check_integer
+from consensus.history.holdings import Cause
+from consensus.protocol.types import AccountId
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MILLISECOND: Final = timedelta(milliseconds=1)
+_DAY_MS: Final = 86_400_000
+
+
+class Line(msgspec.Struct, frozen=True):
+    """A committed transfer of the account.
+
+    Attributes:
+        id: of the transaction. The lines of a bulk have the bulk's id, and share version and balance.
+        time: when the transaction was decided, in UTC, by the clock of the leader that decided it.
+        amount: negative for a debit.
+        partner: the account on the other side; None if a transaction has several there.
+        version, balance: of the account after the transaction.
+    """
+
+    id: str
+    time: datetime
+    amount: int
+    partner: AccountId | None
+    version: int
+    balance: int
+
+
+class Gap(msgspec.Struct, frozen=True):
+    """Versions of the account whose transfers are not known. Together they changed it by ``amount``.
+
+    A gap that is older than all lines of the account is ``brought_forward``: its amount is a part of the
+    opening balance.
+    """
+
+    cause: Cause
+    amount: int
+    first_version: int
+    last_version: int
+    brought_forward: bool
+    detail: str
+
+
+class Statement(msgspec.Struct, frozen=True):
+    """The opening balance, the lines and the gaps that are not brought forward add up to the closing balance.
+
+    Attributes:
+        results: the lines, newest first.
+        complete: whether this page has no gaps.
+        next: the cursor of the page with older lines; None on the last page.
+    """
+
+    account: AccountId
+    results: list[Line]
+    gaps: list[Gap]
+    opening_balance: int
+    closing_balance: int
+    complete: bool
+    next: str | None
+
+
+class Cursor(NamedTuple):
+    """A page begins ``skip`` lines into ``version``, with ``balance``. The last ends above ``floor``."""
+
+    account: AccountId
+    incarnation: int
+    version: int
+    skip: int
+    floor: int
+    balance: int
+
+    @classmethod
+    def parse(cls, text: object, account: AccountId) -> Cursor:
+        try:
+            cursor = cls(*map(int, str(text).split("_")))
+        except (TypeError, ValueError):
+            cursor = None
+        if cursor is None or cursor.account != account or not all(0 <= each < 2**63 for each in cursor[:-1]):
+            raise ValueError(f"cursor: must be the `next` of a statement of account {account}")
+        return cursor
+
+    def __str__(self) -> str:
+        return "_".join(map(str, self))
+
+
+class Request(NamedTuple):
+    account: AccountId
+    since_ms: int | None
+    until_ms: int | None
+    limit: int | None
+    cursor: Cursor | None
+
+    @classmethod
+    def checked(cls, account: object, since: object, until: object, limit: object, cursor: object) -> Request:
+        """Raises ValueError."""
+        account = check_integer(account, "account")
+        lines = None if limit is None else check_integer(limit, "limit")
+        if lines is not None and lines < 1:
+            raise ValueError(f"limit: must be at least 1, not {lines}")
+        since_ms, until_ms = _bound_ms(since, "since", is_end=False), _bound_ms(until, "until", is_end=True)
+        if since_ms is not None and until_ms is not None and until_ms < since_ms:
+            raise ValueError("until: must not be before since")
+        return cls(
+            account, since_ms, until_ms, lines, None if cursor is None else Cursor.parse(cursor, account)
+        )
+
+
+def time_of(time_ms: int) -> datetime:
+    return _EPOCH + time_ms * _MILLISECOND
+
+
+def _bound_ms(value: object, name: str, is_end: bool) -> int | None:
+    """The first millisecond inside a range that begins at ``value``, or after one that ends there."""
+    if value is None:
+        return None
+    if isinstance(value, datetime):
+        return -((_EPOCH - value.replace(tzinfo=value.tzinfo or UTC)) // _MILLISECOND)
+    if isinstance(value, date):
+        return (datetime.combine(value, time(), UTC) - _EPOCH) // _MILLISECOND + is_end * _DAY_MS
+    raise ValueError(f"{name}: must be a date or a datetime, not {value!r:.40}")

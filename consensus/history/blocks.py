@@ -1,0 +1,236 @@
+"""A *block*: all commits that one cluster decided in some consecutive slots, as packed columns."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+import msgspec
+import numpy as np
+from crc32c import crc32c
+from numpy.typing import NDArray
+
+from consensus.history.holdings import Holdings, Span
+from consensus.protocol.messages.packed_arrays import Integers, highest, lowest, pack, unpack
+from consensus.protocol.types import AccountId, SessionId, Slot
+
+NO_PARTNER: Final = 0
+_CHECKSUM_BYTES: Final = 4
+
+
+class Damaged(ValueError):
+    """Stored or received bytes are not what was written."""
+
+
+class Change(msgspec.Struct, array_like=True, gc=False):
+    """What one commit did to one account. ``lines`` has (partner, amount); only a bulk has several."""
+
+    version: int
+    balance: int
+    time_ms: int
+    session: SessionId
+    number: int
+    lines: list[tuple[AccountId, int]]
+
+
+class Transfer(NamedTuple):
+    slot: Slot
+    time_ms: int
+    sender: AccountId
+    receiver: AccountId
+    amount: int
+    id: str
+
+
+def _view(packed: bytes) -> NDArray[np.signedinteger]:
+    return np.frombuffer(packed, f"<i{packed[-1]}", (len(packed) - 1) // packed[-1])
+
+
+class Column(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """Integers as packed distances from ``base``, which takes few bytes if they are close together."""
+
+    base: int
+    packed: bytes
+
+    @classmethod
+    def of(cls, values: Integers) -> Column:
+        base = (lowest(values) + highest(values) + 1) // 2 if len(values) else 0
+        return cls(base, pack(values - base))
+
+    @property
+    def values(self) -> Integers:
+        return unpack(self.packed) + self.base
+
+    def find(self, value: int) -> list[int]:
+        indexes: list[int] = (_view(self.packed) == value - self.base).nonzero()[0].tolist()
+        return indexes
+
+    def __getitem__(self, index: int) -> int:
+        width = self.packed[-1]
+        distance = self.packed[index * width : (index + 1) * width]
+        return self.base + int.from_bytes(distance, "little", signed=True)
+
+
+class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """All transactions but bulks, in the order of the log.
+
+    The columns up to ``sizes``, the numbers of legs, have an element for each transaction. The others have
+    one for each leg, with the version and the balance after it.
+    """
+
+    sessions: list[SessionId]
+    session_indexes: Column
+    numbers: Column
+    slots: Column
+    times_ms: Column
+    sizes: Column
+    accounts: Column
+    deltas: Column
+    versions: Column
+    balances: Column
+
+    def within(self, span: Span) -> Singles:
+        slots = self.slots.values
+        is_kept = (slots >= span.first) & (slots <= span.last)
+        masks = [is_kept] * 5 + [is_kept.repeat(self.sizes.values)] * 4
+        _, *columns = msgspec.structs.astuple(self)
+        return Singles(self.sessions, *(Column.of(c.values[m]) for c, m in zip(columns, masks, strict=True)))
+
+    def changes(self, account: AccountId, high: int) -> Iterator[Change]:
+        if not (legs := self.accounts.find(account)):
+            return
+        ends = self.sizes.values.cumsum()
+        for leg in reversed(legs):
+            if (version := self.versions[leg]) > high or not (delta := self.deltas[leg]):
+                continue  # a leg of 0 makes no version
+            row = int(ends.searchsorted(leg, "right"))
+            all_legs = range(ends.item(row) - self.sizes[row], ends.item(row))
+            partners = [self.accounts[other] for other in all_legs if self.deltas[other] * delta < 0]
+            line = (partners[0] if len(partners) == 1 else NO_PARTNER, delta)
+            session = self.sessions[self.session_indexes[row]]
+            yield Change(version, self.balances[leg], self.times_ms[row], session, self.numbers[row], [line])
+
+    def transfers(self) -> Iterator[Transfer]:
+        """A transaction of more than two legs is cut into transfers, by pairing its legs in their order."""
+        sessions = [session.hex() for session in self.sessions]
+        columns = (self.slots, self.times_ms, self.session_indexes, self.numbers, self.sizes)
+        legs = zip(self.accounts.values.tolist(), self.deltas.values.tolist(), strict=True)
+        for slot, time_ms, index, number, size in zip(*(c.values.tolist() for c in columns), strict=True):
+            own_legs = [next(legs) for _ in range(size)]
+            credited, receiver, due = (leg for leg in own_legs if leg[1] > 0), 0, 0
+            for sender, delta in own_legs:
+                debit = -delta
+                while debit > 0:
+                    receiver, due = (receiver, due) if due else next(credited)
+                    amount = min(debit, due)
+                    yield Transfer(slot, time_ms, sender, receiver, amount, f"{sessions[index]}-{number}")
+                    debit, due = debit - amount, due - amount
+
+
+class BulkCommit(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """The committed transfers of a bulk, in the packed columns of its entry and of its outcome."""
+
+    slot: Slot
+    time_ms: int
+    session: SessionId
+    number: int
+    accounts: bytes
+    pairs: bytes
+    amounts: bytes
+    versions: bytes
+    balances: bytes
+
+    def changes(self, account: AccountId, high: int) -> Iterator[Change]:
+        accounts = _view(self.accounts)
+        for index in (accounts == account).nonzero()[0].tolist():
+            if (version := _view(self.versions).item(index)) <= high:
+                pairs = np.frombuffer(self.pairs, "<u2")
+                (places,) = (pairs == index).nonzero()  # even for a sender, odd for a receiver
+                amounts = _view(self.amounts)[places // 2] * (places % 2 * 2 - 1)
+                lines = list(zip(accounts[pairs[places ^ 1]].tolist(), amounts.tolist(), strict=True))
+                balance = _view(self.balances).item(index)
+                yield Change(version, balance, self.time_ms, self.session, self.number, lines[::-1])
+
+    def transfers(self) -> Iterator[Transfer]:
+        parties = _view(self.accounts)[np.frombuffer(self.pairs, "<u2")]
+        columns = (parties[::2], parties[1::2], _view(self.amounts))
+        id = f"{self.session.hex()}-{self.number}"
+        for sender, receiver, amount in zip(*(column.tolist() for column in columns), strict=True):
+            yield Transfer(self.slot, self.time_ms, sender, receiver, amount, id)
+
+
+class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    span: Span
+    singles: Singles
+    bulks: list[BulkCommit]
+
+    def within(self, span: Span) -> Block:
+        """The block of those of its slots that are in ``span``."""
+        span = Span(max(span.first, self.span.first), min(span.last, self.span.last))
+        if span == self.span:
+            return self
+        return Block(span, self.singles.within(span), [bulk for bulk in self.bulks if span.has(bulk.slot)])
+
+    def changes(self, account: AccountId, high: int) -> Iterator[Change]:
+        """The account's changes up to version ``high``, newest first."""
+        of_bulks = (change for bulk in reversed(self.bulks) for change in bulk.changes(account, high))
+        of_singles = self.singles.changes(account, high)
+        return heapq.merge(of_singles, of_bulks, key=attrgetter("version"), reverse=True)
+
+    def transfers(self) -> Iterator[Transfer]:
+        """In the order of their slots. Within a slot, those of bulks come last."""
+        of_bulks = (transfer for bulk in self.bulks for transfer in bulk.transfers())
+        return heapq.merge(self.singles.transfers(), of_bulks, key=attrgetter("slot"))
+
+    def versions(self) -> tuple[Integers, Integers]:
+        """The account of each leg, and its version."""
+        accounts = [self.singles.accounts.values, *(_view(bulk.accounts) for bulk in self.bulks)]
+        versions = [self.singles.versions.values, *(_view(bulk.versions) for bulk in self.bulks)]
+        return np.concatenate(accounts), np.concatenate(versions)
+
+
+class Sealed(NamedTuple):
+    """A block as it lies in memory and in files, and as it travels."""
+
+    span: Span
+    data: bytes
+
+    @classmethod
+    def of(cls, block: Block) -> Sealed:
+        return cls(block.span, seal(block))
+
+    def open(self) -> Block:
+        return _block_decoder.decode(checked(self.data))
+
+
+class Chunk(msgspec.Struct, frozen=True):
+    """The reply to ``history_block``: a piece of a sealed block of ``size`` bytes."""
+
+    span: Span
+    size: int
+    data: bytes
+
+
+class Found(msgspec.Struct, frozen=True):
+    """The reply to ``history_changes``. ``holdings`` says which slots were searched."""
+
+    changes: list[Change]
+    holdings: Holdings
+
+
+_block_decoder: Final = msgspec.msgpack.Decoder(Block)
+
+
+def seal(value: msgspec.Struct) -> bytes:
+    data = msgspec.msgpack.encode(value)
+    return crc32c(data).to_bytes(_CHECKSUM_BYTES) + data
+
+
+def checked(sealed: bytes) -> memoryview:
+    """The MessagePack data in what :func:`seal` has made. Raises :class:`Damaged`."""
+    data = memoryview(sealed)[_CHECKSUM_BYTES:]
+    if not data or crc32c(data).to_bytes(_CHECKSUM_BYTES) != sealed[:_CHECKSUM_BYTES]:
+        raise Damaged("wrong checksum")
+    return data

@@ -1,0 +1,83 @@
+"""Which slots of its cluster's log a node's history covers, and why it lacks the others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from consensus.protocol.types import Slot
+
+Cause = Literal["restore", "upgrade", "retention", "lost", "unreachable"]
+Excuses = dict[Cause, Slot]
+"""For each cause, the last slot whose absence it explains."""
+CAUSES: Final[dict[Cause, str]] = {
+    "restore": "the bank was restored from a backup, and backups hold no history",
+    "upgrade": "the nodes ran an earlier release, which kept no history",
+    "retention": "the nodes have dropped their oldest history to make room",
+    "lost": "every copy of this history was lost or damaged",
+    "unreachable": "the nodes that may have this history cannot be reached",
+}
+"""Of several causes that may explain one gap, the last in this order is named."""
+LINES_MAX: Final = 1_000
+"""With this many lines and a whole bulk's more, a node's reply still fits a frame."""
+BUSY: Final = "too many queries of the history are waiting; try again later"
+
+
+class Span(NamedTuple):
+    first: Slot
+    last: Slot
+
+    def has(self, slot: Slot) -> bool:
+        return self.first <= slot <= self.last
+
+
+class Holdings(msgspec.Struct, frozen=True):
+    """The reply to ``history_holdings``. An established leader has applied every slot that a client saw."""
+
+    spans: list[Span]
+    excuses: Excuses
+    applied: Slot
+    leads: bool
+
+    def has(self, slot: Slot) -> bool:
+        return any(span.has(slot) for span in self.spans)
+
+
+def joined(spans: Iterable[Span]) -> list[Span]:
+    """The same slots in ascending spans that do not touch."""
+    result: list[Span] = []
+    for span in sorted(spans):
+        if result and span.first <= result[-1].last + 1:
+            result[-1] = Span(result[-1].first, max(result[-1].last, span.last))
+        else:
+            result.append(span)
+    return result
+
+
+def without(whole: Span, spans: Iterable[Span]) -> list[Span]:
+    """The parts of ``whole`` that are in none of ``spans``."""
+    parts, first = [], whole.first
+    for span in joined(spans):
+        parts.append(Span(first, min(span.first - 1, whole.last)))
+        first = max(first, span.last + 1)
+    return [part for part in (*parts, Span(first, whole.last)) if part.first <= part.last]
+
+
+def widest(*all_excuses: Excuses) -> Excuses:
+    result: Excuses = {}
+    for excuses in all_excuses:
+        result |= {cause: max(slot, result.get(cause, 0)) for cause, slot in excuses.items()}
+    return result
+
+
+def explained(gap: Span, excuses: Excuses) -> list[tuple[Span, Cause]]:
+    """The parts of ``gap``, each with its cause."""
+    parts: list[tuple[Span, Cause]] = []
+    first, limits = gap.first, widest(excuses, {"lost": gap.last})
+    for cause in CAUSES:
+        if (last := min(limits.get(cause, 0), gap.last)) >= first:
+            parts.append((Span(first, last), cause))
+            first = last + 1
+    return parts

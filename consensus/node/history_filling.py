@@ -1,0 +1,101 @@
+"""Fills the gaps in a node's history from the other members of its cluster, newest slots first.
+
+It asks with operator commands, which an earlier release refuses harmlessly. Nothing waits for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from consensus.client.history import Replicas
+from consensus.history.blocks import Sealed
+from consensus.history.holdings import Span
+from consensus.node.history import History
+
+RETRY_S: Final = 1.0
+RETRY_MAX_S: Final = 30.0
+"""After a failed write, the pause doubles up to this."""
+
+_log = logging.getLogger(__name__)
+
+
+class Filling:
+    """``peers`` makes the connections for one round; it returns None while the node simulates a failure."""
+
+    def __init__(self, history: History, peers: Callable[[], Replicas | None]) -> None:
+        self._history, self._peers = history, peers
+        self._final_gaps: list[Span] = []
+        self._pause_s = RETRY_S
+        self._task = asyncio.get_running_loop().create_task(self._run())
+
+    def stop(self) -> None:
+        self._task.cancel()
+
+    @property
+    def is_active(self) -> bool:
+        """Whether there is a gap that a peer may still have."""
+        gaps = self._history.gaps()
+        return any(not any(f.first <= g.first and g.last <= f.last for f in self._final_gaps) for g in gaps)
+
+    def status(self, awaits_state: bool) -> dict[str, object]:
+        """A node that awaits a state will skip slots, which it must then fetch."""
+        files = self._history.files
+        return {
+            "filling": awaits_state or self.is_active,
+            "missing_slots": sum(gap.last - gap.first + 1 for gap in self._history.gaps()),
+            "bytes": sum(file.size for file in files.stored),
+            "trouble": files.trouble,
+        }
+
+    def ask_again(self) -> None:
+        """A peer has connected. If it was upgraded, it has noted the slots of its journal."""
+        self._final_gaps = []
+        self._history.may_have_gaps.set()
+
+    async def _run(self) -> None:
+        while True:
+            self._history.may_have_gaps.clear()
+            if not self.is_active:
+                await self._history.may_have_gaps.wait()
+                continue
+            try:
+                if (peers := self._peers()) is not None:
+                    async with peers:
+                        await self._fill_from(peers)
+            except Exception:
+                _log.exception("filling the history failed")
+                self._pause_s = RETRY_MAX_S
+            if self.is_active:
+                await asyncio.sleep(self._pause_s)
+
+    async def _fill_from(self, peers: Replicas) -> None:
+        history, gaps = self._history, self._history.gaps()
+        await peers.survey()
+        for holdings in peers.holdings.values():
+            history.excuse(holdings.excuses)
+        blocks: list[Sealed] = []
+        for gap in reversed(gaps):
+            slot = peers.last_held(gap.last)
+            while slot >= max(gap.first, history.files.marks.dropped + 1):
+                if (block := await peers.block(slot)) is None:
+                    break
+                is_inside = gap.has(block.span.first) and gap.has(block.span.last)
+                blocks.append(block if is_inside else Sealed.of(block.open().within(gap)))
+                if sum(len(each.data) for each in blocks) >= history.files.file_bytes:
+                    if not await self._store(blocks):
+                        return
+                    blocks = []
+                slot = peers.last_held(block.span.first - 1)
+        if await self._store(blocks) and not peers.silent:
+            # A peer that is behind may yet apply the slots of a gap.
+            applied = min((each.applied for each in peers.holdings.values()), default=gaps[-1].last)
+            rest = [gap for gap in history.gaps() if gap.last <= min(applied, gaps[-1].last)]
+            self._final_gaps = [gap for gap in rest if peers.last_held(gap.last) < gap.first]
+
+    async def _store(self, blocks: list[Sealed]) -> bool:
+        is_stored = await asyncio.to_thread(self._history.files.write, blocks, self._history.excuses)
+        self._pause_s = RETRY_S if is_stored else min(RETRY_MAX_S, 2 * self._pause_s)
+        return is_stored

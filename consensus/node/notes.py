@@ -1,0 +1,150 @@
+"""Notes the commits of each applied slot, and makes blocks of them.
+
+Only the cluster that decides a transaction notes it, with the legs of all clusters. A participant knows
+neither the payer, nor a convoy's members, nor a bulk's transfers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from struct import Struct
+from typing import Final
+
+import numpy as np
+
+from consensus.core.bank.twophase_state import Prepared
+from consensus.history.blocks import Block, BulkCommit, Column, Singles
+from consensus.history.holdings import Span, without
+from consensus.protocol.messages.bulk import PackedBulk
+from consensus.protocol.messages.packed import Flat, Pairs
+from consensus.protocol.messages.packed_arrays import pack, unpack
+from consensus.protocol.types import SessionId, Slot, TxId
+
+BLOCK_ROWS = 2_048
+"""A block ends with the slot that takes it beyond this many rows. Packing it takes half a millisecond."""
+_ROW: Final = Struct("<16sQ11q")
+"""Session, number, slot, time, count of legs, two legs, and the version and balance after each of them.
+
+Further legs follow in rows with the count 0. Keeping the tuples instead would cost several times as much.
+"""
+_pack_row: Final = _ROW.pack
+_BULK_TRANSFERS_PER_ROW: Final = 4
+
+
+class Notes:
+    """The machine's ``Witness``.
+
+    Args:
+        excluded: slots that are left out of the blocks, because the history has them already.
+        prepared_bulks: the transfers of the bulks that wait for their decision, which the state lacks.
+        on_full: must call :meth:`take`.
+        on_unknown_bulk: called with a bulk that commits, but was prepared before the state that this node
+            began with. Returns whether the slot is whole without it.
+    """
+
+    def __init__(
+        self,
+        excluded: list[Span],
+        prepared_bulks: dict[TxId, PackedBulk],
+        on_full: Callable[[], None],
+        on_unknown_bulk: Callable[[Prepared, Slot], bool],
+    ) -> None:
+        self.prepared_bulks = prepared_bulks
+        self._excluded = excluded
+        self._on_full, self._on_unknown_bulk = on_full, on_unknown_bulk
+        self._first: Slot = 1
+        self._slot: Slot = 0
+        self._time_ms = 0
+        self._rows = bytearray()
+        self._bulks: list[BulkCommit] = []
+        self._room_bytes = BLOCK_ROWS * _ROW.size
+
+    def on_slot(self, slot: Slot, stamp_us: int) -> None:
+        if slot != self._slot + 1 or len(self._rows) >= self._room_bytes:
+            self._on_full()
+            self._first = slot
+        self._slot, self._time_ms = slot, stamp_us // 1_000
+
+    def on_single(self, session: SessionId, number: int, legs: tuple[int, ...], values: Flat) -> None:
+        if len(legs) == 4:
+            (a, b, c, d), (e, f, g, h) = legs, values
+            self._rows += _pack_row(session, number, self._slot, self._time_ms, 2, a, b, c, d, e, f, g, h)
+            return
+        count, legs, values = len(legs) // 2, (*legs, 0, 0), (*values, 0, 0)
+        for i in range(0, 2 * count, 4):
+            head = (session, number, self._slot, self._time_ms, 0 if i else count)
+            self._rows += _pack_row(*head, *legs[i : i + 4], *values[i : i + 4])
+
+    def on_bulk(self, tx: TxId, bulk: PackedBulk, statuses: bytes, values: Flat) -> None:
+        if not values:
+            return
+        columns = (bulk.packed_accounts, bulk.pairs, bulk.packed_amounts)
+        if statuses != bytes(len(statuses)):
+            columns = _committed_columns(bulk, statuses)
+        values = values if isinstance(values, Pairs) else Pairs.of(values)
+        self._bulks.append(
+            BulkCommit(self._slot, self._time_ms, *tx, *columns, values.firsts, values.seconds)
+        )
+        self._room_bytes -= _ROW.size * (2 + len(statuses) // _BULK_TRANSFERS_PER_ROW)
+
+    def on_bulk_prepared(self, tx: TxId, bulk: PackedBulk) -> None:
+        self.prepared_bulks[tx] = bulk
+
+    def on_decided(self, prepared: Prepared, values: Flat) -> None:
+        legs = prepared.all_legs
+        if prepared.members:
+            for i, member in zip(range(0, len(legs), 4), prepared.members, strict=True):
+                self.on_single(member.session, member.number, legs[i : i + 4], values[i : i + 4])
+        elif not prepared.statuses:
+            self.on_single(prepared.session, prepared.number, legs, values)
+        elif (bulk := self.prepared_bulks.pop(prepared.tx, None)) is not None:
+            self.on_bulk(prepared.tx, bulk, prepared.statuses, values)
+        elif not self._on_unknown_bulk(prepared, self._slot):
+            self._excluded.append(Span(self._slot, self._slot))
+
+    @property
+    def spans(self) -> list[Span]:
+        return without(Span(self._first, self._slot), self._excluded)
+
+    def blocks(self) -> list[Block]:
+        if not (spans := self.spans):
+            return []
+        whole = Block(Span(self._first, self._slot), _singles(bytes(self._rows)), list(self._bulks))
+        return [whole.within(span) for span in spans]
+
+    def take(self) -> list[Block]:
+        """The :meth:`blocks`, which are then forgotten. Call it between two slots."""
+        try:
+            return self.blocks()
+        finally:
+            self._first, self._rows, self._bulks = self._slot + 1, bytearray(), []
+            self._room_bytes = BLOCK_ROWS * _ROW.size
+            self._excluded = [span for span in self._excluded if span.last > self._slot]
+
+
+def _committed_columns(bulk: PackedBulk, statuses: bytes) -> tuple[bytes, bytes, bytes]:
+    """The bulk's accounts, pairs and amounts without its failed transfers."""
+    is_committed = np.frombuffer(statuses, np.uint8) == 0
+    pairs = np.frombuffer(bulk.pairs, "<u4")[is_committed].view("<u2")
+    is_changed = np.zeros(len(bulk.homes), np.bool_)
+    is_changed[pairs] = True
+    new_indexes = (is_changed.cumsum() - 1).astype("<u2")
+    accounts, amounts = unpack(bulk.packed_accounts)[is_changed], unpack(bulk.packed_amounts)[is_committed]
+    return pack(accounts), new_indexes[pairs].tobytes(), pack(amounts)
+
+
+def _singles(data: bytes) -> Singles:
+    if not data:
+        return _NO_SINGLES
+    rows = np.frombuffer(data, "<i8").reshape(-1, _ROW.size // 8)
+    legs, values = rows[:, 6:10].reshape(-1, 2), rows[:, 10:].reshape(-1, 2)
+    if (rows[:, 5] != 2).any():
+        is_leg = legs[:, 0] != 0
+        legs, values, rows = legs[is_leg], values[is_leg], rows[rows[:, 5] > 0]
+    index_of: dict[SessionId, int] = {}
+    sessions = np.ascontiguousarray(rows[:, :2]).view("V16").ravel().tolist()
+    indexes = np.array([index_of.setdefault(session, len(index_of)) for session in sessions])
+    return Singles(list(index_of), *map(Column.of, (indexes, *rows[:, 2:6].T, *legs.T, *values.T)))
+
+
+_NO_SINGLES: Final = Singles([], *[Column(0, pack(np.zeros(0, np.int64)))] * 9)

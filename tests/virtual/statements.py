@@ -1,0 +1,148 @@
+"""Compares statements and the whole history with what the library has told its callers."""
+
+from collections import Counter, defaultdict
+
+from consensus.client.history import Missing, replicas_of
+from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.history.holdings import Span, without
+from tests.virtual.bank import until
+
+BUSIEST, OTHERS = 2, 6
+"""So many statements are read. The export, which has all transfers, is compared as a whole."""
+
+
+async def filled(bank):
+    def is_filled():
+        return not any(node.status()["history"]["filling"] for node in bank.nodes.values())
+
+    await until(is_filled, every_s=0.05, timeout_s=60)
+
+
+async def exported(client):
+    """The transfers of all clusters, and the slots that they lack."""
+    transfers, missing = [], []
+    async with replicas_of(client) as clusters:
+        for replicas in clusters:
+            await replicas.survey()
+            async for part in replicas.all_blocks(replicas.applied):
+                if isinstance(part, Missing):
+                    missing.append((replicas.source.cluster, *part))
+                else:
+                    transfers += part.transfers()
+    return transfers, missing
+
+
+async def check_replicas_agree(bank):
+    """Every replica has every slot that one has, with the same transfers and times, and none twice."""
+    for cluster in bank.topology.clusters:
+        nodes = [bank.nodes[member] for member in cluster.members]
+        last = min(node.replica.applied for node in nodes)
+        copies = [await _copy_of(node.engine.history, last) for node in nodes]
+        assert all(copy == copies[0] for copy in copies), f"the histories of cluster {cluster.id} differ"
+
+
+async def _copy_of(history, last):
+    history._seal()
+    files, transfers, spans = history.files, [], []
+    blocks = [block for file in files.stored for block in _blocks_in(files, file)]
+    blocks += [block for block in history._memory if block not in blocks]
+    for block in sorted(blocks):
+        assert not spans or spans[-1].last < block.span.first, f"slot {block.span.first} is noted twice"
+        spans.append(block.span)
+        transfers += [each for each in block.open().transfers() if each.slot <= last]
+    return without(Span(1, last), spans), transfers
+
+
+def _blocks_in(files, file):
+    slot = file.span.first
+    while slot <= file.span.last:
+        yield (block := files.block_of(file, slot))
+        slot = block.span.last + 1
+
+
+def _told(books):
+    """The transfers that must be in the history, and those that may be."""
+    rows = defaultdict(Counter)
+    for single in books.singles:
+        for account, delta in single.legs:
+            rows[single.outcome][account, str(single.id), delta] += bool(delta)
+    for payment in books.payments:
+        for (sender, receiver, amount), status in zip(payment.rows, payment.statuses, strict=True):
+            rows[status].update([(sender, receiver, -amount), (receiver, sender, amount)])
+    return +rows[COMMITTED], +rows[UNKNOWN]
+
+
+def _is_wiped(cluster, span, cause, only_copies):
+    return cause == "lost" and not without(span, only_copies.get(cluster, ()))
+
+
+async def check_statements(bank, books, random, only_copies):
+    """``only_copies`` has, by cluster, the slots that only a lost disk may have had."""
+    await filled(bank)
+    await check_replicas_agree(bank)
+    certain, possible = _told(books)
+    single_ids = {str(single.id) for single in books.singles}
+    async with bank.client() as client:
+        await client.ready()
+        transfers, missing = await exported(client)
+        assert all(_is_wiped(*each, only_copies) for each in missing), f"the history lacks {missing}"
+        found, nets = Counter(), Counter()
+        for _, _, sender, receiver, amount, id in transfers:
+            if id in single_ids:
+                nets.update({(sender, id): -amount, (receiver, id): amount})
+            else:
+                found.update([(sender, receiver, -amount), (receiver, sender, amount)])
+        found.update((*key, delta) for key, delta in nets.items())
+        _compare(found, certain, possible, "the history", is_whole=not missing)
+
+        activity = Counter(key[0] for key in certain.elements())
+        accounts = [account for account, _ in activity.most_common(BUSIEST)]
+        accounts += random.sample(range(1, bank.topology.accounts + 1), OTHERS)
+        balances = await client.balances(accounts)
+        for account in accounts:
+            lines, gaps = await read_in_pages(
+                client, account, random.choice((None, max(7, activity[account] // 3))), balances[account]
+            )
+            assert all(gap.cause == "lost" for gap in gaps) and (missing or not gaps), gaps
+            own = Counter(
+                (account, line.id if line.id in single_ids else line.partner, line.amount) for line in lines
+            )
+            told = (
+                Counter({k: n for k, n in rows.items() if k[0] == account}) for rows in (certain, possible)
+            )
+            _compare(own, *told, f"the statement of {account}", is_whole=not gaps)
+    return Counter({"statements": len(accounts), "lost history": len(missing)})
+
+
+async def check_after_restore(bank, balances, random, only_copies):
+    """The history has begun anew, and has everything since."""
+    await filled(bank)
+    await check_replicas_agree(bank)
+    async with bank.client() as client:
+        await client.ready()
+        _, missing = await exported(client)
+        assert all(each[2] == "restore" or _is_wiped(*each, only_copies) for each in missing), missing
+        for account in random.sample(sorted(balances), 4):
+            _, gaps = await read_in_pages(client, account, None, balances[account])
+            assert {gap.cause for gap in gaps} <= {cause for *_, cause in missing}, gaps
+
+
+def _compare(found, certain, possible, what, is_whole):
+    assert not (extra := found - certain - possible), f"{what} has what did not commit: {list(extra)[:3]}"
+    assert not (is_whole and (lacking := certain - found)), f"{what} lacks commits: {list(lacking)[:3]}"
+
+
+async def read_in_pages(client, account, limit, balance):
+    """All lines and gaps. Each page must add up, and begin where the one before has ended."""
+    lines, gaps, cursor = [], [], None
+    while True:
+        page = await client.statement(account, limit=limit, cursor=cursor)
+        between = sum(gap.amount for gap in page.gaps if not gap.brought_forward)
+        assert page.closing_balance == balance and page.complete == (not page.gaps), page
+        balance -= sum(line.amount for line in page.results) + between
+        assert page.opening_balance == balance, page
+        lines, gaps, cursor = lines + page.results, gaps + page.gaps, page.next
+        if cursor is None:
+            forward = sum(gap.amount for gap in gaps if gap.brought_forward)
+            assert balance - forward == client.topology.initial_balance, page
+            return lines, gaps
