@@ -351,12 +351,17 @@ def test_puzzles_are_solved_by_clicks_and_stopped_by_their_rule(
         for move in SOLUTIONS[name]:
             expect(page.locator("[data-cell=conflict], .card.is-bad")).to_have_count(0)
             page.get_by_role("button", name="Hint").click()
-            page.locator("[data-tone=pointed]").click()
+            if move == "1":
+                expect(page.get_by_role("button", name="Let a beat pass")).to_be_visible()
+                page.get_by_role("button", name="One beat forward").click()
+                continue
+            account = "[data-pick=account][data-id='1']"
+            page.locator(account if move.startswith("move ") else "[data-tone=pointed]").click()
             if page.locator(f'[data-move="{move}"]').count() == 0:
                 page.get_by_role("menuitem", name="More").click()
             page.locator(f'[data-move="{move}"]').click()
             expect(page.locator("[data-tone=pointed]")).to_have_count(0)
-        expect(page.locator("[data-cell=conflict], .card.is-bad").first).to_be_visible()
+        expect(page.locator("[data-cell=conflict], .card.is-bad, .disk .is-bad").first).to_be_visible()
         page.get_by_role("button", name="With the rule").click()
         expect(page.locator("#stage")).to_have_attribute("data-end", "kept")
         expect(page.locator("[data-cell=conflict], .card.is-bad")).to_have_count(0)

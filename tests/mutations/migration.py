@@ -6,11 +6,11 @@ Defect numbers refer to the table in docs/testing.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from consensus.core.bank import twophase
 from consensus.core.bank.machine import Machine
-from consensus.core.bank.migration_rules import MigrationRules, accounts_to_send
+from consensus.core.bank.migration_rules import MigrationRules
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.migration.source import OutgoingBatch, Source
@@ -18,7 +18,6 @@ from consensus.core.twophase import participant
 from consensus.protocol import session_rules
 from consensus.protocol.messages.entries import MoveFlip
 from consensus.protocol.messages.migration import (
-    MovedAccount,
     MovedSession,
     MoveReply,
     MoveResolve,
@@ -28,6 +27,7 @@ from consensus.protocol.messages.migration import (
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.messages.txn import PrepareRow
 from consensus.simulation.model import Bank
+from consensus.simulation.stepping.unsafe import outcomes_stay_behind
 from tests.mutations.cluster import Mutation, Patch
 
 
@@ -39,17 +39,6 @@ def a_yes_is_for_whatever_legs(patch: Patch) -> None:
 
     patch.setattr(twophase, "same_part", same_part_ignoring_legs)
     patch.setattr(participant, "same_part", same_part_ignoring_legs)
-
-
-def outcomes_stay_behind(patch: Patch) -> None:
-    """Defect 14: a payer's account moves to another cluster without the outcomes of its transactions."""
-
-    def chunks_without_sessions(
-        self: Source, number: int, since: int
-    ) -> Iterator[tuple[list[MovedAccount], list[MovedSession]]]:
-        yield accounts_to_send(self._state(), number), []
-
-    patch.setattr(Source, "_split_into_chunks", chunks_without_sessions)
 
 
 def what_moves_in_opens_its_session(patch: Patch) -> None:

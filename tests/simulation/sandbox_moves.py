@@ -56,13 +56,13 @@ def random_move(bank, rng):
     return rng.choices(list(weights), list(weights.values()))[0]
 
 
-def random_moves(bank, rng, opening=(), variant=""):
+def random_moves(bank, rng, opening=(), variant="", draw=None):
     made = [*opening]
 
     def choose():
         yield from opening
         while len(made) < len(opening) + MOVES:
-            move = random_move(run.bank, rng)
+            move = (draw or random_move)(run.bank, rng)
             if move.isdigit() or is_possible(move):
                 made.append(move)
                 yield move
@@ -111,6 +111,33 @@ def random_recovery(seed, variant):
     faults = rng.choice([["kill 1"], ["restart 1"], ["cut 1-3"], ["cut 1-3", "kill 1"]])
     opening = [f"pay 1 {joint}", step, *faults, str(rng.randrange(7))]
     return Request(bank, random_moves(bank, rng, opening, variant), ahead=AHEAD, variant=variant)
+
+
+def move_around_a_migration(bank, rng):
+    """Mostly what meets a move of the accounts 1 and 6."""
+    cluster, (payer, payee) = rng.choice(bank.topology.clusters), rng.sample([1, 2, 6], 2)
+    node = rng.choice([cluster.first_leader, *cluster.members])
+    weights = {
+        f"move {rng.choice([1, 6])} {cluster.id}": 4,
+        f"pay {node} {payer}-{payee} {rng.choice([1, 4])}": 2,
+        f"retry {node}": 3,
+        f"restart {node}": 2,
+        f"cut 1-{bank.topology.clusters[1].first_leader}": 0.5,
+        str(rng.choice([1, 1, 2, 4, 9])): 6,
+        random_move(bank, rng): 5,
+    }
+    return rng.choices(list(weights), list(weights.values()))[0]
+
+
+def random_migration(seed):
+    """A payer moves. In the end all faults are healed, so that most runs are also checked at rest."""
+    rng = random.Random(seed)
+    bank = rng.choice(["2x1", "2x1", "3x1", "2x3"])
+    paying = [rng.choice(["pay 1 1-2 4", "pay 1 1-6 4"]), rng.choice(["1", "30"])]
+    moving = ["move 1 2", str(rng.randrange(12 if bank == "2x3" else 4))]
+    opening = rng.choice([paying + moving, moving + paying[:1]])
+    moves = random_moves(bank, rng, opening, draw=move_around_a_migration)
+    return Request(bank, (*moves, "heal"), ahead=AHEAD)
 
 
 def can_move(bank, name, destination):

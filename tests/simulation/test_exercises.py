@@ -42,7 +42,8 @@ def test_a_puzzle_accepts_two_right_answers_and_refuses_three_near_misses(name):
     *before, last = puzzle.solution
     all_die = [f"kill {node}" for node in ((1, 2, 3) if puzzle.bank == "1x3" else (1, 2))]
     assert answered(puzzle, puzzle.solution).is_solved
-    assert answered(puzzle, ["slow 1-2", *before, "peek 1 3", last]).is_solved
+    detour = "peek 2 6" if "1" in before else "slow 1-2"  # a slow link would change what passes in a beat
+    assert answered(puzzle, [detour, *before, "peek 1 3", last]).is_solved
     assert not answered(puzzle, [*before, *all_die]).is_solved
     assert not answered(puzzle, puzzle.solution[1:]).is_solved
     assert not answered(puzzle, puzzle.solution, rule="").is_solved

@@ -109,6 +109,29 @@ def test_two_phase_commit(link, wanted, disks):
     assert disks_of(last) == disks
 
 
+@pytest.mark.parametrize(
+    ("link", "wanted", "disks"),
+    [
+        (
+            "#bank=2x1&moves=move+1.2+2,pay+1+1-2+5",
+            "batch frozen c1; frozen n1 A; batch active c2; updates_map n1 c2; retries n2 A; commits n2",
+            ["freeze transfer flip", "copy activate transfer"],
+        ),
+        (
+            "#bank=2x1&moves=pay+1+1-2+5,move+1.2+2,3,retry+2",
+            "commits n1; batch frozen c1; batch active c2; retries n2 A; remembers n2 A",
+            ["transfer freeze flip", "copy activate"],
+        ),
+    ],
+    ids=["a write while its shard moves runs afterwards", "the new owner does not repeat a write"],
+)
+def test_mit_a_write_runs_once_although_its_shard_moves(link, wanted, disks):
+    told, last = played(link)
+    assert_in_order(wanted, told)
+    assert disks_of(last) == disks
+    assert [cards_of(last)[account]["balance"] for account in (1, 2)] == [5, 15]
+
+
 def test_stanford_3_one_prepare_can_serve_all_slots():
     told, last = played("#bank=1x3&moves=pay+1+1-2+5,pay+1+3-4+3,1,kill+1,stand+2,4,pay+2+1-2+1")
     assert_in_order("proposes_again n2 A and B 2 3", told)

@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from contextlib import suppress
+
+import msgspec
 import pytest
 
-from consensus.simulation.sandbox.play import Request, attempt
+from consensus.simulation.sandbox.play import Request, Run, attempt, play
+from consensus.simulation.sandbox.shape import RefusedError
+from consensus.simulation.stepping.rules import RULES, switched_off
+from tests.simulation.sandbox_moves import random_migration
+from tests.simulation.test_sandbox import assert_shows, beats_of
+from tests.simulation.test_variants import disks_of
+from tests.simulation.truth import witnessed
 
 MOVE = "account 1's move has"
 BETWEEN = "n1 crashes while account 1 is frozen,account 1's move has finished"
@@ -30,3 +40,91 @@ BETWEEN = "n1 crashes while account 1 is frozen,account 1's move has finished"
 def test_a_goal_tells_how_far_the_latest_move_of_an_account_has_come(bank, moves, goal, reached):
     played = attempt(Request(bank, tuple(moves.split(",")), goal=tuple(goal.split(","))))
     assert (played.is_disqualified, played.reached) == (False, reached)
+
+
+@pytest.mark.parametrize(
+    ("moves", "disks"),
+    [
+        ("move 1 2", ["freeze flip", "copy activate"]),
+        ("move 1 2,1,wait 1", ["freeze rollback", "copy drop"]),
+    ],
+)
+def test_without_replicas_the_records_of_a_move_have_names(moves, disks):
+    assert disks_of(beats_of("2x1", moves)[-1]) == disks
+
+
+def test_a_freeze_that_takes_no_account_is_drawn_without_effect():
+    records = beats_of("2x1", "move 1 2,move 1 2")[2].scene["clusters"][0]["nodes"][0]["records"]
+    assert [record.get("isVoid", False) for record in records] == [False, True]
+
+
+def test_the_clients_map_changes_when_it_is_told_the_new_owner():
+    beats = beats_of("2x1", "move 1 2,pay 1 1-6 5")
+    assert [beat.scene["map"].get(1) for beat in beats] == [None, None, 1, 1, 1, 1, 2, 2, 2]
+    assert [index for index, beat in enumerate(beats) if "its map" in beat.caption] == [6]
+
+
+@pytest.mark.parametrize(
+    ("rule", "moves", "damage"),
+    [
+        ("frozen", "move 1 2,pay 1 1-6 5", "stale_copy"),
+        ("frozen", "move 1 2,1,pay 1 2-1 5", "stale_copy"),
+        ("frozen", "pay 1 1-2 5,move 1 2,3,pay 2 1-6 1", ""),
+        ("frozen", "move 1 2,pay 1 1-2 50", ""),
+        ("frozen", "move 1 2,pay 1 1-2 5,wait 1", ""),
+        ("frozen", "move 1 2,move 1 2,restart 1", ""),
+        ("flip-is-awaited", "move 1 2,1,wait 1", "two_owners"),
+        ("flip-is-awaited", "move 1 2,1,pay 2 1-6 5", ""),
+        ("outcomes-move", "pay 1 1-2 5,move 1 2,3,retry 2", "ran_twice"),
+        ("outcomes-move", "pay 1 1-2 6,move 1.2 2,3,retry 2", "two_outcomes"),
+        ("outcomes-move", "pay 1 1-2 5,move 1 2,3,retry 1", ""),
+        ("outcomes-move", "pay 1 1-2 5,move 2 2,3,retry 2", ""),
+    ],
+)
+def test_a_puzzle_ends_only_with_real_damage_which_its_rule_prevents(rule, moves, damage):
+    with switched_off(rule):
+        run = Run(Request("2x1", tuple(moves.split(",")), rule))
+        *_, last = witnessed(run)
+    assert (run.facts[0].kind if last.end == "broken" else "") == damage
+    assert beats_of("2x1", moves)[-1].end != "broken"
+
+
+def test_accounts_stay_where_they_are_while_another_rule_is_off():
+    assert play(Request("2x1", ("move 1 2",), "vote-on-disk")).refused
+
+
+def facts_of_random_migrations(seeds):
+    told = Counter()
+    for seed in seeds:
+        request = random_migration(seed)
+        run = Run(request)
+        for beat in witnessed(run):
+            assert beat.end != "broken", (request, beat.caption)
+            assert_shows(beat, run.bank)
+            told.update(fact.kind for fact in run.facts)
+    return told
+
+
+@pytest.mark.parametrize(
+    "count", [pytest.param(20, marks=pytest.mark.long), pytest.param(500, marks=pytest.mark.deep)]
+)
+def test_migrations_keep_the_invariants_and_are_told_truly_among_retries_and_restarts(count):
+    met = {
+        "batch active",
+        "batch rolled back",
+        "frozen",
+        "updates_map",
+        "remembers",
+        "carries_on",
+        "restarts",
+    }
+    assert met <= facts_of_random_migrations(range(count)).keys()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("rule", [name for name, rule in RULES.items() if rule.is_about_moves])
+def test_random_migrations_without_a_rule_are_told_truly(rule):
+    for seed in range(12):
+        request = msgspec.structs.replace(random_migration(seed), rule=rule)
+        with switched_off(rule), suppress(RefusedError):  # the moves were drawn with the rule on
+            assert all(beat.caption for beat in witnessed(Run(request)))

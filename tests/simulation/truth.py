@@ -865,7 +865,46 @@ class Claims:
 
     def move_batch(self, state):
         applied = [fields for node, kind, fields in self.w.events if self.w.home(node) == self.cluster]
-        return any(state in (fields.get("batches") or {}).values() for fields in applied)
+        batches = [each for fields in applied for each in (fields.get("batches") or {}).items()]
+        is_there = {"frozen": self.stays_frozen, "active": self.owns}.get(state, lambda: True)
+        has_gone_on = batches and batches[-1][1] != state
+        return (state, self._accounts()) in [(its, self._taken(batch)) for batch, its in batches] and (
+            has_gone_on or self.w.bank.watchman is not None or is_there()
+        )
+
+    def _accounts(self):
+        return set(map(self.w.bank.shape.account_named, self.f.accounts))
+
+    def _taken(self, batch):
+        source, number = map(int, batch.split("."))
+        return next(
+            set(each.taken) for each in self.w.state(source).moves.parts.values() if each.number == number
+        )
+
+    def _serving(self, account):
+        states = self.w.bank.ahead.items()
+        return {
+            each for each, state in states if account in state.accounts.places.keys() - state.moves.migrating
+        }
+
+    def ignores_freeze(self):
+        return self.move_batch("frozen") and self.w.bank.watchman.rule == "frozen"
+
+    def serves_early(self):
+        return self.move_batch("active") and self.w.bank.watchman.rule == "flip-is-awaited"
+
+    def stays_frozen(self):
+        return any(self._accounts() <= self.w.state(each).moves.migrating.keys() for each in self.f.clusters)
+
+    def owns(self):
+        return all(
+            account in self.w.state(each).accounts for each in self.f.clusters for account in self._accounts()
+        )
+
+    def unserved(self):
+        return not any(
+            account in each.accounts for each in self.w.bank.ahead.values() for account in self._accounts()
+        )
 
     # --- requests ---
 
@@ -917,8 +956,14 @@ class Claims:
         owned = self.replica.machine.state.accounts
         return (
             self._is_refused(client.Refusal.WRONG_OWNER)
-            and set(self.w.request(self.tx).accounts) - owned.keys()
+            and self._accounts() <= set(self.w.request(self.tx).accounts) - owned.keys()
         )
+
+    def updates_map(self):
+        account = self.w.request(self.tx).accounts[0]
+        hints = [each.owners for each in self._replies(client.Refused, client.ReadRefused)]
+        is_named = any((account, self.cluster) in zip(each[::3], each[1::3], strict=True) for each in hints)
+        return is_named and self.w.bank.client.map[account] == self.cluster
 
     def refers(self):
         return self._is_refused(client.Refusal.NOT_LEADER) and not self.w.leads(self.node)
@@ -1074,6 +1119,30 @@ class Claims:
     def stale_read(self):
         newest = max(ballot for cluster, _, ballot, _ in self.w.acceptors if cluster == self.cluster)
         return self.answers() and self.replica.leader.ballot < newest
+
+    def stale_copy(self):
+        (account,) = self._accounts()
+        copies = [
+            copy for each in self.w.state(self.cluster).moves.incoming.values() for copy in each.accounts
+        ]
+        paid = [
+            each.changes.get(account, 0) for each in self.w.bank.client.requests if self._ends(each) == {True}
+        ]
+        return (
+            self.unserved()
+            and (account, self.f.total) in [(copy.id, copy.balance) for copy in copies]
+            and self.f.total != self.f.number == self.w.bank.shape.balances[account] + sum(paid)
+        )
+
+    def _ends(self, request):
+        stored = [each.sessions[SESSION].outcomes.get(request.number) for each in self.w.bank.ahead.values()]
+        return {not outcome.status for outcome in stored if outcome}
+
+    def two_owners(self):
+        return all(self._serving(account) == set(self.f.clusters) for account in self._accounts())
+
+    def two_outcomes(self):
+        return self._ends(self.w.request(self.tx)) == {True, False}
 
     def violation(self):
         return self.w.bank.watchman is not None

@@ -73,7 +73,7 @@ class Bank(ManualCluster):
         self.acceptors: dict[tuple[NodeId, Slot], set[NodeId]] = {}
         """The acceptances that a leader has counted for a slot. It forgets them when it applies the slot."""
         self.effective: set[tuple[ClusterId, Slot, str]] = set()
-        """The slots in which a request has taken a lock or paid, with its letter."""
+        """The slots in which a request has taken a lock or paid, with its letter; or a freeze, with none."""
         self.batches = 0
         """How many moves of accounts were asked for."""
         self.crashes: Counter[NodeId] = Counter()
@@ -198,10 +198,13 @@ class Bank(ManualCluster):
         state, cluster = replica.machine.state, replica.ctx.cluster.id
         if state.slot > self.ahead.setdefault(cluster, state).slot:
             self.ahead[cluster] = state
-        if self.watchman is not None and self._has_begun:
-            self.watchman.after(
-                replica, [note.what for note in self.notes[first_note:] if note.kind == "event"]
-            )
+        if self.watchman is None or not self._has_begun:
+            return
+        if self.watchman.watches_moves:
+            self.watchman.after_step(self.ahead)
+        else:
+            events = [note.what for note in self.notes[first_note:] if note.kind == "event"]
+            self.watchman.after(replica, events)
 
     def sync(self, node: NodeId) -> bool:
         """An acceptance counts from the moment at which it is on disk."""
@@ -242,6 +245,8 @@ class Bank(ManualCluster):
             self.effective.add((cluster, what.fields["s"], letter_of(*parse_tx_id(what.fields["tx"]))))
             if what.kind == "tx.apply":
                 self.committers.setdefault((cluster, what.fields["tx"]), node)
+        elif kind == "event" and "frozen" in (what.fields.get("batches") or {}).values():
+            self.effective.add((self.topology.cluster_by_node[node].id, what.fields["s"], ""))
         elif kind == "persist" and isinstance(what, AcceptedValue | ChosenValue):
             before = self._values.get((node, what.slot), what.value)
             self._values[node, what.slot] = what.value

@@ -21,7 +21,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, NodeId
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.simulation.node import FAR_US
 from consensus.simulation.scene import SESSION, letter_of
 
@@ -84,6 +84,8 @@ class Client:
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
         self.requests: list[Request] = []
+        self.map: dict[AccountId, ClusterId] = {}
+        """Where it believes an account to be: where the visitor has sent it, or a refusal since."""
 
     def due_us(self) -> int:
         return min([request.due_us for request in self.requests], default=FAR_US)
@@ -139,5 +141,6 @@ class Client:
             initial = self._topology.initial_owner(request.accounts[0])
             assert initial is not None
             owner = self._topology.cluster_by_id[owners.get(request.accounts[0], initial.id)]
+            self.map[request.accounts[0]] = owner.id
             return owner.first_leader, BACKOFF_US
         return request.node, BACKOFF_US

@@ -5,31 +5,34 @@ The simulator's own checks would stop at the broken rule itself, before there is
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import product
 from typing import NamedTuple
 
+from consensus.core.bank.migration_state import Phase
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Event
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Level
+from consensus.protocol.messages.client import Level, Outcome
 from consensus.protocol.messages.paxos import Accept, Chosen
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
 from consensus.simulation.sandbox.client import Request
 from consensus.simulation.sandbox.facts import Fact, fact, held
+from consensus.simulation.sandbox.migrations import States
 from consensus.simulation.sandbox.shape import Shape
-from consensus.simulation.scene import deeds_of
+from consensus.simulation.scene import SESSION, deeds_of
 from consensus.simulation.stepping.rules import RULES
 
 
 class Damage(NamedTuple):
-    """``harm`` is written on the card of the request ``letter``."""
+    """``harm`` is written on the card of the request ``letter``. The cards of ``account`` turn red."""
 
     facts: list[Fact]
     cluster: ClusterId = 0
     slot: Slot = 0
     letter: str = ""
     harm: str = ""
+    account: int | None = None
 
 
 class DamageError(Exception):
@@ -47,6 +50,8 @@ class Watchman:
         may_prepare: Callable[[ClusterId, Request], bool] = lambda cluster, request: False,
     ) -> None:
         self._may_prepare = may_prepare
+        self.rule = rule
+        self.watches_moves = RULES[rule].is_about_moves
         self._watches_reads = RULES[rule].is_about_reads
         self._shape = shape
         self._requests = requests
@@ -84,6 +89,55 @@ class Watchman:
                 self._check(request, replica.ctx.cluster.id, event.fields["s"], event.fields.get("outcome"))
         if self._watches_reads:
             self._check_reads()
+
+    def after_step(self, states: States) -> None:
+        """With a rule of migration off, this takes the place of :meth:`after`."""
+        for find in (self._two_owners, self._stale_copies, self._second_runs):
+            for damage in find(states):
+                raise DamageError(damage)
+
+    def _two_owners(self, states: States) -> Iterator[Damage]:
+        for account, name in self._shape.names.items():
+            serving = tuple(
+                cluster
+                for cluster, state in sorted(states.items())
+                if account in state.accounts and account not in state.moves.migrating
+            )
+            if len(serving) > 1:
+                yield Damage([fact("two_owners", clusters=serving, accounts=(name,))], account=name)
+
+    def _stale_copies(self, states: States) -> Iterator[Damage]:
+        """From the flip on, the copy is all that there is of an account."""
+        for source, state in states.items():
+            for number, batch in state.moves.batches.items():
+                arriving = states[batch.destination].moves.incoming.get((source, number))
+                for copy in arriving.accounts if arriving and batch.phase == Phase.FLIPPED else ():
+                    balance, name = self._balance(states, copy.id), self._shape.names[copy.id]
+                    if copy.balance != balance:
+                        about = {"accounts": (name,), "number": balance, "total": copy.balance}
+                        stale = fact("stale_copy", clusters=(batch.destination,), **about)
+                        yield Damage([stale], account=name)
+
+    def _balance(self, states: States, account: AccountId) -> int:
+        committed = [
+            each for each in self._requests if any(not its.status for its in _outcomes(states, each))
+        ]
+        return self._shape.balances[account] + sum(each.changes.get(account, 0) for each in committed)
+
+    def _second_runs(self, states: States) -> Iterator[Damage]:
+        for request in self._requests:
+            commits = [not outcome.status for outcome in _outcomes(states, request)]
+            if commits.count(True) > 1:
+                yield self._paid_twice(request)
+            elif len(set(commits)) > 1:
+                facts = [fact("two_outcomes", txs=(request.letter,))]
+                yield Damage(facts, letter=request.letter, harm="two outcomes")
+
+    def _paid_twice(self, request: Request) -> Damage:
+        payer = request.payers[0]
+        names, debit = (self._shape.names[payer],), -request.changes[payer]
+        twice = fact("ran_twice", txs=(request.letter,), accounts=names, number=debit, total=2 * debit)
+        return Damage([twice], letter=request.letter, harm="paid twice")
 
     def after_move(self, told: list[Fact]) -> None:
         """A crash can erase the only trace of a yes. ``told`` describes the move."""
@@ -124,10 +178,7 @@ class Watchman:
             for payer, payee in product(request.payers, request.payees):
                 self._check_both_sides(request, payer, payee)
         elif outcome == "committed" and self._paid_in.setdefault(request.number, slot) != slot:
-            payer = request.payers[0]
-            names, debit = (self._shape.names[payer],), -request.changes[payer]
-            twice = fact("ran_twice", txs=(request.letter,), accounts=names, number=debit, total=2 * debit)
-            raise DamageError(Damage([twice], letter=request.letter, harm="paid twice"))
+            raise DamageError(self._paid_twice(request))
 
     def _check_both_sides(self, request: Request, *sides: AccountId) -> None:
         states = [self._parts.get((request.number, self._home(account)), (0, ""))[1] for account in sides]
@@ -145,7 +196,13 @@ class Watchman:
             raise DamageError(Damage(facts, letter=request.letter, harm=f"{request.amount} {harm}"))
 
     def _home(self, account: AccountId) -> ClusterId:
-        """Accounts do not move while a rule is off."""
+        """Accounts do not move while a rule of Paxos or two-phase commit is off."""
         owner = self._shape.topology.initial_owner(account)
         assert owner is not None
         return owner.id
+
+
+def _outcomes(states: States, request: Request) -> list[Outcome]:
+    """The different ones that the clusters have stored. One that has moved with its payer counts once."""
+    stored = [state.sessions[SESSION].outcomes.get(request.number) for state in states.values()]
+    return [each for index, each in enumerate(stored) if each is not None and each not in stored[:index]]

@@ -12,6 +12,7 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, majority
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact
+from consensus.simulation.sandbox.news.migrations import whereabouts
 from consensus.simulation.sandbox.variants import ASK_PEERS, PeerRow
 from consensus.simulation.sandbox.words import listed
 from consensus.simulation.scene import letter_of
@@ -63,6 +64,14 @@ def check_at_rest(bank: Bank) -> None:
 
 
 def ending_of(bank: Bank) -> Ending:
+    """Without replicas, who owns an account that has moved says more than the state of the logs."""
+    word, facts = _ending_of_requests(bank)
+    moved = [each for each in whereabouts(bank) if each.kind != "owns" or bank.shape.is_unreplicated]
+    is_trivial = moved and bank.shape.is_unreplicated and facts[-1].kind == "same_log"
+    return Ending(word, [*(facts[:-1] if is_trivial else facts), *moved])
+
+
+def _ending_of_requests(bank: Bank) -> Ending:
     stalled = [cluster for cluster in bank.topology.clusters if not _can_choose(bank, cluster)]
     waiting = tuple(request.letter for request in bank.client.requests if request.is_open)
     cause = _why_stalled(bank, stalled[0]) if stalled else fact("undelivered")

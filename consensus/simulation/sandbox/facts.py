@@ -170,9 +170,11 @@ _TRANSACTIONS: Final = {
         for word, step in MOVE_STEPS.items()
     },
     **{
-        f"batch {step.state}": step.result.format(cluster="{cluster}", accounts="the batch")
+        f"batch {step.state}": step.result.format(cluster="{cluster}", accounts="{accounts}")
         for step in MOVE_STEPS.values()
     },
+    "ignores_freeze": "Against the rule, {clusters} goes on taking transfers for {accounts}.",
+    "serves_early": "Against the rule, {clusters} serves {accounts} without waiting for the flip.",
 }
 _REQUESTS: Final = {
     **{kind: CAPTIONS[kind].replace("n{node}", "{nodes}") for kind in ("asks_index", "asks_confirmation")},
@@ -182,7 +184,8 @@ _REQUESTS: Final = {
     "answers": "{nodes} answers {number}.",
     "stale": "That is stale: an earlier answer to the client came from a later state of the account.",
     "frozen": "{txs} needs an account that is moving, and is turned away for now.",
-    "wrong_owner": "{nodes} turns {txs} away: the request expects an account here that another cluster owns.",
+    "wrong_owner": "{nodes} turns {txs} away: it does not own {accounts}.",
+    "updates_map": "It names {clusters}, and the client updates its map.",
     "refers": "{nodes} does not lead, and refers the client to {other}.",
     "knows_no_leader": "{nodes} does not lead, and knows of no leader.",
 }
@@ -202,6 +205,9 @@ _ENDINGS: Final = {
         "{clusters} {clusters:has/have} the decision, but participants ask each other only with ask-peers."
     ),
     "no_peer_knows": "Even ask-peers does not help: no participant knows the decision.",
+    "stays_frozen": "{accounts} {accounts:stays/stay} frozen.",
+    "unserved": "No cluster serves {accounts}.",
+    "owns": "{clusters} {clusters:owns/own} {accounts}.",
     "unanswered": "The client has no answer to {txs}.",
     "committed": "{txs} {txs:is/are} committed.",
     "aborted": "{txs} {txs:is/are} aborted.",
@@ -219,6 +225,14 @@ _DAMAGE: Final = {
     "money_lost": "{payer} has paid {number}, and {payee} does not get it: the money is lost.",
     "money_created": "{payee} has got {number} that {payer} has not paid: money was created.",
     "stale_read": "{nodes} has been deposed, yet answers {number} without asking anybody.",
+    "stale_copy": (
+        "The flip hands {accounts} over to {clusters}, whose copy has {total}. But after the committed"
+        " transfers, the account has {number}."
+    ),
+    "two_owners": (
+        "After the rollback, {clusters} both take transfers for {accounts}. Its money can be spent twice."
+    ),
+    "two_outcomes": "{txs} has run twice: it has committed in one cluster, and aborted in another.",
     "violation": "{word}",
 }
 SENTENCES: Final = _MOVES | _ELECTIONS | _ROUNDS | _TRANSACTIONS | _REQUESTS | _ENDINGS | _DAMAGE

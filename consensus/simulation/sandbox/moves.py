@@ -270,6 +270,7 @@ def _ask(bank: Bank, kind: str, request: Request, node: NodeId) -> list[Fact]:
     """A leader that has a slot open waits a moment for more requests. The visitor need not."""
     names = tuple(bank.shape.names[account] for account in request.accounts)
     asked = fact(kind, node, txs=(request.letter,), accounts=names)
+    bank.client.map[request.accounts[0]] = bank.topology.cluster_by_node[node].id
     bank.ask(request, node)
     replica = bank.nodes[node].replica
     if replica is None:
@@ -312,8 +313,8 @@ def _retry(bank: Bank, node: NodeId) -> list[Fact]:
 
 
 def _move(bank: Bank, names: str | int, destination: int) -> list[Fact]:
-    if bank.watchman is not None:
-        raise RefusedError("Accounts move only while all rules are on.")
+    if bank.watchman is not None and not bank.watchman.watches_moves:
+        raise RefusedError("Accounts move only while all rules of Paxos and two-phase commit are on.")
     accounts = _name(bank, _split(names))
     owners = [cluster for cluster, state in bank.ahead.items() if state.accounts.keys() >= set(accounts)]
     if not owners or destination == owners[0] or destination not in bank.topology.cluster_by_id:

@@ -8,7 +8,7 @@ from typing import Final
 from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.replica import Replica
 from consensus.protocol.messages import migration, paxos, txn
-from consensus.protocol.messages.client import ReadRefused, Refused
+from consensus.protocol.messages.client import ReadRefused, Refusal, Refused
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId, Slot, TxId, majority
 from consensus.simulation import scene
@@ -22,6 +22,7 @@ from consensus.simulation.sandbox.variants import is_between_peers
 from consensus.simulation.sandbox.words import is_worth_naming
 from consensus.simulation.scene import Mark
 
+_REFUSALS: Final = {Refusal.MIGRATING: "frozen", Refusal.WRONG_OWNER: "not here"}
 _QUIET: Final = (
     paxos.Heartbeat,
     paxos.HeartbeatAck,
@@ -52,10 +53,15 @@ def scene_of(
         **_between_beats(moment, first_trip),
     }
     if bank.shape.is_unreplicated:
+        names = bank.shape.names
+        marks["map"] = {names[account]: cluster for account, cluster in bank.client.map.items()}
         for cluster in clusters:
             (node,) = cluster["nodes"]
+            cluster["frozen"] = [names[account] for account in bank.ahead[cluster["id"]].moves.migrating]
             node |= _records(bank, cluster["id"], node["id"], is_blocked)
             node["hasRestarted"] = node["id"] in dict(moment.noted("started"))
+    if bank.watchman is not None and not bank.watchman.watches_moves:
+        marks["keepsAccounts"] = True
     if focus is not None:
         marks["active"] = moment.cluster(focus.node)
     if damage is not None:
@@ -179,8 +185,9 @@ def _records(bank: Bank, cluster: ClusterId, node: NodeId, is_blocked: bool) -> 
 
 
 def _with_effect(bank: Bank, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:
-    """A transfer or a lock can be chosen and yet do nothing, for lack of money or because of a move."""
-    is_void = deed["word"] in ("transfer", "prepare") and (cluster, slot, deed["tx"]) not in bank.effective
+    """An entry can be chosen and yet do nothing: for lack of money, or because of a move or a lock."""
+    may_fail = deed["word"] in ("transfer", "prepare", "freeze")
+    is_void = may_fail and (cluster, slot, deed["tx"]) not in bank.effective
     return deed | {"isVoid": True} if is_void else deed
 
 
@@ -355,7 +362,7 @@ def _client_messages(moment: Moment) -> list[Mark]:
     for node, reply in moment.noted("reply"):
         for request in moment.bank.client.concerned(reply.message):
             is_refused = isinstance(reply.message, Refused | ReadRefused)
-            label = "refused" if is_refused else cards.answer_to(request)
+            label = _REFUSALS.get(reply.message.reason, "refused") if is_refused else cards.answer_to(request)
             marks[request.letter, "reply"] = {"from": node, "to": "client", "label": label}
             if marks.get((request.letter, "request"), {}).get("to") == node:
                 marks[request.letter, "reply"]["answers"] = marks.pop((request.letter, "request"))["label"]
@@ -406,10 +413,11 @@ def _mark_damage(bank: Bank, marks: Mark, damage: Damage) -> None:
     for cluster, mark in zip(bank.topology.clusters, marks["clusters"], strict=True):
         if cluster.id == damage.cluster:
             scene.mark_conflict(mark, damage.slot, scene.rivals_in(damage.slot, bank.replicas_of(cluster)))
+    names = {damage.account}
     for request, card in zip(bank.client.requests, marks["requests"], strict=True):
         if request.letter == damage.letter:
             card.update(state=damage.harm, tone="bad")
             names = {bank.shape.names[account] for account in request.accounts}
-            for account in (each for mark in marks["clusters"] for each in mark["accounts"]):
-                if account["id"] in names:
-                    account["tone"] = "bad"
+    for account in (each for mark in marks["clusters"] for each in mark["accounts"]):
+        if account["id"] in names:
+            account["tone"] = "bad"

@@ -1,4 +1,4 @@
-"""Safety rules of Paxos and two-phase commit that a visitor can switch off, to see what each prevents.
+"""Safety rules of Paxos, two-phase commit and migration that a visitor can switch off, to see their use.
 
 Switching a rule off replaces functions of ``consensus.core`` in the whole process. So the site plays the
 visitor's moves in a separate process (:mod:`consensus.simulation.stepping.process`). Tests switch off the
@@ -17,12 +17,15 @@ from consensus.simulation.stepping.unsafe import (
     accepted_only_in_memory,
     accepts_below_the_promise,
     commit_by_slot_alone,
+    copy_is_activated_at_once,
     decision_leaves_before_it_is_chosen,
     lowest_ballot_wins,
+    outcomes_stay_behind,
     participant_ends_it_by_the_clock,
     promise_only_in_memory,
     reads_without_a_round,
     retries_run_again,
+    transfers_ignore_the_freeze,
     values_of_the_quorum_ignored,
 )
 from consensus.simulation.stepping.unwritten_votes import yes_only_in_memory
@@ -47,6 +50,7 @@ class Rule(NamedTuple):
     goal: str = "Make two nodes treat different values as chosen in one slot, or overwrite such a value."
     is_two_phase_commit: bool = False
     is_about_reads: bool = False
+    is_about_moves: bool = False
 
 
 class _UndoablePatch:
@@ -79,6 +83,7 @@ def switched_off(rule: str) -> Iterator[None]:
 
 PAXOS_PAPER: Final = "Lamport, Paxos Made Simple"
 COMMIT_PAPER: Final = "Gray and Lamport, Consensus on Transaction Commit, 3"
+MOVES_LAB: Final = "MIT 6.824, the lab on a sharded key/value service"
 HALF_COMMIT_GOAL: Final = "Make only one of the two clusters commit the payment."
 RULES: Final[dict[str, Rule]] = {
     "majority-accepts": Rule(
@@ -200,9 +205,41 @@ RULES: Final[dict[str, Rule]] = {
         goal=HALF_COMMIT_GOAL,
         is_two_phase_commit=True,
     ),
+    "frozen": Rule(
+        title="Accounts are frozen while they are copied",
+        sentence="From its freeze until the flip or a rollback, an account takes no transfer.",
+        source=MOVES_LAB,
+        without="A source goes on running transfers on the accounts that it is copying.",
+        fewest_moves=3,
+        switch_off=transfers_ignore_the_freeze,
+        goal="Make account 1 change its owner with a wrong balance.",
+        is_about_moves=True,
+    ),
+    "flip-is-awaited": Rule(
+        title="The destination waits for the flip",
+        sentence="A destination serves an account only after the source has logged that it gives it up.",
+        source=MOVES_LAB,
+        without="A destination serves an account as soon as it has logged the copy.",
+        fewest_moves=2,
+        switch_off=copy_is_activated_at_once,
+        goal="Make both clusters take transfers for account 1 at the same time.",
+        is_about_moves=True,
+    ),
+    "outcomes-move": Rule(
+        title="Outcomes move with their payer",
+        sentence="The copy of an account includes the stored outcomes of the transfers that it has paid.",
+        source=MOVES_LAB,
+        without="An account moves without the stored outcomes of its transfers.",
+        fewest_moves=7,
+        switch_off=outcomes_stay_behind,
+        goal="Make an account pay twice.",
+        is_about_moves=True,
+    ),
 }
-BOARD_RULES: Final = {name: rule for name, rule in RULES.items() if not rule.is_about_reads}
-"""Those that a stepped cluster can break too. Only the sandbox has a client that reads."""
+BOARD_RULES: Final = {
+    name: rule for name, rule in RULES.items() if not rule.is_about_reads and not rule.is_about_moves
+}
+"""Those that a stepped cluster can break too. Only the sandbox reads and moves accounts."""
 
 _N2_WINS: Final = "stand 2,deliver 2-3 Prepare,deliver 3-2 Promise"
 SOLUTIONS: Final = {
@@ -231,6 +268,9 @@ SOLUTIONS: Final = {
         "vote-on-disk": "deliver 1-2 TxPrepare crash,deliver 2-1 TxVote",
         "decision-is-awaited": "deliver 1-2 TxPrepare,deliver 2-1 TxVote,wait 2",
         "decision-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote crash,deliver 1-2 TxDecision,wait 1",
+        "frozen": "pay 1 1-2 5,1,1",
+        "flip-is-awaited": "1,drop 2-1 MoveReply 2,wait 1",
+        "outcomes-move": "1,1,move 1 2,1,1,1,retry 2",
     }.items()
 }
 

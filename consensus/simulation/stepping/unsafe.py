@@ -1,4 +1,4 @@
-"""Patches that each remove one safety rule of Paxos or two-phase commit from the core.
+"""Patches that each remove one safety rule of Paxos, two-phase commit or migration from the core.
 
 Tests use them, and so does the site's stepping page, on which a visitor can see why each rule is needed.
 "Defect 1" and the like refer to the table of defects in docs/testing.md.
@@ -6,19 +6,31 @@ Tests use them, and so does the site's stepping page, on which a visitor can see
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Protocol
 
 from consensus.core import context
+from consensus.core.bank.migration_rules import (
+    BatchProgress,
+    MigrationRules,
+    MoveEntry,
+    MoveResult,
+    accounts_to_send,
+)
+from consensus.core.bank.migration_state import MigrationState
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context
+from consensus.core.migration.destination import Destination
+from consensus.core.migration.source import Chunk, OutgoingBatch, Source
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.paxos import Paxos
 from consensus.core.replica.reads import Reads, evaluate
 from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant
 from consensus.protocol.messages.client import Level, Status
-from consensus.protocol.messages.entries import DecideRow
+from consensus.protocol.messages.entries import DecideRow, MoveActivate
+from consensus.protocol.messages.migration import MoveReply, Step
 from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, VoteRow
 from consensus.protocol.types import BALLOT_NONE, Ballot, TxId
@@ -202,3 +214,51 @@ def participant_ends_it_by_the_clock(patch: Patch) -> None:
         original_on_timer(self)
 
     patch.setattr(Participant, "on_timer", abort_overdue_transactions)
+
+
+def transfers_ignore_the_freeze(patch: Patch) -> None:
+    """Only the entries of migrations see which accounts are frozen. The flip still waits for their locks."""
+    original_apply, original_rebuild = MigrationRules.apply, MigrationState.rebuild_derived
+    original_advance = Source._advance
+
+    def rebuild_and_thaw(self: MigrationState) -> None:
+        original_rebuild(self)
+        self.migrating.clear()
+
+    def apply_and_thaw(self: MigrationRules, slot: int, entry: MoveEntry) -> MoveResult | None:
+        original_rebuild(self.state.moves)
+        result = original_apply(self, slot, entry)
+        self.state.moves.migrating.clear()
+        return result
+
+    def advance_unless_locked(self: Source, number: int, outgoing: OutgoingBatch, message: MoveReply) -> None:
+        state = self._state()
+        is_locked = not state.cross.locks.keys().isdisjoint(state.moves.batches[number].accounts)
+        if not (is_locked and message.step == Step.INSTALLED):
+            original_advance(self, number, outgoing, message)
+
+    patch.setattr(MigrationState, "rebuild_derived", rebuild_and_thaw)
+    patch.setattr(MigrationRules, "apply", apply_and_thaw)
+    patch.setattr(Source, "_advance", advance_unless_locked)
+
+
+def copy_is_activated_at_once(patch: Patch) -> None:
+    """A destination serves the accounts as soon as it has logged their copy."""
+    original_on_progress = Destination.on_batch_progress
+
+    def confirm_and_activate(self: Destination, progress: BatchProgress) -> None:
+        original_on_progress(self, progress)
+        if progress.step == Step.INSTALLED:
+            batch = (progress.source, progress.number)
+            self._propose_entry(batch, MoveActivate(*batch, below=0))
+
+    patch.setattr(Destination, "on_batch_progress", confirm_and_activate)
+
+
+def outcomes_stay_behind(patch: Patch) -> None:
+    """Defect 14: a payer's account moves to another cluster without the outcomes of its transactions."""
+
+    def chunks_without_sessions(self: Source, number: int, since: int) -> Iterator[Chunk]:
+        yield accounts_to_send(self._state(), number), []
+
+    patch.setattr(Source, "_split_into_chunks", chunks_without_sessions)

@@ -118,7 +118,7 @@ function jointOffers(others, account, leader, amount) {
   ];
 }
 
-function accountOffers(scene, account, isPuzzle) {
+function accountOffers(scene, account, mayMove) {
   const home = ownerOf(scene, account);
   const others = scene.clusters.filter((cluster) => cluster !== home);
   const [leader, amount] = [leaderOf(home).id, amountFor(scene)];
@@ -136,7 +136,7 @@ function accountOffers(scene, account, isPuzzle) {
     { label: "Read its balance", move: `read ${leader} ${account}` },
     ...others.map(
       ({ id }, index) =>
-        !isPuzzle && { label: `Move it to cluster ${id}`, move: `move ${account} ${id}`, isRare: index > 0 },
+        mayMove && { label: `Move it to cluster ${id}`, move: `move ${account} ${id}`, isRare: index > 0 },
     ),
   ];
 }
@@ -159,7 +159,7 @@ export function offersOn(beat, kind, id, isPuzzle = false) {
       ...linkOffers(ends.join("-"), scene.arcs.find(({ from, to }) => from === ends[0] && to === ends[1]).fault),
       ...waitingOffers(beat, ends),
     ],
-    account: () => accountOffers(scene, ends[0], isPuzzle),
+    account: () => accountOffers(scene, ends[0], !scene.keepsAccounts),
   };
   return finders[kind]().filter(Boolean);
 }
@@ -167,7 +167,7 @@ export function offersOn(beat, kind, id, isPuzzle = false) {
 /** The scene with a mark on the thing that offers `move`. */
 export function pointedAt(scene, move) {
   const [, name] = /^(?:deliver|drop|double|hold) (.+?)(?: crash)?$/.exec(move) ?? [];
-  const id = name ? undefined : Number(move.split(" ")[1]);
+  const id = name || move.startsWith("move ") ? undefined : Number(move.split(" ")[1]);
   const point = (thing, isIt) => (isIt ? { ...thing, tone: "pointed" } : thing);
   return {
     ...scene,

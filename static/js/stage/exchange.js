@@ -12,6 +12,7 @@
  * @property {number[]} open the clusters that get lanes
  * @property {number} [first] the first column to show, if that does not depend on the room
  * @property {object} [manner] draws the lanes in another way. A column may then ask for the `step` after it
+ * @property {object[]} [bars] of the owners of accounts that move (ownership.js)
  * @property {Exchange} [whole] as it will be in the end, if all of that should stay in sight
  * @property {boolean} [isByHand] as in a scene, and so is `canAdd`
  */

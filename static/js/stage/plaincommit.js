@@ -1,35 +1,54 @@
-/** The exchange (exchange.js) of a sandbox whose clusters have one node each: two-phase commit without Paxos. */
+/** The exchange (exchange.js) of a sandbox whose clusters have one node each: two-phase commit and migration without Paxos. */
 
-import { RECORDS } from "./draw/records.js";
+import { RECORDS, RECORDS_OF_MOVES } from "./draw/records.js";
 import { exchangeOfBeats } from "./exchange.js";
+import { CLIENT_SHARE, barsOf, movingIn } from "./ownership.js";
 
-const STEP = { first: 56, record: 104 };
+const STEP = { first: 56, firstOwner: 76, record: 104 };
 
-/** Any other bank gets the usual exchange. So does a migration, which has no records. */
+/** Any other bank gets the usual exchange. */
 export function exchangeWithRecords(beats, index) {
-  const messages = beats.flatMap(({ scene }) => scene.messages ?? []);
-  if (!beats[0].scene.clusters[0]?.nodes[0]?.records || messages.some(({ type }) => type.startsWith("move.")))
-    return exchangeOfBeats(beats, index);
+  if (!beats[0].scene.clusters[0]?.nodes[0]?.records) return exchangeOfBeats(beats, index);
+  const scenes = beats.map(({ scene }) => scene);
+  const run = { messages: scenes.flatMap(({ messages }) => messages), moving: movingIn(scenes) };
   const plain = beats.map((beat, column) =>
-    recast(withoutRepetitions(beat, beats[column + 1]), beats[Math.max(0, column - 1)].scene, messages),
+    recast(withoutRepetitions(beat, beats[column + 1]), scenes[Math.max(0, column - 1)], run),
   );
-  return { ...upTo(plain, index), whole: upTo(plain, plain.length - 1) };
+  const bars = barsOf(scenes);
+  const [now, whole] = [index, plain.length - 1].map((last) => withOwners(upTo(plain, last), bars));
+  return { ...now, whole };
 }
 
+/** The client's arrows are short then, so that a refusal arrives before the next request leaves. */
+function withOwners(exchange, bars) {
+  if (bars.length === 0) return exchange;
+  const arrows = exchange.arrows.map((arrow) => {
+    if (arrow.to === "client") return { ...arrow, end: arrow.start + CLIENT_SHARE, isFlying: false };
+    return arrow.from === "client" ? { ...arrow, start: Math.max(arrow.start, arrow.end - CLIENT_SHARE) } : arrow;
+  });
+  const columns = exchange.columns.with(0, { ...exchange.columns[0], step: STEP.firstOwner });
+  return { ...exchange, columns, arrows, bars, manner: RECORDS_OF_MOVES };
+}
+
+/** In a run that has both, the roles of the migration are named. */
 function roleOf(id, messages) {
-  const is = (end) => messages.some((message) => message.type === "tx.prepare" && message[end] === id);
-  if (is("from")) return is("to") ? "both roles" : "coordinator";
-  return is("to") ? "participant" : "";
+  const isMove = messages.some(({ type }) => type === "move.install");
+  const [type, asker, asked] = isMove
+    ? ["move.install", "source", "destination"]
+    : ["tx.prepare", "coordinator", "participant"];
+  const is = (end) => messages.some((message) => message.type === type && message[end] === id);
+  if (is("from")) return is("to") ? "both roles" : asker;
+  return is("to") ? asked : "";
 }
 
-/** Nodes are coordinators and participants rather than leaders, and have `written` records since the scene `before`. */
-function recast({ scene, ...beat }, before, allMessages) {
+/** Nodes have such roles rather than that of a leader, and have `written` records since the scene `before`. */
+function recast({ scene, ...beat }, before, { messages, moving }) {
   const clusters = scene.clusters.map(({ nodes: [node], ...cluster }, index) => {
     const [{ records, state, doubt }] = before.clusters[index].nodes;
-    const role = roleOf(node.id, allMessages);
+    const role = roleOf(node.id, messages);
     const written = node.records.slice(records.length);
     const own = { role, note: node.note.replace("leader", role), accounts: cluster.accounts, isFirst: index === 0 };
-    return { ...cluster, nodes: [{ ...node, ...own, written, was: { state, doubt } }] };
+    return { ...cluster, nodes: [{ ...node, ...own, moving, written, was: { state, doubt } }] };
   });
   return { ...beat, scene: { ...scene, clusters } };
 }

@@ -34,14 +34,20 @@ def puzzles() -> list[Exercise]:
             title=rule.title,
             task=rule.goal,
             level=f"{rule.fewest_moves} moves",
-            bank="2x1" if rule.is_two_phase_commit else "1x3",
+            bank="2x1" if rule.is_two_phase_commit or rule.is_about_moves else "1x3",
             rule=name,
-            start=("pay 1 1-6 5" if rule.is_two_phase_commit else "pay 1 1-2 5",),
+            start=(_first_move(name),),
             goal=(BROKEN,),
             solution=tuple(SOLUTIONS[name]),
         )
         for name, rule in RULES.items()
     ]
+
+
+def _first_move(rule: str) -> str:
+    if rule in ("frozen", "flip-is-awaited"):
+        return "move 1 2"
+    return "pay 1 1-6 5" if RULES[rule].is_two_phase_commit or RULES[rule].is_about_moves else "pay 1 1-2 5"
 
 
 def built_in() -> dict[str, Exercise]:

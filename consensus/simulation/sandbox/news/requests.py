@@ -8,7 +8,7 @@ from consensus.protocol.messages import paxos
 from consensus.protocol.messages.client import ReadRefused, Refusal, Refused, Replies
 from consensus.protocol.types import NodeId
 from consensus.simulation.sandbox.client import Request
-from consensus.simulation.sandbox.facts import fact
+from consensus.simulation.sandbox.facts import Fact, fact
 from consensus.simulation.sandbox.moment import Moment, News
 
 
@@ -41,7 +41,7 @@ def replies(moment: Moment) -> Iterator[News]:
         for request in moment.bank.client.concerned(reply.message):
             txs = (request.letter,)
             if isinstance(reply.message, Refused | ReadRefused):
-                yield from _refusal(node, request, reply.message, request in asked)
+                yield from _refusal(moment, node, request, reply.message, request in asked)
             elif isinstance(reply.message, Replies):
                 if request in asked and request.outcome and not moment.events("paxos.applied"):
                     word = "aborted" if request.outcome.status else "committed"
@@ -54,13 +54,26 @@ def replies(moment: Moment) -> Iterator[News]:
 
 
 def _refusal(
-    node: NodeId, request: Request, refusal: Refused | ReadRefused, is_prompt: bool
+    moment: Moment, node: NodeId, request: Request, refusal: Refused | ReadRefused, is_prompt: bool
 ) -> Iterator[News]:
     txs = (request.letter,)
     if refusal.reason == Refusal.MIGRATING:
         yield News([fact("frozen", node, txs=txs)], node, ("frozen", txs))
     elif refusal.reason == Refusal.WRONG_OWNER:
-        yield News([fact("wrong_owner", node, txs=txs)], node, ("wrong owner", node))
+        yield News(list(_wrong_owner(moment, node, request, refusal)), node, ("wrong owner", node))
     elif refusal.reason == Refusal.NOT_LEADER and request.tries == 1 and is_prompt:
         kind = "refers" if refusal.leader else "knows_no_leader"
         yield News([fact(kind, node, other=refusal.leader)], node, ("not the leader", node, refusal.leader))
+
+
+def _wrong_owner(
+    moment: Moment, node: NodeId, request: Request, refusal: Refused | ReadRefused
+) -> Iterator[Fact]:
+    bank, first = moment.bank, request.accounts[0]
+    owned = bank.replica(node).machine.state.accounts
+    missing = [account for account in request.accounts if account not in owned] if first in owned else [first]
+    names = tuple(bank.shape.names[account] for account in missing or request.accounts)
+    yield fact("wrong_owner", node, txs=(request.letter,), accounts=names)
+    named = dict(zip(refusal.owners[::3], refusal.owners[1::3], strict=True)).get(first)
+    if named == bank.client.map[first] != moment.cluster(node):
+        yield fact("updates_map", node, txs=(request.letter,), clusters=(named,))

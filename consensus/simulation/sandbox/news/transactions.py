@@ -15,6 +15,7 @@ from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact, held
 from consensus.simulation.sandbox.locks import waits_in
 from consensus.simulation.sandbox.moment import Fields, Moment, News
+from consensus.simulation.sandbox.news import migrations
 from consensus.simulation.sandbox.records import END, records_in
 from consensus.simulation.sandbox.variants import INTERRUPTED, is_between_peers
 from consensus.simulation.scene import deeds_of, letter_of
@@ -45,7 +46,7 @@ def proposal(moment: Moment, node: NodeId, slot: Slot, value: bytes) -> Fact:
     plain = fact("proposes", node, clusters=(moment.cluster(node),), txs=(deed.tx,), **held({slot: value}))
     if others:
         return plain
-    if deed.word in MOVE_STEPS:
+    if deed.word in MOVE_STEPS and moment.bank.watchman is None:  # without a rule, the reason may be another
         return plain._replace(kind=f"proposes {deed.word}")
     for entry in decode_batch(value).entries:
         if isinstance(entry, entries.CrossPrepare):
@@ -118,8 +119,7 @@ def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
         elif event.kind == "tx.apply":
             yield from _outcome(moment, node, fields)
         elif event.kind == "paxos.applied":
-            states = (fields.get("batches") or {}).values()
-            yield from (fact(f"batch {each}", clusters=(cluster,)) for each in states if each != "reserved")
+            yield from migrations.results(moment.bank, cluster, fields.get("batches") or {})
 
 
 def _asking_alone(moment: Moment, node: NodeId, letter: str) -> Iterator[Fact]:
@@ -210,6 +210,10 @@ def reminders(moment: Moment) -> Iterator[News]:
             if (moment.leads(node) or kind is txn.TxPending) and message not in to_peers:
                 facts = [_reminder(moment, node, message, row, is_takeover) for row in message.rows]
                 yield News(_joined(facts), node, (kind, node, _letters(message)))
+    yield from _move_reminders(moment, is_takeover)
+
+
+def _move_reminders(moment: Moment, is_takeover: bool) -> Iterator[News]:
     for move_kind in (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback):
         for node, _ in moment.sent(move_kind):
             if moment.leads(node):
@@ -241,7 +245,7 @@ def recovery(moment: Moment, node: NodeId) -> list[Fact]:
     for tx, prepared in moment.bank.replica(node).machine.state.cross.prepared.items():
         if not prepared.coordinates:
             facts.append(fact("finds_doubt", node, txs=(letter_of(*tx),)))
-    return _joined(facts)
+    return [*_joined(facts), *dict.fromkeys(news.facts[0] for news in _move_reminders(moment, True))]
 
 
 def _between_peers(moment: Moment, kind: type[Message]) -> list[Any]:

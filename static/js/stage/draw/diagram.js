@@ -7,6 +7,7 @@ import { pointOn } from "../ways.js";
 import { adderOf, requestOf } from "./cards.js";
 import { CELL_HEIGHT, changeOf, choicesOf, historyOf, remarksOf } from "./histories.js";
 import { pillOf, trailOf } from "./messages.js";
+import { heightOfBars, ownerBarsOf } from "./owners.js";
 import { BADGE_WIDTH, PILL_HEIGHT } from "./resting.js";
 
 /** The room after a column: if a message leaves there, if a phase's name stands on either side, and otherwise. */
@@ -64,7 +65,7 @@ export function sizeOf(exchange, { hasClient }) {
   const lanes = clusters.reduce((sum, { nodes }) => sum + 18 + GAP + nodes.length * pitch, 0);
   return {
     width: left + offsets.at(-1) - offsets[exchange.first] + right + 1,
-    height: HEAD + (hasClient ? CLIENT + GAP : 0) + lanes,
+    height: HEAD + heightOfBars(exchange) + (hasClient ? CLIENT + GAP : 0) + lanes,
   };
 }
 
@@ -98,6 +99,7 @@ export function diagramOf(exchange, room, pick) {
           instantOf(column, first + index, grid, { ...room, pick, now: room.isWhole ? -1 : columns.length - 1 }),
         ),
     ),
+    ownerBarsOf(exchange, room.top + HEAD, grid),
     mark("g", "trails", {}, trails),
     mark(
       "g",
@@ -165,11 +167,12 @@ function layOutColumns(exchange, left, right, arrowStep) {
   return { first, x: (instant) => left + (offsetAt(instant) - offsets[first]) * stretch };
 }
 
-function layOutLanes({ clusters: all, open }, { top, height, hasClient, opens }) {
+function layOutLanes(exchange, { top, height, hasClient, opens }) {
+  const { clusters: all, open } = exchange;
   const clusters = all.filter(({ id }) => opens || open.includes(id));
   const opened = clusters.filter(({ id }) => open.includes(id));
   const lanes = new Map();
-  let y = top + HEAD;
+  let y = top + HEAD + heightOfBars(exchange);
   if (hasClient) lanes.set("client", { id: "client", y: y + CLIENT / 2 - 6 });
   y += hasClient ? CLIENT + GAP : 0;
   const free =

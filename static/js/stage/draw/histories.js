@@ -97,7 +97,9 @@ function remarkOf(id, columns, column, cells = newCellsOf(id, columns, column)) 
   return { text: state === "chosen" ? "knows" : proposal, x: 4, y, look: "strong" };
 }
 
-const recordNameOf = ({ label }) => /^(prepare|commit|abort)/.exec(label)?.[0].concat(" record");
+const recordNameOf = ({ label }) =>
+  /^(prepare|commit|abort)/.exec(label)?.[0].concat(" record") ??
+  /^(freeze|copy|flip|activate|rollback|drop)/.exec(label)?.[0];
 
 /** The boxes of those words, each around its middle, for pills to keep clear of. */
 export function remarksOf({ lanes, columns, first, x }) {

@@ -1,15 +1,16 @@
 /**
- * Two-phase commit without replication, in a space-time diagram (diagram.js): each record stands where it is written,
- * and beside each lane is what its disk holds. A record is a sheet with a folded corner, like nothing in Paxos.
+ * Two-phase commit and migration without replication, in a space-time diagram (diagram.js): each record stands where it
+ * is written, and beside each lane is what its disk holds. A record is a sheet with a folded corner, like nothing in Paxos.
  */
 
-import { badge, box, group, mark, shortened, widthOf, words } from "../marks.js";
+import { badge, box, classes, group, mark, shortened, widthOf, words } from "../marks.js";
 import { historyOf as clientLaneOf } from "./histories.js";
 import { laneOf } from "./lane.js";
 
 const DISK_WIDTH = 262;
 const RECORD_HEIGHT = 24;
 const FONT = 14;
+const LINE = 20;
 const FOLD = 7;
 const GAP = 3;
 const PHONE_WIDTH = 700;
@@ -17,8 +18,8 @@ const PHONE_WIDTH = 700;
 const BEND = 34;
 
 const textOf = ({ word, isVoid }) => (isVoid ? `${word} fails` : word);
-const titleOf = ({ tx, word, isVoid }) => `${tx}’s ${word} record${isVoid ? ", without effect" : ""}`;
-const recordWidth = (record) => widthOf(textOf(record), FONT) + 32;
+const titleOf = ({ tx, word, isVoid }) => `${tx && `${tx}’s `}${word} record${isVoid ? ", without effect" : ""}`;
+const recordWidth = (record) => widthOf(textOf(record), FONT) + (record.tx ? 32 : 20);
 
 function recordOf(record, key, place) {
   const [x, y] = [Math.round(recordWidth(record) / 2), RECORD_HEIGHT / 2];
@@ -27,8 +28,8 @@ function recordOf(record, key, place) {
     place,
     { class: "record", "data-record": record.isVoid ? "void" : record.word, title: titleOf(record) },
     mark("path", "sheet", { d: `M${-x} ${-y}H${x - FOLD}l${FOLD} ${FOLD}V${y}H${-x}zM${x - FOLD} ${-y}v${FOLD}H${x}` }),
-    badge("tx", { x: 11 - x, y: 0 }, record.tx, 8),
-    words("word", 7, 5, textOf(record), "centred strong", FONT),
+    record.tx && badge("tx", { x: 11 - x, y: 0 }, record.tx, 8),
+    words("word", record.tx ? 7 : -1, 5, textOf(record), "centred strong", FONT),
   );
 }
 
@@ -36,11 +37,39 @@ function recordOf(record, key, place) {
 const recordsOf = (records) =>
   records.map((record, row) => recordOf(record, row, { x: 0, y: (row - (records.length - 1) / 2) * RECORD_HEIGHT }));
 
-const accountText = ({ id, balance, was, locked }) =>
-  `account ${id}: ${locked ? `${was} → ${balance}, locked` : balance}`;
+function accountText({ id, balance, was, locked, tag, text }) {
+  if (tag === "copy") return `copy of account ${id}: ${balance}`;
+  if (text) return `account ${id}: given ${text}`;
+  return `account ${id}: ${locked ? `${was} → ${balance}, locked` : balance}${tag ? `, ${tag}` : ""}`;
+}
 
-/** The last records that fit, and below them one of the accounts. On a phone it is a line below the lane. */
-function diskOf({ node: { id, records, accounts, isFirst }, y, pitch }, { right, width }, pick) {
+/** One that moves, and one of the others. */
+function accountsOn({ accounts, moving }) {
+  const staying = accounts.filter(({ id }) => !moving.includes(id));
+  return [
+    accounts.find(({ tag }) => tag) ?? accounts.find(({ id }) => moving.includes(id)),
+    staying.find(({ locked }) => locked) ?? staying.find(({ isAbsent }) => !isAbsent),
+  ].filter(Boolean);
+}
+
+const accountOf = (account, row, pick) =>
+  mark(
+    "g",
+    `account ${account.id}`,
+    account.isAbsent ? {} : pick("account", account.id, accountText(account)),
+    words(
+      "text",
+      6,
+      30 + row * LINE,
+      shortened(accountText(account), DISK_WIDTH, FONT),
+      classes("", { note: account.isAbsent && !account.tone, "is-bad": account.tone }),
+      FONT,
+    ),
+  );
+
+/** The last records that fit, and below them some accounts. On a phone it is a line below the lane. */
+function diskOf({ node, y, pitch }, { right, width }, pick) {
+  const { id, records, moving, isFirst } = node;
   const attributes = {
     class: "disk",
     "data-disk": id,
@@ -50,7 +79,7 @@ function diskOf({ node: { id, records, accounts, isFirst }, y, pitch }, { right,
     const line = `on disk: ${records.length > 3 ? "… " : ""}${
       records
         .slice(-3)
-        .map((each) => `${textOf(each)} ${each.tx}`)
+        .map((each) => `${textOf(each)} ${each.tx}`.trim())
         .join(", ") || "–"
     }`;
     return mark("g", `disk ${id}`, attributes, words("line", right, y + pitch / 2 - 14, line, "ended note halo", FONT));
@@ -58,24 +87,18 @@ function diskOf({ node: { id, records, accounts, isFirst }, y, pitch }, { right,
   const lengthOf = (some) => some.reduce((sum, each) => sum + recordWidth(each) + GAP, 0);
   const shown = records.filter((_, index) => lengthOf(records.slice(index)) <= DISK_WIDTH - (index > 0 ? 24 : 4));
   const start = shown.length < records.length ? 22 : 4;
-  const account = accounts.find(({ locked }) => locked) ?? accounts.find(({ isAbsent }) => !isAbsent);
+  const more = moving.length > 0 ? LINE : 0;
   return group(
     `disk ${id}`,
-    { x: right + 8, y: y - 19 },
+    { x: right + 8, y: y - 19 - more / 2 },
     attributes,
-    isFirst && words("heading", 6, -pitch / 2 - 7, "records on disk", "strong", 16),
-    box("box", 0, -17, DISK_WIDTH, 54, 8),
+    isFirst && words("heading", 6, (more - pitch) / 2 - 7, "records on disk", "strong", 16),
+    box("box", 0, -17, DISK_WIDTH, 54 + more, 8),
     words("rest", 6, 5, shown.length < records.length ? "…" : records.length === 0 && "no record", "note", FONT),
     shown.map((each, index) =>
       recordOf(each, index, { x: start + lengthOf(shown.slice(0, index)) + recordWidth(each) / 2, y: 0 }),
     ),
-    account &&
-      mark(
-        "g",
-        "account",
-        pick("account", account.id, accountText(account)),
-        words("text", 6, 30, shortened(accountText(account), DISK_WIDTH, FONT), "", FONT),
-      ),
+    accountsOn(node).map((account, row) => accountOf(account, row, pick)),
   );
 }
 
@@ -168,3 +191,6 @@ export const RECORDS = {
   pitch: 60,
   marginsAt: (width) => (width < PHONE_WIDTH ? [98, 14] : [200, 14 + DISK_WIDTH]),
 };
+
+/** A disk then lists one more account. */
+export const RECORDS_OF_MOVES = { ...RECORDS, pitch: RECORDS.pitch + LINE };
