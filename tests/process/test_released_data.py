@@ -73,6 +73,18 @@ def add_payments(accounts: list[dict[str, Any]], convoy: dict[str, Any]) -> None
             rows[account]["version"] += 1
 
 
+def check_statements(data_dir: Path, accounts: list[dict[str, Any]], cause: str) -> int:
+    """What the journal no longer has is brought forward. Returns the number of lines."""
+    with connect(os.fspath(data_dir)) as client:
+        changed = sorted(accounts, key=lambda row: -row["version"])[:12]
+        statements = [client.statement(row["id"]) for row in changed]
+    for row, statement in zip(changed, statements, strict=True):
+        changes = [*statement.results, *(gap for gap in statement.gaps if not gap.brought_forward)]
+        assert statement.opening_balance + sum(each.amount for each in changes) == row["balance"], statement
+        assert {gap.cause for gap in statement.gaps} <= {cause}, statement
+    return sum(len(statement.results) for statement in statements)
+
+
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
@@ -87,6 +99,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if prepared := before.pop("prepared", None):
             await_commit(data_dir, prepared)
             add_payments(before["accounts"], prepared)
+        assert check_statements(data_dir, before["accounts"], "upgrade")
         transfer = {"sender": 1, "receiver": 2, "amount": 5}
         status, replayed_result = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": "key-0"})
         assert status == 200 and replayed_result["id"] in before["transactions"], replayed_result
@@ -107,6 +120,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
                 await_commit(data_dir, prepared)
             balances = {row["id"]: row["balance"] for row in bank.rest("GET", "audit/")[1]["accounts"]}
             assert balances == {row["id"]: row["balance"] for row in before["accounts"]}
+            check_statements(data_dir, before["accounts"], "restore")
         if "many" in before:
             assert transfer_many(data_dir, before["many"]["progress"]) == before["many"]
     for name in before.keys() & {"accounts", *STORED_COLLECTIONS}:

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutations import restarts, scheduler, users
+from tests.mutations import history, restarts, scheduler, users
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
@@ -62,6 +62,10 @@ def has_a_dead_coordinator(plan):
     return "dead_coordinator" in plan.faults
 
 
+def restarts_among_checkpoints(plan):
+    return {"kill", "kill_cluster"} & set(plan.faults) and plan.setup.limits["checkpoint_slots"] < 99
+
+
 # The filters only save time: they skip the seeds that lack the load in question.
 DETECTIONS = {
     scheduler.a_new_head_is_never_woken: (
@@ -90,6 +94,14 @@ DETECTIONS = {
     restarts.a_checkpoint_forgets_who_is_in_a_convoy: (
         "replicas differ in slot",
         lambda plan: plan.tellers and plan.faults and not plan.backups,
+    ),
+    history.a_restart_notes_a_transfer_twice: ("is noted twice", restarts_among_checkpoints),
+    history.a_prepared_bulk_is_noted_as_committed: ("has what did not commit", lambda plan: plan.payers),
+    history.a_checkpoint_does_not_wait_for_the_history: ("the history lacks", restarts_among_checkpoints),
+    history.gaps_are_never_filled: ("the histories of cluster", restarts_among_checkpoints),
+    history.a_file_claims_too_high_a_version: (
+        "Gap",
+        lambda plan: plan.setup.limits["checkpoint_slots"] < 99,
     ),
 }
 

@@ -2,7 +2,8 @@
 
 For each change, every payer pays before it, during it and after it. "During" is forced: the first two
 clusters are held apart until each payer has a prepared transaction. The oracle is one sentence: the answers
-explain the balances exactly. It is asked of all payers so far, so a later change also tests earlier ones.
+explain the balances and the statements exactly. It is asked of all payers so far, so a later change also
+tests earlier ones.
 
 Some faults need several changes with no question in between. The *sequences* draw those from a seed.
 """
@@ -153,8 +154,21 @@ class Table:
                 assert told[sender] == balances[sender], f"{payer} was told {statuses[payer]}"
         assert told == balances
         await self._check_reports(balances)
+        for payer in self.payers:
+            await asyncio.to_thread(self._check_statements, payer, statuses[payer])
         await self._check_redistributions()
         self.runs.clear()
+
+    def _check_statements(self, payer: Payer, statuses: list[str]) -> None:
+        """Both parties have the line of a paid transfer, unless a restore has brought it forward."""
+        for (sender, receiver, amount), status in zip(payer.transfers, statuses, strict=True):
+            for account, partner, change in ((sender, receiver, -amount), (receiver, sender, amount)):
+                statement = self.world.by_folder.statement(account)
+                found = [(line.partner, line.amount) for line in statement.results]
+                if payer.restores_before != self.world.restores:
+                    found += [(partner, gap.amount) for gap in statement.gaps if gap.cause == "restore"]
+                assert found == [(partner, change)] * (status == PAID), f"{payer}: {statement}"
+                assert len(statement.results) + len(statement.gaps) == len(found), f"{payer}: {statement}"
 
     async def _check_reports(self, balances: dict[int, int]) -> None:
         world = self.world

@@ -1,0 +1,48 @@
+"""Mutations of the history. The virtual bank detects them."""
+
+from consensus.node.history import History
+from consensus.node.history_filling import Filling
+from consensus.node.notes import Notes
+from consensus.storage import history as history_files
+
+
+def a_restart_notes_a_transfer_twice(patch):
+    """A node that replays its journal notes the slots again that its files have already."""
+    begin = Notes.__init__
+    patch.setattr(Notes, "__init__", lambda notes, excluded, *rest: begin(notes, [], *rest))
+
+
+def a_prepared_bulk_is_noted_as_committed(patch):
+    def note_at_once(notes, tx, bulk):
+        notes.on_bulk(tx, bulk, bytes(len(bulk.amounts)), (0, 0) * len(bulk.homes))
+        notes.prepared_bulks[tx] = bulk
+
+    patch.setattr(Notes, "on_bulk_prepared", note_at_once)
+
+
+def a_checkpoint_does_not_wait_for_the_history(patch):
+    """Each checkpoint writes only the blocks of the one before."""
+    prepare_write, on_done, late = History.prepare_write, History.on_checkpoint_done, {}
+
+    def prepare_late(history):
+        job, late[history] = late.get(history, lambda: None), prepare_write(history)
+        return job
+
+    patch.setattr(History, "prepare_write", prepare_late)
+    patch.setattr(History, "on_checkpoint_done", lambda history, slot: on_done(history, 0))
+
+
+def gaps_are_never_filled(patch):
+    patch.setattr(Filling, "is_active", False)
+
+
+def a_file_claims_too_high_a_version(patch):
+    """Queries skip a file that has the version which they seek."""
+    head_of = history_files.HistoryFiles._head_of
+
+    def with_higher_versions(files, blocks):
+        head = head_of(files, blocks)
+        head.versions = history_files.Column.of(head.versions.values + 1)
+        return head
+
+    patch.setattr(history_files.HistoryFiles, "_head_of", with_higher_versions)
