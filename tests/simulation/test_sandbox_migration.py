@@ -106,9 +106,14 @@ def facts_of_random_migrations(seeds):
 
 
 @pytest.mark.parametrize(
-    "count", [pytest.param(20, marks=pytest.mark.long), pytest.param(500, marks=pytest.mark.deep)]
+    "seeds",
+    [
+        pytest.param(range(20), marks=pytest.mark.long),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 500, 50)),
+    ],
+    ids=str,
 )
-def test_migrations_keep_the_invariants_and_are_told_truly_among_retries_and_restarts(count):
+def test_migrations_keep_the_invariants_and_are_told_truly_among_retries_and_restarts(seeds):
     met = {
         "batch active",
         "batch rolled back",
@@ -118,7 +123,7 @@ def test_migrations_keep_the_invariants_and_are_told_truly_among_retries_and_res
         "carries_on",
         "restarts",
     }
-    assert met <= facts_of_random_migrations(range(count)).keys()
+    assert met <= facts_of_random_migrations(seeds).keys()
 
 
 @pytest.mark.long

@@ -8,7 +8,7 @@ const cluster = (id, owns, frozen = []) => ({ id, owns, frozen, nodes: [{ id }] 
 const scene = (one, two, { frozen, map = {}, asks } = {}) => ({
   clusters: [cluster(1, one, frozen), cluster(2, two)],
   map,
-  messages: asks ? [{ from: "client", to: asks }] : [],
+  messages: asks ? [{ from: asks, to: "client", answers: "request" }] : [],
 });
 const MOVE = [scene([1, 2, 3], []), scene([1, 2, 3], [], { frozen: [1, 2] }), scene([3], []), scene([3], [1, 2])];
 const told = ({ stretches }) => stretches.map(({ start, texts }) => [start, texts[0]]);

@@ -37,7 +37,8 @@ function beliefsOf(scenes, account) {
   const [first] = ownersOf(scenes[0], account);
   const beliefs = scenes.map((scene, column) => {
     const cluster = scene.clusters.find(({ id }) => id === (scene.map[account] ?? first.id));
-    const isSent = scene.messages.some(({ from, to }) => from === "client" && to === cluster.nodes[0].id);
+    const [{ id: node }] = cluster.nodes;
+    const isSent = scene.messages.some(({ from, to, answers }) => (from === "client" ? to : answers && from) === node);
     return {
       start: column && column + (isSent ? -CLIENT_SHARE : CLIENT_SHARE),
       texts: [`account ${account} is in cluster ${cluster.id}`, `cluster ${cluster.id}`, cluster.id],

@@ -5,19 +5,20 @@ import { box, group, mark, widthOf, words } from "../marks.js";
 const HEIGHT = 22;
 const PITCH = 26;
 const FONT = 14;
-/** The bars begin this far before the first column, as the client's lane does. */
+/** The bars begin this far before the first column, as the client's lane does, and end as far after the next. */
 const LEAD = 16;
 
 export const heightOfBars = ({ bars = [] }) => bars.length && bars.length * PITCH + 4;
 
 const fitting = (texts, width) => texts.find((text) => widthOf(String(text), FONT) <= width);
 
-/** A bar ends where the next beat will be, and so never shows what is yet to come. */
+/** It shows no change that is yet to come. */
 function barOf({ names, stretches }, y, { columns, first, left, right, x }) {
   const known = stretches.filter(({ start }) => start < columns.length - 0.5);
   const xAt = (instant) => (instant <= first ? left - LEAD : Math.min(right, x(instant)));
   const pieces = known.map(({ start, texts, hue, look }, index) => {
-    const width = xAt(known[index + 1]?.start ?? columns.length) - xAt(start) - 2;
+    const end = known[index + 1] ? xAt(known[index + 1].start) : Math.min(right, x(columns.length) + LEAD);
+    const width = end - xAt(start) - 2;
     return (
       width > 0 &&
       group(

@@ -105,9 +105,11 @@ function diskOf({ node, y, pitch }, { right, width }, pick) {
 const nodeAt = (column, id) => column?.clusters.flatMap(({ nodes }) => nodes).find((node) => node.id === id);
 
 /** The word for how a node has come to stand, if that is news. */
-function remarkOf({ state, doubt, hasRestarted, written, was }) {
+function remarkOf({ state, doubt, hasRestarted, written, was, isFirst }) {
   if (state !== was.state && state !== "up") return { text: state, x: 0, y: -12, look: "centred is-bad" };
-  if (hasRestarted) return { text: "restarts", x: 0, y: written.length > 0 ? -17 : -9, look: "centred strong" };
+  // Most messages come from the first lane, and one that is lost ends above its receiver's.
+  const away = written.length > 0 ? 22 : 14;
+  if (hasRestarted) return { text: "restarts", x: 0, y: 5 + (isFirst ? -away : away), look: "centred strong" };
   if (!doubt || doubt === was.doubt || was.doubt === "blocked") return null;
   const x = Math.max(0, ...written.map(recordWidth)) / 2 + 4;
   return { text: doubt, x, y: 18, look: doubt === "blocked" ? "is-bad" : "is-doubt" };
