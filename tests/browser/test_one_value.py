@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from itertools import product
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
+from consensus.simulation.sandbox.one_value.rules import RULES
 from tests.browser.stage import play_to_the_end, settled
 from tests.browser.test_sandbox import Visit, assert_is_accessible, opened
 
@@ -119,7 +121,7 @@ def test_every_rule_size_and_mode_can_be_chosen_and_a_long_run_shown_whole(visit
         box.uncheck()
         expect(page).to_have_url(re.compile(f"rule=[^&]*{box.get_attribute('value')}(&|$)"))
         settled(page)
-    expect(page.locator(".one-verdict")).to_contain_text("8 rules are off")
+    expect(page.locator(".one-verdict")).to_contain_text(f"{len(RULES)} rules are off")
     page.keyboard.press("Escape")
     page.get_by_label("Clusters", exact=True).select_option("2")
     expect(page.locator(".one, [data-picture][data-chosen]")).to_have_count(0)
@@ -193,3 +195,18 @@ def test_separate_proposers_are_offered_and_a_late_promise_looks_ignored(visit: 
     hand.deliver(4, "Accept", 2)
     expect_chosen(page, "X")
     assert_is_accessible(page, axe)
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_no_offer_covers_a_label(visit: Visit, width: int) -> None:
+    link = "#one=3&rule=promise-on-disk&moves=prepare+1+X+2,prepare+3+Y+2,restart+2,accept+1+2,accept+3+2"
+    page = opened(visit, link, viewport={"width": width, "height": 800}, reduced_motion="reduce")
+    offers, labels = (
+        page.locator(selector).evaluate_all("all => all.map((each) => each.getBoundingClientRect().toJSON())")
+        for selector in (".one-offer circle.body", ".one-event text, .one-bracket text")
+    )
+    assert min(len(offers), len(labels)) > 3
+    for offer, label in product(offers, labels):
+        across = min(offer["right"], label["right"]) - max(offer["left"], label["left"])
+        down = min(offer["bottom"], label["bottom"]) - max(offer["top"], label["top"])
+        assert min(across, down) < 3

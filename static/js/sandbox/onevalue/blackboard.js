@@ -67,8 +67,8 @@ function lanesOf(scene, room, picks) {
       isApart && pitch > 2 * r + 12 && roleOf(node),
     ),
   );
-  const { ways, offers } = offersOf(grid);
   const [arrows, brackets, headings, events] = [arrowsOf, bracketsOf, headingsOf, eventsOf].map((draw) => draw(grid));
+  const { ways, offers } = offersOf(grid, [arrows, brackets, headings, events].flat());
   const layers = { lanes, ways, arrows, brackets, headings, events, offers };
   const marks = Object.entries(layers).map(([key, layer]) => mark("g", key, {}, layer));
   return { marks, y, isCut: times.isCut };

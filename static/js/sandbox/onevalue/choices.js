@@ -1,38 +1,53 @@
 /** What the visitor can do: a `+` for each message under way, and the menus of messages and nodes. */
 
 import { trailOf } from "../../stage/draw/messages.js";
+import { overlap } from "../../stage/layout.js";
 import { classes, group, mark, words } from "../../stage/marks.js";
 import { ballotText } from "../../stage/notation.js";
 import { middleOf, nearEndOf, valueOf, wayOf } from "./history.js";
+import { labelsIn } from "./labels.js";
 import { tintOfValue } from "./shapes.js";
 import { isAnswer } from "./times.js";
 
 const VALUES = ["X", "Y", "Z"];
 const [LARGE, SMALL] = [16, 9];
+/** A small `+` may stand this far above its lane, and to the right or left of its place. */
+const RISE = 32;
+const SHIFTS = Array.from({ length: 41 }, (_, index) => Math.ceil(index / 2) * (index % 2 ? 10 : -10));
 const PLUS = "M-1 0H1M0 -1V1";
 
 const labelOf = (flight, scene) => `${flight.kind} ${valueOf(flight, scene)}`.trim();
 const nameOf = (flight, scene) => `n${flight.from}’s ${labelOf(flight, scene)} ${ballotText(flight.ballot)}`;
 const isDown = (id, { nodes }) => nodes.find((node) => node.id === id).state === "down";
 
-/** An offer that was left stands above or below the mark that has sent it, or beside what has come to stand there. */
+const areaOf = ({ x, y, r }) => ({ x, y, width: 2 * r + 2, height: 2 * r + 2 });
+
+const eventAreasOf = ({ scene, spans, scale, form, y }) =>
+  scene.events
+    .map(({ node }, index) => ({ ...spans[index], node }))
+    .filter(({ node, isDrawn }) => node && isDrawn)
+    .map((span) => ({
+      x: middleOf(span),
+      y: y(span.node),
+      width: span.right - span.left,
+      height: (form.voteHeight - 4) * scale,
+    }));
+
+/** An offer that was left stands above or below the mark that has sent it, or as near to there as it finds room. */
 function placeOf(flight, grid, taken) {
-  const { scene, spans, scale, offers, y } = grid;
+  const { spans, scale, offers, left, right } = grid;
   const end = nearEndOf(flight, grid);
-  if (isAnswer(flight.kind)) return { ...end, r: (flight.isNext ? 12 : SMALL) * scale };
-  if (flight.isNext) return { x: offers + LARGE * scale, y: end.y, r: LARGE * scale };
-  const place = { x: middleOf(spans[flight.cause]), y: end.y, r: SMALL * scale };
-  const isCovered = scene.events.some(
-    ({ node }, index) =>
-      spans[index].isDrawn &&
-      y(node) === place.y &&
-      spans[index].left - place.r < place.x &&
-      place.x < spans[index].right + place.r,
+  if (flight.isNext)
+    return isAnswer(flight.kind)
+      ? { ...end, r: 12 * scale }
+      : { x: offers + LARGE * scale, y: end.y, r: LARGE * scale };
+  const wanted = { x: isAnswer(flight.kind) ? end.x : middleOf(spans[flight.cause]), y: end.y, r: SMALL * scale };
+  if (wanted.x < left) return wanted;
+  const rises = isAnswer(flight.kind) ? [0] : [0, RISE];
+  const places = SHIFTS.flatMap((shift) =>
+    rises.map((rise) => ({ ...wanted, x: wanted.x + shift * scale, y: wanted.y - rise * scale })),
   );
-  const touches = (other) => Math.hypot(other.x - place.x, other.y - place.y) < other.r + place.r + 2;
-  if (isCovered || taken.some(touches)) place.y -= 33 * scale;
-  while (taken.some(touches)) place.x -= 2 * place.r;
-  return place;
+  return places.find((place) => place.x >= left && place.x < right && overlap(areaOf(place), taken) === 0) ?? wanted;
 }
 
 function offerOf(flight, { x, y, r }, grid) {
@@ -71,15 +86,17 @@ function offerOf(flight, { x, y, r }, grid) {
   );
 }
 
-export function offersOf(grid) {
+/** They keep clear of the words in the marks of the `history`. */
+export function offersOf(grid, history) {
   const { scene, left } = grid;
-  const [taken, ways, offers] = [[], [], []];
+  const [taken, ways, offers] = [[...eventAreasOf(grid), ...labelsIn(history)], [], []];
   for (const flight of scene.flights.toSorted((one, other) => other.isNext - one.isNext)) {
     const place = placeOf(flight, grid, taken);
     if (place.x < left) continue;
-    taken.push(place);
+    const offer = offerOf(flight, place, grid);
+    taken.push(areaOf(place), ...labelsIn([offer]));
     // An element that changed its place in the document would fade in again.
-    offers[scene.flights.indexOf(flight)] = offerOf(flight, place, grid);
+    offers[scene.flights.indexOf(flight)] = offer;
     if (!flight.isNext && !isAnswer(flight.kind)) continue;
     const way = wayOf(flight.cause, { x: place.x - place.r, y: place.y }, grid);
     const look = { "data-look": "ask", "data-flying": "", "data-tint": tintOfValue(valueOf(flight, scene)) };
