@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any, Final
 
+from bankweb.redistribution.latency import watch
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.own_load import NAME, OwnLoad
 
@@ -51,6 +52,11 @@ def set_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: f
     before["throughput_tps"] = now_tps or None
     before_pct, after_pct = before["cross_shard_pct"], predicted["cross_shard_pct"]
     predicted["throughput_tps"] = expected_tps(now_tps, before_pct, after_pct) if now_tps else None
+
+
+def measured_tps(own_load: OwnLoad, span_s: float) -> float:
+    """The throughput of ``own_load``, if that is the load; otherwise the bank's in the last ``span_s``."""
+    return own_load.tps if own_load.is_running and current_load() is None else watch().tps(span_s)
 
 
 def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:

@@ -12,8 +12,9 @@ from bankweb.decisions import write_until_stored
 from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
+from bankweb.orchestration.node_connections import IDLE_HZ
 from bankweb.redistribution import records
-from bankweb.redistribution.conditions import conditions
+from bankweb.redistribution.conditions import conditions, measured_tps
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
@@ -34,6 +35,8 @@ LEAD_IN_S: Final = 2.0
 """The own load runs this long before the first move, so that the mover knows the usual latency."""
 LOOKBACK_S: Final = 10
 """The series of measurements starts this long before the first move."""
+ROW_REACH_S: Final = 1.0 + 2 / IDLE_HZ
+"""A row covers a second. That ends at a node's last report, and may begin within an earlier one."""
 OUTLIVED: Final = "the bank was reset or restored after this redistribution began"
 
 
@@ -81,12 +84,10 @@ class Execution:
             return f"{down}, and has to tell how its last batch ended"
         return f"{down}, and the moves wait for it"
 
-    def start_load(self) -> bool:
-        """Start the own load, if the plan is to be measured with it. Returns whether it has just begun."""
-        is_needed = self.row.own_traffic and not self.load.is_running and current_load() is None
-        if is_needed:
+    def start_load(self) -> None:
+        """Start the own load, if the plan is to be measured with it."""
+        if self.row.own_traffic and current_load() is None:
             self.load.start()
-        return is_needed
 
     async def run(self) -> None:
         """If this is cancelled, the row stays as it is, and the site's next start resumes it."""
@@ -104,13 +105,16 @@ class Execution:
         row, mover = self.row, self.mover
         if mover.state != PAUSED:
             await experiments().wait_and_reserve(experiment(row))
-            if mover.state not in (PAUSED, ABORTED) and self.start_load():
-                await asyncio.sleep(LEAD_IN_S)
+            if mover.state not in (PAUSED, ABORTED):
+                self.start_load()
+            if self.load.is_running:
+                await asyncio.sleep(LEAD_IN_S - self.load.counted_s)
         async with asyncio.TaskGroup() as group:
             measuring_task = group.create_task(self._record_measurements())
             final_state = await mover.run()
             finished_ms = now_ms()
             self.phase = "verify"
+            self.load.count_anew()
             if final_state != ABORTED and mover.moved and self._transfers is None:
                 await asyncio.sleep(VERIFY_S)
             measuring_task.cancel()
@@ -172,7 +176,7 @@ class Execution:
         sample = without_ambient(traffic.traffic.since(now_ms(), span_s))
         if not sample.count:
             return {}
-        rate = {"throughput_tps": watch().tps(span_s), **conditions(self.load)}
+        rate = {"throughput_tps": measured_tps(self.load, span_s), **conditions(self.load)}
         # The plan fits the ties that it was made from better than any others, so they would flatter it.
         picture = self.row.picture and records.packed(
             {**records.unpacked(self.row.picture), "ties_after": traffic.ties_of(sample, TIES_AFTER_MAX)}
@@ -181,9 +185,14 @@ class Execution:
 
 
 def recent_measurements() -> list[list[Any]]:
-    """Rows of a redistribution's ``series`` for the last seconds, with negative times."""
+    """Rows of a redistribution's ``series`` for the last seconds, with negative times.
+
+    They begin after the own load's bulks, whose throughput would dwarf all else.
+    """
     traffic = gatherer()
+    since_bulks_s = (now_ms() - loads().bulks_until_ms) / 1_000
     return [
         [-float(ago_s), traffic.cross_shard_share(1.0, ago_s)[0], 0, watch().tps(1.0, ago_s), None]
         for ago_s in range(LOOKBACK_S, 0, -1)
+        if ago_s + ROW_REACH_S < since_bulks_s
     ]

@@ -27,7 +27,11 @@ if TYPE_CHECKING:
 
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
+OWN_RATE_SPAN_S: Final = 1.5
+"""The own load sends single transfers for at least this long before a plan, to measure their throughput."""
 POLL_S: Final = 0.5
+POLL_MIN_S: Final = 0.1
+"""The next poll comes sooner than ``POLL_S`` if the window is about to be full, but not sooner than this."""
 PATIENCE_S: Final = 20.0
 """If enough traffic is further off than this, a plan that may bring its own does."""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
@@ -136,9 +140,11 @@ class Observing:
             is_more_expected = has_own_load or current_load() is not None or is_reachable_in_time
             if self.stopped or self.outlook.enough or not is_more_expected or now() >= deadline:
                 return sample
+            pause_s = min(POLL_S, math.inf if eta_s is None else max(eta_s, POLL_MIN_S))
             try:
-                await asyncio.wait_for(self._stop_requested.wait(), POLL_S)
+                await asyncio.wait_for(self._stop_requested.wait(), pause_s)
             except TimeoutError:
+                await gatherer().gather(fresh_s=pause_s)
                 continue
             return sample
 
@@ -157,15 +163,16 @@ class Observing:
             if estimate.transactions > FEW_MAX and not loads().is_own:  # the user's traffic, however thin
                 self.outlook = estimate._replace(enough=True)
                 return False
-            load.start()
+            start_own_load(load)
             estimate = Outlook(0, 0, None, enough=False)
         needed = max(load.transfers_needed(), 0 if estimate.enough else estimate.needed)
         missing = needed - estimate.transactions
+        uncounted_s = max(OWN_RATE_SPAN_S - load.counted_s, 0.0)
+        rate = load.tps or estimate.rate
         self.outlook = estimate._replace(
             needed=needed,
-            eta_s=round(max(missing, 0) / estimate.rate, 1) if estimate.rate else None,
-            # The throughput before the moves is measured too, which takes some seconds.
-            enough=missing <= 0 and now_ms() - loads().flowing_ms >= 1_000 * RATE_SPAN_S,
+            eta_s=round(max(missing / rate, uncounted_s), 1) if rate else None,
+            enough=missing <= 0 and not uncounted_s,
         )
         return True
 
@@ -178,6 +185,11 @@ class Observing:
             needed=self.outlook.needed,
             eta_s=self.outlook.eta_s,
         )
+
+
+def start_own_load(load: OwnLoad) -> None:
+    """Start ``load`` to fill the window. Its bulks would falsify the figures of a user's benchmark."""
+    load.start(with_bulks=current_load() is None)
 
 
 def _outlook_for_a_good_plan(estimate: Outlook) -> Outlook:

@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any, Final
 from bankweb.ledger.spared import spared
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
-from bankweb.redistribution.conditions import conditions, set_throughput
-from bankweb.redistribution.latency import watch
+from bankweb.redistribution.conditions import conditions, measured_tps, set_throughput
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
-from bankweb.redistribution.observing import Observing, current_load
+from bankweb.redistribution.observing import Observing, current_load, start_own_load
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.records import ABORTED, PLANNED, REFUSED
@@ -121,7 +120,7 @@ class Planning:
             return await traffic.window(seed)
         self.observing = Observing(wait_s, seed, self.load if self._traffic == AUTO else None)
         if self.row.own_traffic:
-            self.load.start()
+            start_own_load(self.load)
         try:
             sample = await self.observing.wait()
         finally:
@@ -136,8 +135,9 @@ class Planning:
         placement = gatherer().placement
         span_s = min(THROUGHPUT_SPAN_S, max(1.0, (now_ms() - loads().flowing_ms) / 1_000))
         is_flowing = without_ambient(gatherer().traffic.since(now_ms(), span_s)).count > 0
-        current_tps = watch().tps(span_s) if is_flowing and self._traffic != FEW else 0.0
+        current_tps = measured_tps(self.load, span_s) if is_flowing and self._traffic != FEW else 0.0
         current_conditions = conditions(self.load)
+        self.load.pause()  # it would only take the processor from the planner
         name_of = await asyncio.to_thread(names)
         picture = await asyncio.to_thread(
             Picture, sample, placement.blocks, placement.clusters, is_few=self._traffic == FEW, names=name_of

@@ -150,6 +150,7 @@ class Redistributions:
             may_apply = values["status"] == PLANNED and rest_s is not None
             if may_apply and not (unless_slower and would_slow(values["before"], values["predicted"])):
                 self.planning, self.resting = None, planning
+                planning.load.resume()
             else:
                 await self._let_go(planning)
             await _store_plan(row, values)

@@ -43,8 +43,9 @@ class Nodes:
         """Groups of four, with two accounts in each cluster."""
         self.record([[a + x, a + y] for _ in range(7) for a in range(1, 30, 2) for x, y in PAIRS])
 
-    async def send(self) -> None:
+    async def send(self, load: Any) -> None:
         self.loads_running += 1
+        load.count_anew()
         try:
             while True:
                 self.record_groups()
@@ -76,9 +77,10 @@ async def nodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[No
 
     fake = Nodes()
     for name, value in {
-        "own_load._send": fake.send, "execution.ask": fake.ask, "execution.VERIFY_S": 0.05,
+        "own_load.OwnLoad._send": lambda load, _: fake.send(load),
+        "execution.ask": fake.ask, "execution.VERIFY_S": 0.05,
         "execution.LEAD_IN_S": 0.0, "service.REST_S": 0.01, "observing.RATE_SPAN_S": 0.01,
-        "observing.POLL_S": 0.01,
+        "observing.POLL_S": 0.01, "observing.OWN_RATE_SPAN_S": 0.01,
     }.items():  # fmt: skip
         monkeypatch.setattr(f"bankweb.redistribution.{name}", value)
     monkeypatch.setattr("consensus.redistribution.plans.is_warm", is_warm)
