@@ -7,9 +7,11 @@ import { logOf } from "./logs.js";
 /** A folded row needs this much room before its first node to name its accounts. */
 const ROW_WORDS_WIDTH = 220;
 
+const titleOf = ({ id, name }) => name ?? `Cluster ${id}`;
+
 export function panelOf(cluster, panel, context) {
   const { layout, pick } = context;
-  const name = cluster.name ?? `Cluster ${cluster.id}`;
+  const name = titleOf(cluster);
   const opens = openerOf(cluster.id, name, panel, context);
   return [
     group(
@@ -48,6 +50,14 @@ function holdingsOf({ id, holds, note }, { x, height, isOpen, isRow, places: [fi
   const top = isOpen ? (note || chosen === id ? 66 : 49) : height / 2 + 13 - 8 * lines.length;
   return lines.map((line, row) => words(`holds ${row}`, left, top + 16 * row, line, "note", 14));
 }
+
+/** How far the words in an open cluster's upper left corner reach. */
+export const headWidthOf = (cluster, panel, layout) =>
+  Math.max(
+    ...[...headOf(titleOf(cluster), cluster, layout), ...((cluster.holds && holdingsOf(cluster, panel, layout)) || [])]
+      .filter(Boolean)
+      .map(({ attributes, children: [text] }) => attributes.x + widthOf(text, attributes["font-size"])),
+  );
 
 const foldedName = (name, { id }, { isRow, width, height }) =>
   isRow

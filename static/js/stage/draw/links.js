@@ -3,6 +3,7 @@
 import { count } from "../../base/format.js";
 import { classes, curve, flag, mark, nameOf, widthOf, words } from "../marks.js";
 import { pointOn, wayOf } from "../ways.js";
+import { levelOf, pathOf, trafficWayOf } from "./traffic.js";
 
 const LINE = 16;
 
@@ -11,10 +12,10 @@ const briefly = (text) => text.replace("delayed by ", "+").replace(" of messages
 export const pairsOf = (nodes) => nodes.flatMap((a, index) => nodes.slice(index + 1).map((b) => [a, b]));
 
 /** The number of dots on a link grows with the logarithm of its exact rate. */
-function dotsOf(key, way, rate, className = "") {
+function dotsOf(key, path, rate, className = "") {
   if (!rate) return null;
   const dots = Math.max(1, Math.round(1 + 3 * Math.log10(rate)));
-  return mark("path", key, { class: `dots ${className}`, d: curve(way), pathLength: dots, "data-dots": dots });
+  return mark("path", key, { class: `dots ${className}`, d: path, pathLength: dots, "data-dots": dots });
 }
 
 /** A straight way, moved to its right-hand side. */
@@ -48,8 +49,8 @@ function linkOf(a, b, { scene, layout, pick }) {
     { ...attributes, ...pick("link", `${a.id} ${b.id}`, `Link ${nameOf(a)} to ${nameOf(b)}${fault && `: ${fault}`}`) },
     mark("path", "hit", { class: "hit", d: curve(way) }),
     mark("path", "line", { class: "line", d: curve(way) }),
-    dotsOf("there", beside(way), there),
-    dotsOf("back", beside(way.toReversed()), back),
+    dotsOf("there", curve(beside(way)), there),
+    dotsOf("back", curve(beside(way.toReversed())), back),
     note
       ? note.lines.map((line, row) =>
           words(
@@ -114,19 +115,20 @@ export function arcsOf(context) {
     const [start, end] = [layout.nodes.get(from)?.panel, layout.nodes.get(to)?.panel];
     if (!start || !end || start === end || !rate) return null;
     borders.push(start.x, end.x);
-    const way = wayOf(layout, from, to);
+    const path = pathOf(trafficWayOf(layout, from, to));
     return mark(
       "g",
       link,
       {},
-      mark("path", "line", { class: "arc is-faint", d: curve(way) }),
-      dotsOf("dots", way, rate, "twopc"),
+      mark("path", "line", { class: "arc is-faint", d: path }),
+      dotsOf("dots", path, rate, "twopc"),
     );
   });
   const name =
     borders.length > 0 &&
+    layout.top > 0 &&
     !scene.arcs?.length &&
-    words("name", Math.max(...borders), layout.apex - 8, "two-phase commit", "centred arc-name", 14);
+    words("name", Math.max(...borders), levelOf(layout) - 9, "two-phase commit", "centred arc-name", 14);
   return [...traffic, name, ...(scene.arcs ?? []).map((arc, index) => arcOf(arc, index, context))];
 }
 
