@@ -15,6 +15,7 @@ from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
 from bankweb.observatory.context import place_of
+from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, epochs, records
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import how_it_went, why_not_as_predicted
@@ -73,8 +74,10 @@ class Button(NamedTuple):
 
 
 def _buttons(row: Redistribution | None) -> list[Button]:
-    labels = BUTTON_LABELS | START_LABELS
-    del labels["plan"]  # it stands among the options
+    labels = dict(BUTTON_LABELS)
+    if len(topology().clusters) > 1:
+        labels |= START_LABELS
+        del labels["plan"]  # it stands among the options
     if row is None:
         shown: tuple[str, ...] = ("redistribute",)
     elif row.ended is None:

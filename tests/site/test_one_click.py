@@ -501,3 +501,17 @@ async def test_plan_from_before_a_reset_or_restore_is_not_applied(
     refusal = await site.post(f"/api{apply_url}")
     assert refusal.status == 409 and "reset or restored" in refusal.json["detail"]
     assert apply_url not in (await site.get(page_url)).text and not nodes.requests
+
+
+@pytest.mark.parametrize("path", ["/", "/shards/"])
+async def test_a_bank_of_one_cluster_offers_no_redistribution(site, settings, tmp_path, path):
+    from bankweb.orchestration import bank
+    from consensus.protocol import topology_file
+
+    assert 'value="redistribute"' in (await site.get(path)).text
+    one_cluster = tmp_path / "one.yaml"
+    one_cluster.write_text(topology_file.dump(topology_file.generate(clusters=1, nodes=6, accounts=60)))
+    settings.BANK_TOPOLOGY = str(one_cluster)
+    bank.topology.cache_clear()
+    page = await site.get(path)
+    assert page.status == 200 and "Redistribute" not in page.text and 'value="plan"' not in page.text

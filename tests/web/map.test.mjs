@@ -9,7 +9,7 @@ import { along } from "../../static/js/map/paint.js";
 import { layoutOf, territories } from "../../static/js/map/territories.js";
 import { bestSearch, columnsOf } from "../../static/js/partitioner/search.js";
 import { Sightings } from "../../static/js/map/sightings.js";
-import { beatsOf, figuresOf, originalOf } from "../../static/js/map/story.js";
+import { beatsOf, factsOf, figuresOf, originalOf } from "../../static/js/map/story.js";
 
 const BOXES = [{ width: 1240, height: 510, unit: 15 }, { width: 374, height: 540, unit: 12 }];
 const distance = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
@@ -36,6 +36,27 @@ test("territories fit the picture and do not touch", () => {
       for (const land of lands) {
         assert.ok(land.r > 20 && land.x >= land.r && land.y >= land.r && land.x + land.r <= box.width && land.y + land.r <= box.height, `${count}`);
         assert.ok(lands.every((other) => other === land || distance(land, other) > 2 * land.r), `${count}`);
+      }
+    }
+  }
+});
+
+test("the name below a territory is in the picture, and covers no territory, no other name and no link", () => {
+  for (const box of [...BOXES, { width: 730, height: 800, unit: 15 }, { width: 304, height: 420, unit: 12 }]) {
+    for (let count = 1; count <= 12; count += 1) {
+      const lands = [...layoutOf("traffic", { ...pictureOf(10 * count, count, 0), accounts: 90_000 }, box).lands.values()];
+      // As measured in a browser, for "Cluster 2 11,311".
+      const [half, height] = [5 * box.unit, 1.96 * box.unit];
+      for (const land of lands) {
+        const [where, top] = [`${count} in ${box.width}`, land.y + land.r];
+        assert.ok(land.x >= half - 1 && land.x + half <= box.width + 1 && top + height <= box.height, where);
+        const isOnLink = land.x + half > box.width - 8 * box.unit && top + height > box.height - 1.4 * box.unit;
+        assert.ok(!isOnLink, where);
+        for (const other of lands.filter((one) => one !== land)) {
+          const nearest = { x: Math.max(land.x - half, Math.min(land.x + half, other.x)), y: Math.max(top, Math.min(top + height, other.y)) };
+          assert.ok(distance(nearest, other) >= other.r, where);
+          assert.ok(Math.abs(other.x - land.x) >= 2 * half || Math.abs(other.y - land.y) >= height, where);
+        }
       }
     }
   }
@@ -82,6 +103,17 @@ test("a refusal that saw no transfer shows no share, and tells of no red one", (
   const run = { ...RUN, status: "refused", cause: "too_little", before: nothing, predicted: nothing, observed: null };
   assert.equal(figuresOf({ ...TALE, run }, "result", PICTURE.owners).share.label, "accounts, and no recent transfer");
   assert.doesNotMatch(beatsOf({ ...TALE, run })[0].caption, /red/i);
+});
+
+test("the map of one cluster does not speak of Redistribute", () => {
+  const tale = { picture: pictureOf(90, 1, 5), run: null, batches: [], now: { source: "none", cross_shard_pct: 0 } };
+  assert.match(beatsOf(tale)[0].caption, /has one cluster/);
+  assert.equal(factsOf(tale, "traffic", 0), "");
+});
+
+test("no rate is shown while trial transfers fill the window, since bulks do that", () => {
+  const rateOf = (isOwn) => figuresOf({ ...TALE, run: { step: "observing", own_traffic: isOwn }, now: { throughput_tps: 20_000 } }, "traffic", PICTURE.owners).rate;
+  assert.deepEqual([rateOf(true), rateOf(false).values], [null, ["20,000"]]);
 });
 
 test("a tale has only the states that it has come to", () => {

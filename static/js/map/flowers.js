@@ -15,6 +15,8 @@ const LOOSE = 1.35;
 /** Where they are small, they are also pale, so that the flowers stand out. */
 const PALE = 0.55;
 const PALE_MAX_PX = 2.6;
+/** "33 % of the work", which stands beside the name of a territory, is as wide as so many figures. */
+const WORK_LETTERS = 13;
 /** The territories leave room for the arrows between them. */
 const LAND = 0.88;
 const RELAXING_STEPS = 160;
@@ -128,7 +130,7 @@ export class Seating {
    */
   layout(picture, box, { departuresMs = 0, leadMs = 0, spanMs }) {
     const { cast, spots, owners } = this;
-    const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit });
+    const { lands, bend, radius } = landsOf(picture, { ...box, top: 1.6 * box.unit, letters: WORK_LETTERS });
     for (const land of lands.values()) land.r *= LAND;
     const likelyReach = 1.2 * Math.sqrt(cast.dots.length / lands.size);
     const pitch = Math.min(pitchMaxOf(box), (0.98 * LAND * radius) / Math.max(this.reach, likelyReach / MAGNIFIED_MAX));

@@ -74,6 +74,7 @@ const sawNothing = (run) => run?.status === "refused" && run.before?.window === 
 
 function trafficCaption({ picture, run, now }) {
   const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
+  if (picture.clusters.length === 1) return `${dots} The bank has one cluster, so no transfer crosses clusters.`;
   if (run?.own_traffic && run.step === "observing") {
     return "The bank sends trial transfers. That changes balances, except those you have just used.";
   }
@@ -181,7 +182,7 @@ function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } })
 }
 
 function restingFacts({ picture, now }) {
-  if (!["ambient", "none", "other"].includes(now?.source)) return "";
+  if (picture.clusters.length === 1 || !["ambient", "none", "other"].includes(now?.source)) return "";
   return now.own_window || picture.transactions <= FEW_MAX
     ? "Redistribute first sends trial transfers, which change balances"
     : `Redistribute plans for your ${count(picture.transactions)} transfers`;
@@ -239,7 +240,9 @@ export function figuresOf(tale, state, owners, time) {
   // Throughputs under different loads cannot be compared.
   const rates = state === "result"
     ? [run.before?.load === run.observed?.load && run.before?.throughput_tps, run.observed?.throughput_tps] : [measured.throughput_tps];
-  if (rates.at(-1) && state !== "groups") figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
+  // Trial transfers begin with bulks, whose rate does not compare with the later ones.
+  const isFilling = run?.own_traffic && run.step === "observing";
+  if (rates.at(-1) && state !== "groups" && !isFilling) figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
   return figures;
 }
 

@@ -14,6 +14,7 @@
  */
 
 import { packSiblings } from "../../vendor/d3-hierarchy/d3-hierarchy.min.js";
+import { count as written } from "../base/format.js";
 import { hubsOf } from "./dots.js";
 import { untangle } from "./untangle.js";
 
@@ -24,6 +25,11 @@ const FILL = 0.66;
 const SMALL_PX = 1.7;
 /** The distance between the centres of territories, in radii. */
 const APART = 2.36;
+/** The width of a territory's name without its figures, and that of a figure, in units (css/map.css). */
+const NAME_WIDTH = 5.9;
+const LETTER_WIDTH = 0.62;
+/** The page's link in the lower right corner, in units. */
+const LINK = { width: 8, height: 1.6 };
 /** The room around a group's dots, and between groups, in pitches. */
 const MARGIN = 0.6;
 const GAP = 0.5;
@@ -65,29 +71,54 @@ function sunflower(centre, count, outer, inner = 0, pitchMax = Infinity) {
   }));
 }
 
-/** `count` equal circles, as large as the box allows: in a row or column, in a zigzag, or in a grid. */
-export function territories(count, { width, height, unit, top = (width > height ? 5 : 4.6) * unit }) {
-  const label = 2 * unit;
+/** Whether the name below each of the circles at `centres` is clear of the other circles and names. */
+function areNamesClear(centres, r, name) {
+  return centres.every(([x, y], index) => centres.every(([otherX, otherY], other) => {
+    const [across, down] = [Math.abs(otherX - x), otherY - y];
+    const toName = Math.hypot(Math.max(0, across - name.width / 2), Math.max(0, r - down, down - r - name.height));
+    return other === index || (toName >= r && (across >= name.width || Math.abs(down) >= name.height));
+  }));
+}
+
+/**
+ * `count` equal circles, as large as the box allows: in a row or column, in a zigzag, or in a grid. Below each is room
+ * for its name, and for `letters` more beside that.
+ */
+export function territories(count, { width, height, unit, top = (width > height ? 5 : 4.6) * unit, letters = 0 }) {
+  const name = { width: (NAME_WIDTH + LETTER_WIDTH * (letters + String(count).length)) * unit, height: 2 * unit };
+  const aboveLink = height - LINK.height * unit;
+  const isOnLink = ({ x, y, r }) => x + name.width / 2 > width - LINK.width * unit && y + r + name.height > aboveLink;
+  const circles = arranged(count, { width, height, unit, top }, name);
+  return circles.some(isOnLink) ? arranged(count, { width, height: aboveLink, unit, top }, name) : circles;
+}
+
+function arranged(count, { width, height, unit, top }, name) {
+  const label = name.height;
   const room = [width - 8, height - top - label];
+  const spanOf = (r) => room[0] - Math.max(2 * r, name.width - 8);
   const candidates = [];
   for (let rows = 1; rows <= count; rows += 1) {
     const columns = Math.ceil(count / rows);
     const r = Math.min(room[0] / (2 + (columns - 1) * APART), (room[1] - (rows - 1) * label) / (2 * rows));
-    const step = [Math.min(3.2 * r, (room[0] - 2 * r) / (columns - 1 || 1)), 2 * r + label];
+    const step = [Math.min(Math.max(3.2 * r, name.width), spanOf(r) / (columns - 1 || 1)), 2 * r + label];
     const inRow = (index) => Math.min(columns, count - (index - (index % columns)));
     const at = (index) => [((index % columns) - (inRow(index) - 1) / 2) * step[0], (Math.floor(index / columns) - (Math.ceil(count / columns) - 1) / 2) * step[1]];
-    candidates.push({ r, at, worth: r * (rows === 1 ? 1.12 : 1) });
+    const isClear = columns === 1 || step[0] >= Math.max(name.width, 2.1 * r);
+    candidates.push({ r, at, isClear, worth: r * (rows === 1 ? 1.12 : 1) });
   }
   const [long, short] = width > height ? [0, 1] : [1, 0];
   for (let r = Math.min(...room) / 2; count > 1 && r > 4; r -= 1) {
-    const step = (room[long] - 2 * r) / (count - 1);
-    const swing = room[short] - 2 * r;
+    const spans = [spanOf(r), room[1] - 2 * r];
+    const [step, swing] = [spans[long] / (count - 1), spans[short]];
     if (Math.hypot(step, swing) < (APART - 0.16) * r || 2 * step < 2 * r + label) continue;
     const at = (index) => Object.assign([], { [long]: (index - (count - 1) / 2) * step, [short]: (index % 2 ? -0.5 : 0.5) * swing * (long ? -1 : 1) });
-    candidates.push({ r, at, worth: r });
+    if (!areNamesClear(Array.from({ length: count }, (_, index) => at(index)), r, name)) continue;
+    candidates.push({ r, at, isClear: true, worth: r });
     break;
   }
-  const { r, at } = candidates.reduce((best, other) => (other.worth > best.worth ? other : best));
+  // If the box is too small for all the names, the circles come first.
+  const clear = candidates.filter(({ r, isClear }) => isClear && r >= unit);
+  const { r, at } = (clear.length ? clear : candidates).reduce((best, other) => (other.worth > best.worth ? other : best));
   return Array.from({ length: count }, (_, index) => ({ x: width / 2 + at(index)[0], y: top + room[1] / 2 + at(index)[1], r: Math.max(4, r) }));
 }
 
@@ -105,8 +136,8 @@ function passOf(from, to, lands, spread) {
   return { x: half.x + side * along.y, y: half.y - side * along.x, spread: 0.24 };
 }
 
-export function landsOf({ clusters, verdict }, box) {
-  const circles = territories(clusters.length, box);
+export function landsOf({ accounts, clusters, verdict }, box) {
+  const circles = territories(clusters.length, { letters: written(accounts).length, ...box });
   const lands = new Map(clusters.map((cluster, index) => [cluster, circles[index]]));
   const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), circles, verdict === "few" ? 1 : 0.5)]))]));
   const bend = (from, to, a, b) => {
