@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import time
 from collections.abc import Sequence
 from typing import Final
@@ -10,8 +11,8 @@ from typing import Final
 from consensus.client.errors import HistoryError
 from consensus.client.history import Replicas
 from consensus.history.blocks import Change
-from consensus.history.holdings import CAUSES, LINES_MAX, Cause
-from consensus.protocol.types import AccountId
+from consensus.history.holdings import CAUSES, LINES_MAX, Cause, Span, without
+from consensus.protocol.types import AccountId, NodeId
 
 HEDGE_S: Final = 0.5
 """After this time without the answer, the next replicas are asked too."""
@@ -77,22 +78,27 @@ class AccountChanges:
     async def _ask_in_turn(self, lines: int) -> None:
         """Ask one replica of each cluster, and the next ones only for what is still missing."""
         candidates = [(cluster, cluster.candidates) for cluster in self._clusters]
-        asking: set[asyncio.Task[list[Change]]] = set()
-        turn = 0
+        asking: dict[asyncio.Task[list[Change]], tuple[Replicas, NodeId]] = {}
         try:
-            while missing := self._missing():
-                asking |= {
-                    asyncio.create_task(cluster.changes(nodes[turn], self._account, *missing, lines))
-                    for cluster, nodes in candidates
-                    if turn < len(nodes)
-                }
+            for turn in itertools.count():
+                if not (missing := self._missing()):
+                    break
+                for cluster, node in ((each, nodes[turn]) for each, nodes in candidates if turn < len(nodes)):
+                    question = cluster.changes(node, self._account, *missing, lines)
+                    asking[asyncio.create_task(question)] = cluster, node
                 if not asking:
                     break
-                turn, next_turn_s = turn + 1, time.monotonic() + HEDGE_S
+                next_turn_s = time.monotonic() + HEDGE_S
                 while asking and self._missing() and (wait_s := next_turn_s - time.monotonic()) > 0:
-                    done, asking = await asyncio.wait(asking, timeout=wait_s, return_when="FIRST_COMPLETED")
+                    done, _ = await asyncio.wait(asking, timeout=wait_s, return_when="FIRST_COMPLETED")
                     for task in done:
+                        del asking[task]
                         self._take(task.result(), lines)
+                for task, (cluster, node) in list(asking.items()):
+                    if self._missing() and _can_spare(cluster, node):
+                        del asking[task]
+                        task.cancel()
+                        cluster.silent.add(node)
         finally:
             for task in asking:
                 task.cancel()
@@ -105,3 +111,12 @@ class AccountChanges:
 
 def _may_elect(cluster: Replicas) -> bool:
     return bool(cluster.holdings) and not cluster.has_leader
+
+
+def _can_spare(cluster: Replicas, slow_node: NodeId) -> bool:
+    """Whether the leader has answered, and has lost nothing."""
+    return any(
+        each.leads and not without(Span(max([0, *each.excuses.values()]) + 1, each.applied), each.spans)
+        for node, each in cluster.holdings.items()
+        if node != slow_node
+    )

@@ -196,7 +196,7 @@ class Engine:
             else:
                 if to and to[0] in members:
                     self._thrift.release()
-                    if type(message) is StateChunk and not message.index:
+                    if type(message) is StateChunk and message.slot and not message.index:
                         self.history.write_soon()
                 transmit(to, data, urgent=type(message) in _URGENT_TYPES, is_idle=send.is_idle)
 

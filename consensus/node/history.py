@@ -8,8 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Sequence
+import threading
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from concurrent.futures import Future
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -20,7 +24,7 @@ from consensus.history.holdings import BUSY, Excuses, Holdings, Span, joined, wi
 from consensus.node.notes import Notes
 from consensus.protocol.types import AccountId, Slot
 from consensus.storage.files import Files, run_in_thread
-from consensus.storage.history import File, HistoryFiles
+from consensus.storage.history import File, HistoryFiles, Unreadable
 
 T = TypeVar("T")
 
@@ -32,8 +36,23 @@ CHUNK_BYTES = 200_000
 _log = logging.getLogger(__name__)
 
 
-class TooManyQueries(Exception):
-    pass
+class Refused(Exception):
+    """The node cannot answer a query now; the text says why."""
+
+
+async def on_a_thread(job: Callable[[], T]) -> T:
+    """Unlike with ``asyncio.to_thread``, a job on a stalled disk does not keep the process from ending."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(job())
+            except Exception as error:
+                future.set_exception(error)
+
+    run_in_thread(run, "history")
+    return await asyncio.wrap_future(future)
 
 
 class History:
@@ -52,8 +71,9 @@ class History:
         self._new_excuses: Excuses = {}
         self._queries = 0
         self._threads = asyncio.Semaphore(QUERIES_AT_ONCE)
-        stored = joined(file.span for file in self.files.stored)
-        self._notes = Notes(stored, dict(self.files.marks.prepared_bulks), self._seal, self._on_unknown_bulk)
+        self._early_writer: threading.Thread | None = None
+        prepared_bulks = dict(self.files.marks.prepared_bulks)
+        self._notes = Notes(list(self.files.spans), prepared_bulks, self._seal, self._on_unknown_bulk)
         replica.machine.witness = self._notes
 
     # --- noting and writing ------------------------------------------------------------------
@@ -87,7 +107,10 @@ class History:
 
     def write_soon(self) -> None:
         """A peer gets this node's state, and skips slots. After a crash, nobody might apply them again."""
-        run_in_thread(self.prepare_write(), "history")
+        if self._early_writer is None or not self._early_writer.is_alive():
+            self._seal()
+            job = partial(self.files.write, tuple(self._memory), self.excuses)
+            self._early_writer = run_in_thread(job, "history")
 
     def on_checkpoint_done(self, slot: Slot) -> None:
         self._memory = [block for block in self._memory if block.span.last > slot]
@@ -100,26 +123,23 @@ class History:
         return widest(self.files.marks.excuses, self._new_excuses)
 
     def holdings(self) -> Holdings:
-        spans = joined([*(source.span for source in self._sources()), *self._notes.spans])
+        spans = joined([*self.files.spans, *(block.span for block in self._memory), *self._notes.spans])
         return Holdings(spans, self.excuses, self._replica.applied, self._replica.leads)
 
     def gaps(self) -> list[Span]:
-        """The applied slots that it lacks, and has not dropped for room."""
-        return without(Span(self.files.marks.dropped + 1, self._replica.applied), self.holdings().spans)
-
-    def _sources(self) -> list[File | Sealed]:
-        return [*self.files.stored, *self._memory]
+        """The applied slots that it lacks, without those that it has dropped or that precede a restore."""
+        first = max(self.files.marks.dropped, self.excuses.get("restore", 0)) + 1
+        return without(Span(first, self._replica.applied), self.holdings().spans)
 
     # --- queries -----------------------------------------------------------------------------
 
     async def search(self, account: AccountId, low: int, high: int, lines: int) -> Found:
         """The account's versions from ``high`` down to ``low``, until they have ``lines`` lines."""
-        sources = sorted([*self._sources(), *self._notes.blocks()], key=lambda each: each.span, reverse=True)
-        applied, leads = self._replica.applied, self._replica.leads
 
-        def find() -> list[Change]:
+        def find(sources: list[File | Sealed | Block]) -> list[Change]:
             found: list[Change] = []
             room = lines
+            sources.sort(key=attrgetter("span"), reverse=True)
             for block in self._blocks_with(sources, account, high):
                 # A block may be both in memory and in a file.
                 for change in block.changes(account, found[-1].version - 1 if found else high):
@@ -131,11 +151,12 @@ class History:
                         return found
             return found
 
-        changes = await self._off_the_loop(find)
-        # Slots that have arrived meanwhile were not searched, and a damaged file may have been found.
-        searched = joined(source.span for source in sources)
-        kept = (part for span in self.holdings().spans for part in without(span, without(span, searched)))
-        return Found(changes, Holdings(list(kept), self.excuses, applied, leads))
+        async def ask() -> Found:
+            holdings = self.holdings()
+            job = partial(find, [*self.files.stored, *self._memory, *self._notes.blocks()])
+            return Found(await on_a_thread(job), holdings)
+
+        return await self._query(ask)
 
     def _blocks_with(
         self, sources: Sequence[File | Sealed | Block], account: AccountId, high: int
@@ -148,21 +169,32 @@ class History:
 
     async def chunk(self, slot: Slot, offset: int) -> Chunk | None:
         """A piece of the block that has ``slot``."""
-        if any(span.has(slot) for span in self._notes.spans):
-            self._seal()
-        block = next((source for source in self._sources() if source.span.has(slot)), None)
-        if isinstance(block, File):
-            block = await self._off_the_loop(partial(self.files.block_of, block, slot))
-        return block and Chunk(block.span, len(block.data), block.data[offset : offset + CHUNK_BYTES])
 
-    async def _off_the_loop(self, query: Callable[[], T]) -> T:
+        async def ask() -> Chunk | None:
+            if any(span.has(slot) for span in self._notes.spans):
+                self._seal()
+            block = next((block for block in self._memory if block.span.has(slot)), None)
+            files = self.files.stored
+            index = bisect_right(files, slot, key=lambda file: file.span.first)
+            if block is None and index and files[index - 1].span.has(slot):
+                block = await on_a_thread(partial(self.files.block_of, files[index - 1], slot))
+            return block and Chunk(block.span, len(block.data), block.data[offset : offset + CHUNK_BYTES])
+
+        return await self._query(ask)
+
+    async def _query(self, ask: Callable[[], Awaitable[T]]) -> T:
         if self._queries >= QUERIES_MAX:
-            raise TooManyQueries(BUSY)
+            raise Refused(BUSY)
         self._queries += 1
         try:
             async with self._threads:
-                return await asyncio.to_thread(query)
+                while True:
+                    stored = self.files.stored
+                    try:
+                        return await ask()
+                    except Unreadable as error:
+                        if self.files.stored is stored:
+                            raise Refused(str(error)) from error
+                        self.may_have_gaps.set()  # a file was dropped or damaged: ask the rest
         finally:
             self._queries -= 1
-            if self.files.trouble:
-                self.may_have_gaps.set()

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 from consensus.client.history import Replicas
 from consensus.history.blocks import Sealed
-from consensus.history.holdings import Span
-from consensus.node.history import History
+from consensus.history.holdings import Span, without
+from consensus.node.history import History, on_a_thread
+from consensus.protocol.types import NodeId
 
 RETRY_S: Final = 1.0
 RETRY_MAX_S: Final = 30.0
@@ -23,11 +25,14 @@ _log = logging.getLogger(__name__)
 
 
 class Filling:
-    """``peers`` makes the connections for one round; it returns None while the node simulates a failure."""
+    """``connect`` makes the connections of one round. It returns None while the node simulates a failure."""
 
-    def __init__(self, history: History, peers: Callable[[], Replicas | None]) -> None:
-        self._history, self._peers = history, peers
-        self._final_gaps: list[Span] = []
+    def __init__(
+        self, history: History, peers: Iterable[NodeId], connect: Callable[[], Replicas | None]
+    ) -> None:
+        self._history, self._connect = history, connect
+        self._lacked_by: dict[NodeId, list[Span]] = {peer: [] for peer in peers}
+        """The slots that each peer is known to lack. A gap is final if all lack it."""
         self._pause_s = RETRY_S
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -37,22 +42,22 @@ class Filling:
     @property
     def is_active(self) -> bool:
         """Whether there is a gap that a peer may still have."""
-        gaps = self._history.gaps()
-        return any(not any(f.first <= g.first and g.last <= f.last for f in self._final_gaps) for g in gaps)
+        return any(
+            without(gap, lacked) for gap in self._history.gaps() for lacked in self._lacked_by.values()
+        )
 
     def status(self, awaits_state: bool) -> dict[str, object]:
         """A node that awaits a state will skip slots, which it must then fetch."""
-        files = self._history.files
         return {
             "filling": awaits_state or self.is_active,
             "missing_slots": sum(gap.last - gap.first + 1 for gap in self._history.gaps()),
-            "bytes": sum(file.size for file in files.stored),
-            "trouble": files.trouble,
+            "bytes": self._history.files.size,
+            "trouble": self._history.files.trouble,
         }
 
-    def ask_again(self) -> None:
-        """A peer has connected. If it was upgraded, it has noted the slots of its journal."""
-        self._final_gaps = []
+    def ask_again(self, peer: NodeId) -> None:
+        """It has connected. If it was upgraded, it has noted the slots of its journal."""
+        self._lacked_by[peer] = []
         self._history.may_have_gaps.set()
 
     async def _run(self) -> None:
@@ -62,7 +67,7 @@ class Filling:
                 await self._history.may_have_gaps.wait()
                 continue
             try:
-                if (peers := self._peers()) is not None:
+                if (peers := self._connect()) is not None:
                     async with peers:
                         await self._fill_from(peers)
             except Exception:
@@ -89,13 +94,13 @@ class Filling:
                         return
                     blocks = []
                 slot = peers.last_held(block.span.first - 1)
-        if await self._store(blocks) and not peers.silent:
-            # A peer that is behind may yet apply the slots of a gap.
-            applied = min((each.applied for each in peers.holdings.values()), default=gaps[-1].last)
-            rest = [gap for gap in history.gaps() if gap.last <= min(applied, gaps[-1].last)]
-            self._final_gaps = [gap for gap in rest if peers.last_held(gap.last) < gap.first]
+        await self._store(blocks)
+        for peer, holdings in peers.holdings.items():  # one that is behind may yet apply further slots
+            self._lacked_by[peer] = without(Span(1, holdings.applied), holdings.spans)
+        for peer in peers.outdated:
+            self._lacked_by[peer] = gaps
 
     async def _store(self, blocks: list[Sealed]) -> bool:
-        is_stored = await asyncio.to_thread(self._history.files.write, blocks, self._history.excuses)
+        is_stored = await on_a_thread(partial(self._history.files.write, blocks, self._history.excuses))
         self._pause_s = RETRY_S if is_stored else min(RETRY_MAX_S, 2 * self._pause_s)
         return is_stored

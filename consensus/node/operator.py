@@ -28,7 +28,7 @@ from consensus.node.access_stats import ROWS_MAX, AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
-from consensus.node.history import History, TooManyQueries
+from consensus.node.history import History, Refused
 from consensus.node.membership import Membership
 from consensus.node.sampling import SAMPLED_PER_S
 from consensus.node.telemetry import Telemetry
@@ -596,7 +596,7 @@ def _send(wire: Wire, command: Command, reply: CommandReply) -> None:
 
 
 def _failure(command: Command, error: Exception) -> CommandReply:
-    if isinstance(error, msgspec.ValidationError | CommandError | TooManyQueries):
+    if isinstance(error, msgspec.ValidationError | CommandError | Refused):
         return _refusal(command, str(error))
     _log.error("the command %s failed", command.name, exc_info=error)
     return _refusal(command, "the command failed; the node's log has the reason")

@@ -164,7 +164,7 @@ class Node:
     def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
-        self._filling = Filling(engine.history, self._history_peers)
+        self._filling = Filling(engine.history, engine.replica.ctx.others, self._history_peers)
         self.telemetry.set_incarnation(self.incarnation)
         engine.replica.trace_level = self.telemetry.level
         engine.replica.sample(*self.telemetry.sample)
@@ -428,7 +428,7 @@ class Node:
     def peer_connected(self, node: NodeId, name: str, wire: Wire) -> None:
         self._update_send_tracing(node, name, wire)
         if node in self.replica.ctx.others:
-            self._filling.ask_again()
+            self._filling.ask_again(node)
 
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None:
         if self.faults.failed or (not incarnation and self._seeks_its_bank()):

@@ -11,11 +11,10 @@ Only :meth:`HistoryFiles.__init__` is for the event loop; the other methods are 
 
 from __future__ import annotations
 
-import errno
 import logging
 import re
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
@@ -36,10 +35,12 @@ FILES_MIN: Final = 8
 _PAGE_BYTES: Final = 4_096
 _LENGTH_BYTES: Final = 4
 _NAME: Final = re.compile(r"(\d{1,19})-(\d{1,19})\.blocks")
-_SHORTAGES: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM))
-"""These say nothing about the file."""
 
 _log = logging.getLogger(__name__)
+
+
+class Unreadable(Exception):
+    """A file cannot be read. If it is damaged or gone, ``stored`` has only its intact blocks from now on."""
 
 
 class Marks(msgspec.Struct, frozen=True):
@@ -71,7 +72,7 @@ class File(NamedTuple):
 
 
 class HistoryFiles:
-    """``stored`` and ``marks`` are replaced and never changed, so any thread may read them.
+    """``stored``, their ``spans`` and ``marks`` are replaced and never changed, so any thread may read them.
 
     ``first_excuses`` hold if the history is new. ``accounts`` is the highest account id.
     """
@@ -79,7 +80,7 @@ class HistoryFiles:
     def __init__(
         self, files: Files, incarnation: Path, bytes_max: int, accounts: int, first_excuses: Excuses
     ) -> None:
-        self.stored: tuple[File, ...] = ()
+        self._set_stored([])
         self.marks = Marks(first_excuses)
         self.trouble = ""
         self.is_closed = False
@@ -87,7 +88,7 @@ class HistoryFiles:
         self._files, self._bytes_max, self._accounts = files, bytes_max, accounts
         self._folder, self._marks_path = incarnation / "history", incarnation / "history.marks"
         self._written_marks: Marks | None = None
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         with self._surviving("reading", self._marks_path), suppress(FileNotFoundError):
             data = files.read(self._marks_path)
             self.marks = Marks()
@@ -96,12 +97,19 @@ class HistoryFiles:
             self._list()
 
     def _list(self) -> None:
+        found = []
         for name in self._files.names(self._folder):
             if match := _NAME.fullmatch(name):
-                size = (self._folder / name).stat().st_size
-                self.stored += (File(Span(int(match[1]), int(match[2])), size),)
+                found.append(File(Span(int(match[1]), int(match[2])), (self._folder / name).stat().st_size))
             elif name.endswith(".new"):
-                self._files.remove(self._folder / name)
+                with self._surviving("removing", self._folder / name):
+                    self._files.remove(self._folder / name)
+        self._set_stored(found)
+
+    def _set_stored(self, files: Iterable[File]) -> None:
+        self.stored = tuple(sorted(files))
+        self.spans = joined(file.span for file in self.stored)
+        self.size = sum(file.size for file in self.stored)
 
     @contextmanager
     def _surviving(self, action: str, path: Path) -> Iterator[None]:
@@ -132,14 +140,16 @@ class HistoryFiles:
         is_written = False
         with self._lock, self._surviving("writing", self._folder):
             self.marks = replace(self.marks, excuses=widest(self.marks.excuses, excuses))
-            present = joined([Span(0, self.marks.dropped), *(file.span for file in self.stored)])
+            present = [Span(0, self.marks.dropped), *self.spans]
             new_blocks = [block for block in blocks if without(block.span, present)]
             for group in self._groups(new_blocks):
                 self._store(group)
             self._make_room()
             if prepared_bulks is not None:
                 self.marks = replace(self.marks, prepared_bulks=prepared_bulks)
-            self._write_marks()
+            if self.marks != self._written_marks and not self.is_closed:
+                self._replace(self._marks_path, seal(self.marks))
+                self._written_marks = self.marks
             self.trouble, is_written = "" if new_blocks else self.trouble, True
         return is_written
 
@@ -165,11 +175,14 @@ class HistoryFiles:
             if not self._folder.is_dir():
                 self._folder.mkdir()
                 self._files.sync_folder(self._folder.parent)
-            try:
-                self._files.replace_file(self._folder / file.name, data)
-            finally:  # on a full disk, the journal needs the room of a half-written file
-                self._files.remove(self._folder / f"{file.name}.new")
-            self.stored = tuple(sorted((*self.stored, file)))
+            self._replace(self._folder / file.name, data)
+            self._set_stored((*self.stored, file))
+
+    def _replace(self, path: Path, data: bytes) -> None:
+        try:
+            self._files.replace_file(path, data)
+        finally:  # on a full disk, the journal needs the room of a half-written file
+            self._files.remove(path.with_name(f"{path.name}.new"))
 
     def _head_of(self, blocks: list[Sealed]) -> _Head:
         """An account's versions rise along the log, so the first block that has it has the lowest."""
@@ -196,16 +209,11 @@ class HistoryFiles:
                 self.marks = replace(
                     self.marks, dropped=dropped, excuses=widest(self.marks.excuses, {"retention": dropped})
                 )
-                self._write_marks()
                 break
         while self.stored and self.stored[0].span.last <= self.marks.dropped:
-            oldest, self.stored = self.stored[0], self.stored[1:]
+            oldest = self.stored[0]
+            self._set_stored(self.stored[1:])
             self._files.remove(self._folder / oldest.name)
-
-    def _write_marks(self) -> None:
-        if self.marks != self._written_marks and not self.is_closed:
-            self._files.replace_file(self._marks_path, seal(self.marks))
-            self._written_marks = self.marks
 
     # --- reading ---------------------------------------------------------------------------
 
@@ -230,18 +238,28 @@ class HistoryFiles:
 
     @contextmanager
     def _discarding_if_damaged(self, file: File) -> Iterator[None]:
-        """The last file that could not be read stays under the name ``damaged``, to be examined."""
         try:
             yield
-        except (OSError, Damaged) as error:
-            if getattr(error, "errno", None) in _SHORTAGES:
-                raise
+        except (FileNotFoundError, Damaged) as error:
             with self._lock:
                 if file in self.stored:  # or else it was dropped meanwhile
-                    self.stored = tuple(each for each in self.stored if each != file)
-                    self._report("reading", self._folder / file.name, error)
+                    self._set_stored(each for each in self.stored if each != file)
                     with self._surviving("renaming", self._folder / file.name), suppress(FileNotFoundError):
                         self._files.rename(self._folder / file.name, self._folder / "damaged")
+                        self.write(list(_intact_blocks(self._folder / "damaged", file)), {})
+                    self._report("reading", self._folder / file.name, error)
+            raise Unreadable(self.trouble) from error
+        except OSError as error:
+            self._report("reading", self._folder / file.name, error)
+            raise Unreadable(self.trouble) from error
+
+
+def _intact_blocks(path: Path, file: File) -> Iterator[Sealed]:
+    with path.open("rb") as stream, suppress(Damaged):
+        for span, size in _read_head(stream, file).blocks:
+            with suppress(Damaged):
+                checked(data := stream.read(size))
+                yield Sealed(span, data)
 
 
 def _read_head(stream: BinaryIO, file: File) -> _Head:

@@ -3,7 +3,9 @@
 import asyncio
 import errno
 import shutil
+from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
+from pathlib import Path
 
 import pytest
 
@@ -222,22 +224,46 @@ async def test_a_reset_begins_the_history_anew_and_ends_a_cursor(bank):
         assert error.value.reason == "reset"
 
 
+async def upgrade(bank):
+    """As if an earlier release had written the folders of the first cluster."""
+    await asyncio.sleep(0.1)
+    members = bank.topology.clusters[0].members
+    for node in members:
+        (folder,) = bank.folder.glob(f"node-{node}/incarnation-*")
+        shutil.rmtree(folder / "history")
+        (folder / "history.marks").unlink()
+    await restart(bank, *members)
+
+
 @on_virtual_bank(ALONE)
 async def test_a_folder_without_history_brings_its_balances_forward(bank):
     async with bank.client() as client:
         await pay(client, 25)
-        await asyncio.sleep(0.1)
-        bank.kill(1)
-        (folder,) = bank.folder.glob("node-1/incarnation-*")
-        shutil.rmtree(folder / "history")
-        (folder / "history.marks").unlink()
-        bank.start(1)
+        await upgrade(bank)
         await pay(client, 25)
         await restart(bank, 1)
         statement = await client.statement(1)
     ((cause, amount, first, last),) = gaps_of(statement)
     assert (cause, amount, first, len(statement.results)) == ("upgrade", -last, 1, 50 - last)
     assert statement.opening_balance == 10**6 - last and not history_of(bank, 1)["filling"]
+
+
+@on_virtual_bank(PAIR)
+async def test_the_past_of_an_upgraded_bank_makes_nobody_wait_for_a_node_that_hangs(bank):
+    async with bank.client() as client:
+        await pay(client, 25)
+        await upgrade(bank)
+        await filled(bank)
+        leader = bank.leader(1).me
+        hanging, other = sorted({1, 2, 3} - {leader})
+        for node in (hanging, 5):
+            bank.processes[node].pause(30)
+        began_s, statement = bank.loop.now, await client.statement(1)
+        assert [gap.cause for gap in statement.gaps] == ["upgrade"] and bank.loop.now - began_s < 1.6
+        bank.kill(other)
+        bank.start(other)
+        await asyncio.sleep(8)
+        assert not history_of(bank, leader)["filling"]
 
 
 # --- disks -----------------------------------------------------------------------------------------
@@ -289,6 +315,28 @@ async def test_the_damage_of_the_only_copy_is_a_final_gap_with_its_amount(bank):
         await filled(bank)
         assert "wrong checksum" in history_of(bank, 1)["trouble"]
         assert history_of(bank, 1)["missing_slots"] == -gap.amount
+
+
+@on_virtual_bank(replace(ALONE, constants={"consensus.node.notes:BLOCK_ROWS": 1}))
+async def test_the_intact_blocks_of_a_damaged_file_are_kept(bank):
+    async with bank.client() as client:
+        await pay(client, 50)
+        flip_a_bit(files_of(bank, 1)[2])
+        assert [gap.amount for gap in (await client.statement(1)).gaps] == [-1]
+
+
+@on_virtual_bank(PAIR)
+async def test_a_file_that_cannot_be_opened_for_a_while_is_kept(bank, monkeypatch):
+    def refuse(path, *_):
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    async with bank.client() as client:
+        await pay(client, 50)
+        with monkeypatch.context() as patch:
+            patch.setattr(Path, "open", refuse)
+            assert [gap.cause for gap in (await client.statement(1)).gaps] == ["unreachable"]
+        assert "Permission denied" in history_of(bank, 2)["trouble"]
+        assert (await client.statement(1)).complete
 
 
 @on_virtual_bank(PAIR)
@@ -391,7 +439,7 @@ async def test_queries_run_two_at_a_time_and_too_many_are_refused(bank, monkeypa
 
     async with bank.client() as client:
         await pay(client, 1)
-        monkeypatch.setattr(history.asyncio, "to_thread", slowly)
+        monkeypatch.setattr(history, "on_a_thread", slowly)
         results = await asyncio.gather(*(client.statement(1) for _ in range(6)), return_exceptions=True)
     assert sorted(getattr(each, "reason", "ok") for each in results) == ["busy"] * 2 + ["ok"] * 4
     assert [round(at - starts_s[0]) for at in starts_s] == [0, 0, 1, 1]
