@@ -1,7 +1,7 @@
 #!/bin/sh
-# Runs this pod's part of the bank: "pod node" and "pod site"; the commands "pod init", "pod backup FILE" and
-# "pod restore FILE"; and the probes "pod alive" (does the node's event loop run?) and "pod votes" (does the node count
-# towards a majority?). A pod runs the node that has its name in the topology.
+# Runs this pod's part of the bank: "pod node" and "pod site"; the commands "pod init", "pod backup FILE",
+# "pod restore FILE" and "pod history FILE"; and the probes "pod alive" (does the node's event loop run?) and "pod votes"
+# (does the node count towards a majority?). A pod runs the node that has its name in the topology.
 # The Secret paxos-bank has hosts.tgz: the folder that the command certificates writes, without the authority.
 set -eu
 archive=${SECRET:-/secret}/hosts.tgz
@@ -62,6 +62,6 @@ case $command in
     [ -d "$folder" ] || unpack
     exec paxos-bank init --topology "$folder/nodes.yaml" --wait 300 "$@"
     ;;
-  backup | restore) exec paxos-bank "$command" --topology "$folder/nodes.yaml" "$@" ;;
+  backup | restore | history) exec paxos-bank "$command" --topology "$folder/nodes.yaml" "$@" ;;
   *) exec paxos-bank "$command" "$@" ;;
 esac

@@ -42,6 +42,7 @@ def restore(options: dict[str, Any]) -> int:
 async def _save(options: dict[str, Any]) -> int:
     command.require_writable("FILE", options["file"])
     async with target_bank.connected(options, what="backup", title="A backup") as admin:
+        to_stderr(command.HISTORY_NOT_SAVED)
         try:
             summary = await backup.save(admin, options["file"], to_stderr)
         except (BackupError, CutError) as error:
@@ -59,6 +60,7 @@ async def _restore(options: dict[str, Any]) -> int:
     if not options["file"].is_file():
         raise command.UsageError(f"there is no file {options['file']}")
     async with target_bank.connected(options, what="restore", title="A restore") as admin:
+        to_stderr(command.HISTORY_ENDS)
         try:
             summary = await backup.restore(
                 admin, options["file"], to_stderr, force=bool(options.get("force"))

@@ -10,7 +10,7 @@ import msgspec
 
 from consensus.benchmark import csvfile
 from consensus.benchmark.epochs import partitioners, rows, run
-from consensus.benchmark.epochs.options import UNUSED, USERS, EpochOptions
+from consensus.benchmark.epochs.options import BY_NUMBER, UNUSED, USERS, EpochOptions
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
 from consensus.benchmark.replay.trace import ParseOptions, Trace
 from consensus.cli import bench_replay
@@ -38,6 +38,8 @@ async def measure(
         to_stderr(line)
     on_epoch = _Reporter(options, trace.transfers)
     accounts = options["accounts"] or trace_rows.bank_accounts(clusters)
+    if terms.newcomers == BY_NUMBER:
+        _require_numbers(trace_rows.names, accounts)
     sizes = {name: options[name] for name in DEFAULT_BANK_SIZES} | {
         "accounts": accounts,
         "balance": min(max(options["balance"], trace.balance), BALANCE_MAX // max(accounts, 1)),
@@ -84,6 +86,12 @@ async def measure(
         "first": first,
     }
     return result
+
+
+def _require_numbers(names: list[str], accounts: int) -> None:
+    for name in names:
+        if not (name.isdecimal() and len(name) < 20 and 1 <= int(name) <= accounts):
+            raise UsageError(f"--newcomers {BY_NUMBER}: {name:.40} is no account from 1 to {accounts:,}")
 
 
 def _describe(trace: Trace, trace_rows: rows.Rows) -> list[str]:

@@ -14,7 +14,7 @@ from typing import Any, Final
 import uvloop
 from rich.console import Console
 
-from consensus import signals
+from consensus import project, signals
 from consensus.benchmark.engines import EngineError
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.generator_pool import GeneratorError
@@ -33,6 +33,9 @@ EXIT_USAGE: Final = 2
 EXIT_INTERRUPTED: Final = 130
 PIPE_WIDTH: Final = 10_000
 """The console width when output is piped: large enough that no line is wrapped."""
+_HISTORY_EXPORT: Final = f"`{project.command('history FILE')}` exports it"
+HISTORY_NOT_SAVED: Final = f"A backup does not hold the history of transfers; {_HISTORY_EXPORT}."
+HISTORY_ENDS: Final = f"This discards the bank's history of transfers; {_HISTORY_EXPORT} beforehand."
 
 
 class UsageError(Exception):

@@ -18,7 +18,15 @@ from urllib.parse import quote
 import msgspec
 
 from consensus.cli.bench_command import running_bank
-from consensus.cli.command import EXIT_FAILED, UsageError, print_json, require_writable, run, table_console
+from consensus.cli.command import (
+    EXIT_FAILED,
+    HISTORY_ENDS,
+    UsageError,
+    print_json,
+    require_writable,
+    run,
+    table_console,
+)
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import SiteBackend, site_backend
 from consensus.client.admin_client import AdminClient
@@ -66,11 +74,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--data-dir",
         default="",
         metavar="DIR",
-        help="reset the bank in this data folder, and run the scenario on it",
+        help="reset the bank in this data folder, which discards its history, and run the scenario on it",
     )
-    parser.add_argument(
-        "--site", default="", help="run the scenario on the live bank of the site at this address"
-    )
+    parser.add_argument("--site", default="", help="likewise, on the live bank of the site at this address")
     parser.add_argument(
         "--token", default="", help="token of the site (PAXOS_BANK_TOKEN, or ?token= in the address)"
     )
@@ -172,6 +178,7 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
         misfit_reason = misfit(scenario, topology)
         if misfit_reason:
             raise UsageError(f"--bank: {misfit_reason}")
+        _announce_reset(options)
         folder = DataFolder(options["bank"])
         lock_info = {"what": "scenario", "title": f"The scenario {name} (process {os.getpid()})"}
         try:
@@ -212,9 +219,15 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
             )
 
 
+def _announce_reset(options: dict[str, Any]) -> None:
+    if not options["progress"]:  # there, a program reads each line as JSON
+        to_stderr(HISTORY_ENDS)
+
+
 async def _run_via_site(name: str, options: dict[str, Any]) -> Report:
     try:
         site = site_backend(options)
+        _announce_reset(options)
         # The REST API calls the live bank "shown", and the job that runs the scenario a "verdict".
         job = await site.post("scenarios/", {"name": name, "bank": "shown"})
         job = await site.follow("verdicts", job, poll_s=0.5)

@@ -16,6 +16,7 @@ from consensus.cli.bench_command import running_bank
 from consensus.client.admin_client import AdminClient
 from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import require_running
 from consensus.supervisor.temporary_bank import to_stderr
@@ -35,6 +36,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def locate(options: dict[str, Any]) -> tuple[Topology, str]:
+    """The topology and the secret of the bank that the options name."""
+    topology_path = options["topology"]
+    if topology_path is None:
+        return running_bank(options["bank"])
+    if topology_path.name == "nodes.yaml":
+        require_running(topology_path.absolute().parent)
+    return topology_file.load(topology_path), shared_secret(topology_path)
+
+
 @asynccontextmanager
 async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIterator[AdminClient]:
     """An admin client for the bank that the options name.
@@ -42,15 +53,9 @@ async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIter
     For a local bank the experiment lock is held, too, so that no benchmark or scenario runs beside the
     command. ``what`` and ``title`` describe the command to whoever waits for that lock.
     """
-    topology_path = options["topology"]
+    topology, secret = locate(options)
     async with AsyncExitStack() as stack:
-        if topology_path is None:
-            topology, secret = running_bank(options["bank"])
+        if options["topology"] is None:
             lock_info = {"what": what, "title": f"{title} (process {os.getpid()})"}
             await stack.enter_async_context(claimed(Path(options["bank"]), lock_info, to_stderr))
-        else:
-            if topology_path.name == "nodes.yaml":
-                require_running(topology_path.absolute().parent)
-            topology = topology_file.load(topology_path)
-            secret = shared_secret(topology_path)
         yield await stack.enter_async_context(AdminClient(topology, secret))

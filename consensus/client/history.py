@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any, Final, NamedTuple, Protocol, Self, TypeVar
@@ -20,6 +21,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
 T = TypeVar("T")
 
 ASK_TIMEOUT_S = 5.0
+PAUSE_S: Final = 0.2
 _UNKNOWN_COMMAND: Final = "there is no command"
 """How releases up to 0.6 refuse."""
 
@@ -107,6 +109,11 @@ class Replicas:
 
         await asyncio.gather(*map(ask, self.candidates))
 
+    async def survey_again(self) -> None:
+        """Ask the silent nodes too."""
+        self.silent, self.busy = set(), set()
+        await self.survey()
+
     @property
     def has_leader(self) -> bool:
         """Whether a leader has answered. Without one, the newest commits may not have been applied."""
@@ -175,15 +182,26 @@ class Replicas:
                 return Sealed(chunk.span, data)
         return None
 
-    async def all_blocks(self, last: Slot) -> AsyncIterator[Block | Missing]:
-        """The slots up to ``last`` in their order, each once. Call :meth:`survey` first."""
-        slot = 1
+    async def all_blocks(self, last: Slot, patience_s: float = 0.0) -> AsyncIterator[Block | Missing]:
+        """The slots up to ``last`` in their order, each once. Call :meth:`survey` first.
+
+        Busy nodes are waited for, and other silent ones until no block has come for ``patience_s``.
+        """
+        slot, waited_s = 1, 0.0
         while slot <= last:
             part: Block | Missing
             if sealed := await self.block(slot):
-                part = sealed.open().within(Span(slot, last))
+                part, waited_s = sealed.open().within(Span(slot, last)), 0.0
             elif (missing := self.missing(Span(slot, last))) and missing[0].span.first == slot:
                 part = missing[0]
+                if part.cause == "lost" and part.span.last > self.applied:  # they have restarted, and lag
+                    part = part._replace(cause="unreachable")
+                if self.busy or (part.cause == "unreachable" and waited_s < patience_s):
+                    began_s, was_busy = time.monotonic(), bool(self.busy)
+                    await asyncio.sleep(PAUSE_S)
+                    await self.survey_again()
+                    waited_s += 0.0 if was_busy else time.monotonic() - began_s
+                    continue
             else:  # they claim to have it, but do not deliver
                 for node in [node for node, holdings in self.holdings.items() if holdings.has(slot)]:
                     self._give_up_on(node, "")

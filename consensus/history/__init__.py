@@ -10,4 +10,5 @@ A commit travels through these modules::
     client/history.py         asks the replicas of one cluster
     client/account_changes.py finds an account's versions in all clusters
     client/statement.py       makes a page of them, with its gaps
+    client/history_export.py  merges all clusters into one table
 """

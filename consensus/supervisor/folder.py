@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from consensus import bank_folder
 from consensus.protocol import topology_file
@@ -202,16 +202,23 @@ def require_running(folder: Path) -> None:
 
 def write_durably(path: Path, text: str | bytes, mode: int = 0o644) -> None:
     """Write a file atomically and durably: after a crash, it has the old or the new content."""
+    with replaced_durably(path, mode) as file:
+        file.write(text.encode() if isinstance(text, str) else text)
+
+
+@contextmanager
+def replaced_durably(path: Path, mode: int = 0o644) -> Iterator[BinaryIO]:
+    """A hidden file that takes the place of ``path`` if the block ends without an exception."""
     files = Files()
     temporary_path = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
     fd = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
     try:
         with os.fdopen(fd, "wb") as file:
-            file.write(text.encode() if isinstance(text, str) else text)
+            yield file
             file.flush()
             files.sync(file.fileno())
         temporary_path.replace(path)
-    except OSError:
+    except BaseException:
         temporary_path.unlink(missing_ok=True)
         raise
     files.sync_folder(path.parent)

@@ -178,6 +178,21 @@ def test_ranges_follow_the_order_of_numbers(bench, tmp_path):
     assert clusters == {"3": "1", "9": "1", "10": "2", "20": "2", "100": "3", "1000": "3"}
 
 
+def test_by_number_begins_with_the_ranges_of_the_files_bank(bench, tmp_path, capsys):
+    path, names = tmp_path / "own.csv", tmp_path / "names.csv"
+    path.write_text("sender,receiver\n" + "1,4\n5,7\n3,8\n" * 60)
+    own = ("--replay", path, "--dry-run", "--newcomers", "by-number")
+    bench(*own, "--accounts", 10, "--placement", "ranges", "--names", names)
+    clusters = {row["name"]: row["cluster"] for row in csv.DictReader(names.open())}
+    assert clusters == {"1": "1", "3": "1", "4": "1", "5": "2", "7": "2", "8": "3"}
+    moved = bench(*own, "--accounts", 10)
+    assert moved["baselines"][0]["cross_shard_pct"] == [33.33] * 3
+    assert moved["epochs"][0]["cross_shard_pct"] == 33.33 and moved["epochs"][-1]["cross_shard_pct"] == 0
+    for size, message in (((), "as many accounts"), (("--accounts", 7), "8 is no account")):
+        assert bench_command.main(options_of(*own, "--epochs", 3, *size)) == 2
+        assert message in capsys.readouterr().err
+
+
 def test_a_function_and_a_command_get_the_same_traffic_and_limits(bench, tmp_path):
     (tmp_path / "mine.py").write_text(
         "def place(traffic):\n    print('noise')\n"

@@ -118,6 +118,11 @@ def test_secret_has_the_pods_of_the_manifests_but_not_the_authority(tmp_path: Pa
     assert not subprocess.check_output(["git", "status", "--short"], cwd=tmp_path / "made")
 
 
+def test_pod_exports_the_history_of_its_bank(tmp_path: Path) -> None:
+    pod = run_pod(tmp_path, "site-0", "history", "--status")
+    assert pod.stdout == f"history --topology {tmp_path}/hosts/site/nodes.yaml --status\n"
+
+
 def test_further_cluster_begins_empty_also_after_the_secret_was_deleted(tmp_path: Path, secret) -> None:
     path = tmp_path / "made" / "client" / "nodes.yaml"
     assert secret() == 0

@@ -52,7 +52,8 @@ def _page_writer(options: Options) -> Callable[[Path, Path], None]:
 COMMANDS: Final = {
     "backup": Row(
         "backup_command",
-        "Save the state of a running bank in one file. The bank keeps serving transfers.",
+        "Save the state of a running bank in one file. The bank keeps serving transfers. A backup does not "
+        "hold the history of transfers, which the command `history` exports.",
         lambda module, options: module.save(options),
     ),
     "bankshell": Row(
@@ -75,6 +76,11 @@ COMMANDS: Final = {
         lambda module, options: module.main(argparse.Namespace(**options)),
     ),
     "grow": Row("grow_command", "Add a cluster to a bank on several hosts. The bank stays available."),
+    "history": Row(
+        "history_command",
+        "Export all transfers of a running bank as a table, and name any gaps. The command runs at a low "
+        "priority, and the bank keeps serving transfers.",
+    ),
     "init": Row(
         "init_command",
         "Bootstrap a multi-host bank. Run it once, when every node is running and has no data.",
@@ -109,7 +115,8 @@ COMMANDS: Final = {
     ),
     "restore": Row(
         "backup_command",
-        "Replace a running bank's state with a backup. All changes since the backup are lost.",
+        "Replace a running bank's state with a backup. All changes since the backup are lost, and so is "
+        "the whole history of transfers, unless the command `history` has exported it.",
         lambda module, options: module.restore(options),
         "add_restore_arguments",
     ),

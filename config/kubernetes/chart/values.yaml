@@ -25,6 +25,7 @@ init: true
 storageClass: ""
 
 node:
+  # Besides its accounts and its journal, a node keeps up to 256 MiB of history.
   storage: 4Gi
   resources:
     requests: {cpu: 250m, memory: 256Mi}

@@ -18,6 +18,8 @@ USERS: Final = (COMMAND, PYTHON)
 """The prefixes of the placements that run the user's code, which only the command line accepts."""
 FIXED: Final = ("hash", "ranges")
 """The placements that never move an account."""
+BY_NUMBER: Final = "by-number"
+"""The rule for newcomers that takes each name for an account's number, and opens it in its initial range."""
 NAMES: Final = tuple(parameter.name for parameter in PARAMETERS if parameter.group == EPOCHS)
 UNUSED: Final = ("duration", "speed", "warmup", "connections", "generators")
 """The parameters without effect: epochs send the whole file at full speed, from one process."""
@@ -64,6 +66,8 @@ def misplaced_parameter(given: Mapping[str, Any]) -> tuple[str, str] | None:
         return "epochs", "goes with a file to replay only"
     if given.get("engine") not in (None, BY_NAME["engine"].default):
         return "engine", "only the bank itself can move accounts between epochs"
+    if given.get("newcomers") == BY_NUMBER and (given.get("bank") or not given.get("accounts")):
+        return "newcomers", f"{BY_NUMBER} needs a private bank, with as many accounts as the file's bank has"
     return ("sweep", "does not go with epochs") if given.get("sweep") else None
 
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from consensus.benchmark.epochs import report
 from consensus.benchmark.epochs.on_bank import OnBank
-from consensus.benchmark.epochs.options import EpochOptions, missing_partitioner
+from consensus.benchmark.epochs.options import BY_NUMBER, EpochOptions, missing_partitioner
 from consensus.benchmark.epochs.record import Record
 from consensus.benchmark.epochs.rows import Rows
 from consensus.benchmark.epochs.sorting import Sorting
@@ -36,6 +36,7 @@ BASELINES: Final = (
     ("hash, and METIS each epoch", "metis", "anywhere"),
     ("placed by partner, no moves", "hash", "beside"),
 )
+LEFT_IN_RANGES: Final = ("placed by number, no moves", "ranges", BY_NUMBER)
 METIS_ROWS_MAX: Final = 500_000
 """For longer files, the baseline with METIS would take longer than the run."""
 COMPARED: Final = ("cross_shard_pct", "load_imbalance_pct")
@@ -122,10 +123,11 @@ async def _run(
     rows: Rows, options: EpochOptions, bank: OnBank | _NoBank, on_epoch: OnEpoch, with_baselines: bool
 ) -> dict[str, Any]:
     owners = await bank.owners()
-    sorting = Sorting(rows, options, [len(accounts) for accounts in bank.spare()], owners)
+    spare = [len(accounts) for accounts in bank.spare()]
+    sorting = Sorting(rows, options, spare, owners)
     epochs: list[dict[str, Any]] = []
     baselines, notes = (
-        await asyncio.to_thread(_baselines, rows, options, len(bank.clusters)) if with_baselines else ([], [])
+        await asyncio.to_thread(_baselines, rows, options, spare) if with_baselines else ([], [])
     )
     figures = {"epochs": epochs, "baselines": baselines}
     cluster_ids = np.array([*bank.clusters, 0], dtype=np.int16)  # the last is for UNPLACED
@@ -182,14 +184,16 @@ async def _redistribute(sorting: Sorting, bank: OnBank | _NoBank) -> dict[str, A
     }
 
 
-def _baselines(rows: Rows, options: EpochOptions, clusters: int) -> tuple[list[dict[str, Any]], list[str]]:
+def _baselines(rows: Rows, options: EpochOptions, spare: list[int]) -> tuple[list[dict[str, Any]], list[str]]:
     """The figures of each epoch under other placements, which are not run; and notes on failures."""
     baselines, notes = [], []
-    for name, placement, newcomers in BASELINES:
+    own = [LEFT_IN_RANGES] if options.newcomers == BY_NUMBER else []
+    for name, placement, newcomers in (*own, *BASELINES):
         if placement == "metis" and (missing_partitioner(placement) or len(rows.pairs) > METIS_ROWS_MAX):
             continue
         other = replace(options, placement=placement, newcomers=newcomers)
-        sorting, epochs = Sorting(rows, other, [len(rows.names)] * clusters), []
+        room = spare if newcomers == BY_NUMBER else [len(rows.names)] * len(spare)
+        sorting, epochs = Sorting(rows, other, room), []
         try:
             for number in range(options.epochs):
                 if number:

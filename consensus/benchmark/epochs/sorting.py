@@ -13,7 +13,7 @@ from typing import Any, Final
 import numpy as np
 
 from consensus.benchmark.epochs import partitioners
-from consensus.benchmark.epochs.options import FIXED, USERS, EpochOptions
+from consensus.benchmark.epochs.options import BY_NUMBER, FIXED, USERS, EpochOptions
 from consensus.benchmark.epochs.rows import Rows
 from consensus.redistribution.next_epoch import planner
 from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
@@ -42,6 +42,7 @@ class Sorting:
         """How many plans of another partitioner broke the limit on load, on the traffic that it was given."""
         self._names, self._samples, self._options = rows.names, rows.samples(), options
         self._spare = np.array(spare)
+        self._range_ends = self._spare.cumsum()
         self._opened = 0
         self._prediction: Prediction | None = None
         self._misses: list[float] = []
@@ -109,6 +110,8 @@ class Sorting:
     def _homes(self) -> Ids:
         """The block of each name without the rule for newcomers."""
         k, names = self._terms.k, self._names
+        if self._options.newcomers == BY_NUMBER:  # in a new bank, the spare accounts are the initial ranges
+            return self._range_ends.searchsorted(list(map(int, names))).astype(np.int32)
         if self._options.placement == "ranges":
             are_numbers = all(map(str.isdecimal, names))
             order = sorted(range(len(names)), key=lambda at: (are_numbers and len(names[at]), names[at]))

@@ -78,4 +78,5 @@ spec:
         - name: secret
           secret: {secretName: paxos-bank}
         - name: tmp
-          emptyDir: {sizeLimit: 1Gi}
+          # Private banks run here, and each of their nodes may keep 256 MiB of history.
+          emptyDir: {sizeLimit: 4Gi}

@@ -1,0 +1,106 @@
+"""``paxos-bank history FILE``: exports all transfers of a running bank as a table."""
+
+from __future__ import annotations
+
+import argparse
+import bz2
+import gzip
+import lzma
+import os
+import sys
+from collections.abc import Callable
+from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from rich.console import Console
+from rich.progress import Progress
+
+from consensus import project
+from consensus.cli import command, target_bank
+from consensus.client.admin_client import AdminClient, Status
+from consensus.client.bank import BankClient
+from consensus.client.history_export import Export
+from consensus.supervisor.folder import replaced_durably
+
+NAME: Final = "history"
+NICENESS: Final = 10
+STATUS_TIMEOUT_S: Final = 5.0
+COMPRESSORS: Final[dict[str, Callable[[Any], Any]]] = {
+    ".gz": lambda file: gzip.GzipFile("", "wb", compresslevel=1, fileobj=file),
+    ".bz2": partial(bz2.open, mode="wb"),
+    ".xz": partial(lzma.open, mode="wb", preset=1),
+}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    task = parser.add_mutually_exclusive_group(required=True)
+    task.add_argument(
+        "file", type=Path, nargs="?", help="the table, as CSV; compressed if it ends in .gz, .bz2 or .xz"
+    )
+    task.add_argument(
+        "--status", action="store_true", help="only say whether each node has filled the gaps of its history"
+    )
+    target_bank.add_arguments(parser)
+    parser.add_argument(
+        "--partial", action="store_true", help="write the file even if a cluster is down or has no leader"
+    )
+    parser.add_argument("--json", action="store_true", help="print one JSON document")
+
+
+def main(options: dict[str, Any]) -> int:
+    """Exit status 1: no file was written or, with ``--status``, a node is filling or does not answer."""
+    return command.run(NAME, command.until_sigterm((_status if options["status"] else _export)(options)))
+
+
+async def _export(options: dict[str, Any]) -> int:
+    path: Path = options["file"]
+    command.require_writable("FILE", path)
+    if str(path) == "-" or (path.exists() and not path.is_file()) or path.suffix in (".zip", ".xlsx"):
+        raise command.UsageError(f"FILE: must be a regular file for CSV, such as history.csv.gz, not {path}")
+    topology, secret = target_bank.locate(options)
+    os.nice(NICENESS)  # nodes on this machine come first
+    with Progress(console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
+        task = bar.add_task("Exporting", total=1)
+        async with BankClient(topology, secret, name=NAME) as client:
+            export = Export(client, lambda share: bar.update(task, completed=share), options["partial"])
+            compressed = COMPRESSORS.get(path.suffix, nullcontext)
+            try:
+                with replaced_durably(path.resolve()) as file, compressed(file) as stream:
+                    await export.write(stream.write)
+            except OSError as error:
+                raise OSError(f"{path} cannot be written: {error.strerror or error}") from error
+    for gap in export.gaps:
+        command.print_error(NAME, gap)
+    if options["json"]:
+        gaps = msgspec.to_builtins(export.gaps)
+        command.print_json({"transfers": export.transfers, "complete": not gaps, "gaps": gaps})
+    else:
+        verdict = "with gaps" if export.gaps else "complete"
+        sys.stdout.write(f"{project.shell_path(path)}: {export.transfers:,} transfers, {verdict}\n")
+    return 0
+
+
+async def _status(options: dict[str, Any]) -> int:
+    async with AdminClient(*target_bank.locate(options)) as admin:
+        statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
+    nodes = admin.topology.nodes
+    if options["json"]:
+        command.print_json({node: statuses.get(node, {}).get("history") for node in nodes})
+    else:
+        sys.stdout.writelines(f"node {node}: {_describe(statuses.get(node))}\n" for node in nodes)
+    is_filling = any(status.get("history", {}).get("filling") for status in statuses.values())
+    return command.EXIT_FAILED if is_filling or len(statuses) < len(nodes) else 0
+
+
+def _describe(status: Status | None) -> str:
+    if status is None:
+        return "does not answer"
+    if (history := status.get("history")) is None:
+        return "runs an earlier release, which keeps no history"
+    words = ["filling" if history["filling"] else "filled", f"{history['bytes'] / 2**20:,.1f} MiB in files"]
+    if history["missing_slots"]:
+        words.append(f"lacks {history['missing_slots']:,} slots")
+    return ", ".join(filter(None, (*words, history["trouble"])))

@@ -1,0 +1,134 @@
+"""The export of the history has every acknowledged transfer, or says what it lacks."""
+
+import asyncio
+import csv
+from datetime import datetime
+
+import pytest
+
+from consensus.client.errors import HistoryError, OperatorError
+from consensus.client.history_export import HEADER, Export
+from consensus.node import history as node_history
+from consensus.supervisor import backup
+from tests.virtual.bank import Setup, on_virtual_bank
+
+SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.history_export:PATIENCE_S": 4}
+TWO = Setup(clusters=2, accounts=20, constants=SMALL)
+PAYMENTS = [(1, 2, 1), (11, 12, 2), (1, 12, 3), (13, 3, 4)] * 4
+
+
+async def pay(bank, payments=PAYMENTS):
+    async with bank.client() as client:
+        for payment in payments:
+            assert (await client.transfer(*payment)).outcome == "committed"
+
+
+async def export(bank, partial=False, midway=lambda: None):
+    """The rows and the gaps. ``midway`` is called once, after the first block."""
+    chunks, shares = [], []
+
+    def on_progress(share):
+        if not shares:
+            midway()
+        shares.append(share)
+
+    async with bank.client() as client:
+        await (exported := Export(client, on_progress, partial)).write(chunks.append)
+    rows = list(csv.DictReader(b"".join(chunks).decode().splitlines()))
+    assert chunks[0] == HEADER and exported.transfers == len(rows)
+    assert shares == sorted(shares) and shares[-1] == 1
+    return rows, exported.gaps
+
+
+def payments_in(rows):
+    return [(int(row["sender"]), int(row["receiver"]), int(row["amount"])) for row in rows]
+
+
+def kill(bank, *nodes):
+    for node in nodes:
+        bank.kill(node)
+
+
+@on_virtual_bank(TWO)
+async def test_clusters_are_merged_by_time_with_the_ids_and_times_of_statements(bank):
+    assert await export(bank) == ([], [])
+    await pay(bank)
+    async with bank.client() as client:
+        await client.submit((5, -7, 6, 3, 15, 4))
+        await client.transfer_many([7, 7], [8, 9], [1, 2])
+        lines = (await client.statement(1)).results[::-1]
+    bank.kill(bank.leader(1).me)
+    rows, gaps = await export(bank)
+    assert (payments_in(rows), gaps) == ([*PAYMENTS, (5, 6, 3), (5, 15, 4), (7, 8, 1), (7, 9, 2)], [])
+    own = [(row["id"], datetime.fromisoformat(row["time"])) for row in rows if row["sender"] == "1"]
+    assert own == [(line.id, line.time) for line in lines]
+
+
+@pytest.mark.parametrize(("down", "detail"), [((4, 5), "no leader"), ((4, 5, 6), "none of its nodes")])
+@on_virtual_bank(TWO)
+async def test_a_cluster_that_is_down_fails_the_export_unless_a_part_will_do(bank, down, detail):
+    await pay(bank)
+    await asyncio.sleep(1)
+    kill(bank, *down)
+    with pytest.raises(OperatorError, match=f"cluster 2: .*{detail}"):
+        await export(bank)
+    rows, [gap] = await export(bank, partial=True)
+    has_node = len(down) == 2
+    assert payments_in(rows) == [each for each in PAYMENTS if has_node or each[0] <= 10]
+    assert (gap.cluster, gap.cause, gap.before) == (2, "unreachable", None)
+    assert gap.after == (datetime.fromisoformat(rows[-1]["time"]) if has_node else None)
+
+
+@on_virtual_bank(TWO)
+async def test_a_cluster_that_dies_during_the_export_fails_it(bank):
+    await pay(bank)
+    with pytest.raises(OperatorError, match=r"cluster 2: .*cannot be reached"):
+        await export(bank, midway=lambda: kill(bank, 4, 5, 6))
+
+
+@on_virtual_bank(TWO)
+async def test_nodes_that_restart_during_the_export_are_waited_for(bank):
+    def restart():
+        kill(bank, *bank.topology.nodes)
+        for node in bank.topology.nodes:
+            bank.loop.call_later(1, bank.start, node)
+
+    await pay(bank)
+    rows, gaps = await export(bank, midway=restart)
+    assert (payments_in(rows), gaps) == (PAYMENTS, [])
+
+
+@on_virtual_bank(TWO)
+async def test_busy_nodes_are_waited_for_however_long(bank, monkeypatch):
+    async def refuse(*_):
+        raise node_history.TooManyQueries(node_history.BUSY)
+
+    await pay(bank)
+    monkeypatch.setattr(node_history.History, "chunk", refuse)
+    bank.loop.call_later(6, monkeypatch.undo)
+    rows, gaps = await export(bank)
+    assert (payments_in(rows), gaps) == (PAYMENTS, [])
+
+
+@on_virtual_bank(TWO)
+async def test_a_reset_fails_even_a_partial_export(bank):
+    await pay(bank, PAYMENTS * 5)
+    async with bank.admin() as admin, asyncio.TaskGroup() as group:
+        with pytest.raises(HistoryError) as raised:
+            await export(bank, partial=True, midway=lambda: group.create_task(admin.reset()))
+    assert raised.value.reason == "reset"
+
+
+@on_virtual_bank(TWO)
+async def test_a_restore_is_named_with_the_time_of_the_next_transfer(bank):
+    await pay(bank)
+    async with bank.admin() as admin:
+        await backup.save(admin, bank.folder / "backup", lambda _: None)
+        await backup.restore(admin, bank.folder / "backup", lambda _: None)
+    await pay(bank, [(1, 2, 9)])
+    [row], gaps = await export(bank)
+    assert [(gap.cluster, gap.cause, gap.after, gap.before) for gap in gaps] == [
+        (1, "restore", None, datetime.fromisoformat(row["time"])),
+        (2, "restore", None, None),
+    ]
+    assert row["time"] in str(gaps[0])
