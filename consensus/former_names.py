@@ -672,6 +672,10 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "key": "result_sort_key", "tell_quality": "report_quality",
     },
     "consensus.redistribution.partitioner.refine": {"tell_moves": "report_moves"},
+    "consensus.redistribution.partitioner.small": {
+        name: f"consensus.text_files.small_graph:{name}"
+        for name in ("NETS_MAX", "VERTICES_MAX", "VERTICES_MIN", "WEIGHT_MAX")
+    },
     "consensus.redistribution.partitioner.traffic": {"KEPT": "ENTRIES_MAX", "SEEN_BITS": "ACCOUNT_BITS"},
     "consensus.scenarios.checking": {"NODES": "NODES_PER_CLUSTER"},
     "consensus.scenarios.recording": {

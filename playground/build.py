@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import asyncio
 import gzip
 import json
 import os
@@ -18,11 +17,15 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+import msgspec
+
 from bankweb.light_command import load_site_without_data
 from consensus.course.mark.table import BYTES_MAX
 from consensus.project import shell_path
+from consensus.redistribution.partitioner.small import step
 from consensus.simulation.sandbox.exercises.exercise import Exercise
 from consensus.simulation.sandbox.play import play_json
+from consensus.text_files.small_graph import graph_of
 from playground import pages, runtime
 from playground.record import RECORDING
 from playground.shelf import (
@@ -32,6 +35,8 @@ from playground.shelf import (
     opening_requests,
     own_exercises,
     own_stories,
+    planner_requests,
+    practice_requests,
 )
 from playground.tools import ROOT, BuildError, node
 
@@ -106,23 +111,26 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
             "Written by make playground, which replaces this folder.\n", encoding="utf-8"
         )
         stories, words = _set_words_apart(folder, shelf["stories"])
+        graphs = by_hand.shelf() | {"exercises": [each for each in shelf["exercises"] if each["nets"]]}
         contexts: dict[str, dict[str, Any]] = {
             "lab": {"shelf": shelf},
             "step": {"shelf": shelf | {"stories": stories}, "mode": "sandbox"},
             "shards": {"tale": json.loads(gzip.decompress(RECORDING.read_bytes()))},
-            "by-hand": asyncio.run(by_hand.example()),
+            "by-hand": {"shelf": graphs},
             "mark": {"exercises": _to_mark(shelf), "bytes_max": BYTES_MAX},
         }
         prepared = {
             "lab": _prepare(folder, card_requests(shelf)),
             "step": _prepare(folder, opening_requests(shelf)) + words,
+            "by-hand": _prepare(folder, practice_requests(graphs)) + _prepare_steps(folder, graphs),
         }
         packing.result()
         manual.result()
     # Named by their content, because a cache must not mix the files of two builds.
     files = [*sorted(engine.iterdir()), ROOT / "playground" / "js" / "worker.js"]
     engine = engine.rename(folder / f"engine-{_digest(b''.join(file.read_bytes() for file in files))}")
-    size = sum(file.stat().st_size for file in engine.glob("*.packed"))
+    sizes = {file.stem: file.stat().st_size for file in engine.glob("*.packed")}
+    size = {"numpy": sizes.pop(runtime.ON_DEMAND), "engine": sum(sizes.values())}
     rendered = {}
     for page in pages.PAGES:
         loading = {"root": pages.root_from(page), "worker": f"{engine.name}/worker.js", "bytes": size}
@@ -145,6 +153,16 @@ def _write_manual(folder: Path) -> None:
 def _prepare(folder: Path, requests: Iterable[dict[str, Any]]) -> list[tuple[dict[str, Any], str]]:
     """Write the engine's answers. Returns each request with the file of its answer."""
     return [(request, _store(folder, play_json(json.dumps(request)))) for request in requests]
+
+
+def _prepare_steps(folder: Path, by_hand: dict[str, Any]) -> list[tuple[dict[str, Any], str]]:
+    """Likewise the planner's steps, so that the example and the stories need no NumPy."""
+    requests = planner_requests(by_hand)
+    answers = step([graph_of(each["nets"], each["sides"], each.get("limit", "")) for each in requests])
+    return [
+        (request, _store(folder, msgspec.json.encode(answer)))
+        for request, answer in zip(requests, answers, strict=True)
+    ]
 
 
 def _set_words_apart(

@@ -27,7 +27,7 @@ PAGES: Final = (
     Page("lab", "", "Learn", "SIMULATED", "in your browser"),
     Page("step", "lab/step/", "Sandbox", "SANDBOX"),
     Page("shards", "shards/", "Map", "RECORDED", "a run of nine real nodes"),
-    Page("by-hand", "shards/by-hand/", "Partitioner", "EXAMPLE", "computed in advance"),
+    Page("by-hand", "shards/by-hand/", "Partitioner", "LOCAL", "in your browser"),
     Page("mark", "mark/", "Mark", "LOCAL", "in your browser"),
 )
 _MODULE: Final = re.compile(r'<script type="module" src="/([^"]+)"></script>')

@@ -1,7 +1,7 @@
-"""The engine's folder: Pyodide, msgspec and the part of ``consensus`` that the sandbox imports.
+"""The engine's folder: Pyodide, msgspec, NumPy, and the part of ``consensus`` that the engine imports.
 
 ``package-lock.json`` pins Pyodide and has its hash. msgspec has the version of ``requirements.txt``, which
-has the hashes of all its wheels.
+has the hashes of all its wheels. Those versions of NumPy have no wheel for WebAssembly, so it is pinned here.
 """
 
 from __future__ import annotations
@@ -22,42 +22,54 @@ from playground.tools import ROOT, node, run
 
 PYODIDE: Final = ROOT / "node_modules" / "pyodide"
 WHEELS: Final = ROOT / "node_modules" / ".cache" / "playground"
+NUMPY_PIN: Final = (
+    "numpy==2.6.0 --hash=sha256:25d2d483a1f15de63ea4a840f2ba0995bcf6e752a51394d67d3460632022a7fc"
+)
+ON_DEMAND: Final = "numpy.zip"
+"""The worker loads this only when the planner is to divide a graph."""
 NOTICE: Final = """This folder holds Paxos Bank (MIT) and parts of:
 
 Pyodide {pyodide}, under the Mozilla Public License 2.0. Source: https://github.com/pyodide/pyodide
 Python {python}, under the Python Software Foundation License: https://docs.python.org/3/license.html
-msgspec, under this licence:
+msgspec and NumPy, under these licences:
 
-{msgspec}"""
+{licences}"""
 
 
 def write_engine(folder: Path) -> None:
     info = json.loads((PYODIDE / "pyodide-lock.json").read_bytes())["info"]
-    wheel = _msgspec_wheel(info["python"], f"pyemscripten_{info['abi_version']}_wasm32")
-    node("pack", {"project": str(ROOT), "wheel": str(wheel), "out": str(folder)})
+    requirements = (ROOT / "requirements.txt").read_text(encoding="utf-8")
+    (msgspec_pin,) = re.findall(r"^msgspec==(?:.*\\\n)+.*\n", requirements, re.MULTILINE)
+    platform = f"pyemscripten_{info['abi_version']}_wasm32"
+    wheels = [_wheel(pin, info["python"], platform) for pin in (msgspec_pin, NUMPY_PIN)]
+    node("pack", {"project": str(ROOT), "wheels": list(map(str, wheels)), "out": str(folder)})
     shutil.copyfile(PYODIDE / "pyodide.asm.wasm", folder / "pyodide.asm.wasm")
     # Not every server knows that .mjs is a script, and some would unpack a .gz on the way.
     for name in ("pyodide", "pyodide.asm"):
         shutil.copyfile(PYODIDE / f"{name}.mjs", folder / f"{name}.js")
-    for file in (folder / name for name in ("pyodide.asm.wasm", "library.zip", "packages.zip")):
+    for file in (folder / name for name in ("pyodide.asm.wasm", "library.zip", "packages.zip", ON_DEMAND)):
         Path(f"{file}.packed").write_bytes(gzip.compress(file.read_bytes(), compresslevel=6, mtime=0))
         file.unlink()
-    with ZipFile(wheel) as archive:
-        licence = archive.read(
-            next(name for name in archive.namelist() if name.endswith("/LICENSE"))
-        ).decode()
     version = json.loads((PYODIDE / "package.json").read_bytes())["version"]
-    notice = NOTICE.format(pyodide=version, python=info["python"], msgspec=licence)
+    notice = NOTICE.format(
+        pyodide=version, python=info["python"], licences="\n\n".join(map(_licences_in, wheels))
+    )
     (folder / "NOTICE.txt").write_text(notice, encoding="utf-8")
 
 
-def _msgspec_wheel(python: str, platform: str) -> Path:
+def _licences_in(wheel: Path) -> str:
+    with ZipFile(wheel) as archive:
+        files = [file for file in archive.infolist() if ".dist-info/licenses/" in file.filename]
+        return "\n\n".join(
+            f"{file.filename}\n\n{archive.read(file).decode()}" for file in files if file.file_size
+        )
+
+
+def _wheel(pin: str, python: str, platform: str) -> Path:
     """Fetched once, by pip, which checks its hash. The kept copy is checked again at every use."""
-    requirements = (ROOT / "requirements.txt").read_text(encoding="utf-8")
-    (pin,) = re.findall(r"^msgspec==(?:.*\\\n)+.*\n", requirements, re.MULTILINE)
 
     def kept() -> list[Path]:
-        wheels = WHEELS.glob(f"msgspec-*-{platform}.whl")
+        wheels = WHEELS.glob(f"*-{platform}.whl")
         return [wheel for wheel in wheels if sha256(wheel.read_bytes()).hexdigest() in pin]
 
     if not kept():
@@ -65,8 +77,7 @@ def _msgspec_wheel(python: str, platform: str) -> Path:
             run(sys.executable, "-m", "ensurepip")
         with TemporaryDirectory() as folder:
             Path(folder, "pin.txt").write_text(pin, encoding="utf-8")
-            command = (
-                f"-m pip download --require-hashes --no-deps --python-version {python} --platform {platform}"
-            )
-            run(sys.executable, *command.split(), "-r", Path(folder, "pin.txt"), "--dest", WHEELS)
+            command = ["-m", "pip", "download", "--require-hashes", "--no-deps", "--only-binary", ":all:"]
+            command += ["--python-version", python, "--platform", platform]
+            run(sys.executable, *command, "-r", Path(folder, "pin.txt"), "--dest", WHEELS)
     return kept()[0]

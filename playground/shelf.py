@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 from django.utils.text import slugify
 
-from consensus.simulation.sandbox.exercises.exercise import warnings_on
+from consensus.simulation.sandbox.exercises.exercise import GRAPH, warnings_on
 from consensus.simulation.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
 from consensus.simulation.sandbox.play import Request, play
 from consensus.simulation.sandbox.stories import Story
@@ -124,15 +124,31 @@ def _request_of(story: dict[str, Any]) -> dict[str, Any]:
     return {name: story[name] for name in _STORY_SETUP if story[name]} | {"moves": story["moves"]}
 
 
+def _of_the_sandbox(entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return [each for each in entries if not each.get("graph") and not each.get("nets")]
+
+
 def card_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    for story in shelf["stories"]:
+    for story in _of_the_sandbox(shelf["stories"]):
         yield _request_of(story) | {"first": story["card"], "last": story["card"]}
 
 
 def opening_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield {"bank": EMPTY_BANK, "moves": []}
     yield {"one": "3", "moves": []}
-    yield from map(_request_of, shelf["stories"])
-    for exercise in (*shelf["exercises"], *shelf["puzzles"]):
+    yield from map(_request_of, _of_the_sandbox(shelf["stories"]))
+    for exercise in _of_the_sandbox(shelf["exercises"] + shelf["puzzles"]):
         setup = {name: exercise[name] for name in (*_SETUP, "start", "allowed", "goal")}
         yield {name: value for name, value in setup.items() if value != ""} | {"moves": exercise["start"]}
+
+
+def planner_requests(by_hand: dict[str, Any]) -> list[dict[str, Any]]:
+    graphs = [by_hand["example"], *(graph for story in by_hand["stories"] for graph in story["graphs"])]
+    return [graph | {"steps": True} for graph in graphs]
+
+
+def practice_requests(by_hand: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    yield by_hand["example"] | {"moves": []}
+    for exercise in by_hand["exercises"]:
+        task = {"blind": True} if exercise["homework"] else {key: exercise[key] for key in ("start", "goal")}
+        yield {key: exercise[key] for key in GRAPH} | task | {"moves": exercise["start"]}

@@ -16,6 +16,7 @@ COLUMNS: Final = 120
 def _faults_and_figures() -> dict[str, tuple[str, Any]]:
     from consensus.protocol import faults
     from consensus.protocol.messages import node_status
+    from consensus.text_files.small_graph import LETTERS
     from consensus.trace import events
 
     actions, outages = faults.NODE_ACTIONS.values(), faults.OUTAGES.values()
@@ -38,6 +39,7 @@ def _faults_and_figures() -> dict[str, tuple[str, Any]]:
         ),
         "STATUS_FIELDS": ("The fields of a status that the reducer copies", events.COPIED_STATUS),
         "FIGURES": ("Those that a node's panel lists", [figure.name for figure in node_status.LISTED]),
+        "VERTEX_LETTERS": ("The names of the vertices in the partitioner by hand", LETTERS),
     }
 
 

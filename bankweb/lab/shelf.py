@@ -8,14 +8,19 @@ import msgspec
 from django.urls import reverse
 
 from consensus.simulation.sandbox.exercises.files import exercises, puzzles
+from consensus.simulation.sandbox.fm.stories import graph_stories
 from consensus.simulation.sandbox.one_value.rules import RULES
 from consensus.simulation.sandbox.stories import CHAPTERS, chapter_of, one_value_stories, stories
 from consensus.simulation.sandbox.variants import VARIANTS
 from consensus.simulation.stepping.rules import RULES as BANK_RULES
+from consensus.text_files.small_graph import graph_of
 
 
 def shelf() -> dict[str, Any]:
-    """A story's ``scenario`` is the address of its counterpart on real processes."""
+    """A story's ``scenario`` is the address of its counterpart on real processes.
+
+    One with a ``graph``, which is JSON for its card, plays on the page of the partitioner by hand.
+    """
     listed: list[dict[str, Any]] = [
         msgspec.to_builtins(story, str_keys=True) | {"chapter": name, "query": story.query}
         for name in CHAPTERS
@@ -24,12 +29,17 @@ def shelf() -> dict[str, Any]:
     ]
     for story in listed:
         story["scenario"] = story["scenario"] and reverse("scenario", args=[story["scenario"]])
+    listed += [
+        {"name": story.name, "title": story.title, "about": story.about, "chapter": "partitioner"}
+        | {"graph": msgspec.json.encode(graph_of(*msgspec.structs.astuple(story.graphs[0]))).decode()}
+        for story in graph_stories()
+    ]
     return {
         "chapters": {name: chapter._asdict() for name, chapter in CHAPTERS.items()},
         "stories": listed,
         "exercises": [
             msgspec.to_builtins(each.published())
-            | {"chapter": chapter_of(each.bank, each.start), "number": number}
+            | {"chapter": "partitioner" if each.nets else chapter_of(each.bank, each.start), "number": number}
             for number, each in enumerate(exercises(), 1)
         ],
         "puzzles": msgspec.to_builtins(puzzles()),

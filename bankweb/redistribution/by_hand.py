@@ -1,8 +1,8 @@
 """``/shards/by-hand/``: the partitioner, stepped on a small hypergraph that the URL holds.
 
-``nets=1-2,2-3-4x5`` lists the nets by their vertices and weight, and ``sides=0011…`` says where each vertex
-starts. ``accounts`` and ``clusters`` name the vertices and the two sides. A piece of the bank's traffic
-(``account=N``, or ``account=`` for the busiest) and an uploaded file redirect to such a URL.
+Its script reads the link, and asks here with ``steps=1`` for the planner's steps on a graph. A piece of the
+bank's traffic (``account=N``, or ``account=`` for the busiest) and an uploaded file redirect to such a link,
+in which ``accounts`` and ``clusters`` name the vertices and the two sides.
 """
 
 from __future__ import annotations
@@ -15,24 +15,26 @@ from urllib.parse import urlencode
 
 import msgspec
 from django import forms
-from django.http import HttpRequest, HttpResponse, QueryDict
+from django.http import HttpRequest, HttpResponse, JsonResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods
 
 from bankweb.redistribution.partitions import TEXT_BYTES_MAX, VERTICES_MAX
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.file_input import LimitedFileInput
+from consensus.simulation.sandbox.exercises.files import exercises
+from consensus.simulation.sandbox.fm.stories import graph_stories
+from consensus.text_files import small_graph
+from consensus.text_files.small_graph import Net, SmallGraph, graph_of
 
 if TYPE_CHECKING:
-    from consensus.redistribution.partitioner.small import Net, Steps
+    from consensus.redistribution.partitioner.small import Steps
 
 EXAMPLE: Final = {
     "nets": "1-4-8x3,1-4x2,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6",
     "sides": "000000111111",
 }
 """Four groups of three. FM climbs out of one dip and is caught in the next; coarsening finds the groups."""
-LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZabde"
-_NET: Final = re.compile(r"([0-9]{1,2}(?:-[0-9]{1,2})+)(?:x([0-9]{1,13}))?")
 _stepping: Final = asyncio.Lock()
 """Viewers may step any graph, and each takes a process."""
 
@@ -43,68 +45,64 @@ class GraphForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def page(request: HttpRequest) -> HttpResponse:
+    if "steps" in request.GET:
+        return await _steps_as_json(request.GET)
     form = GraphForm(request.POST, request.FILES) if request.method == "POST" else GraphForm()
-    problem = next(iter(form.errors.get("file", [])), "")
+    problem, query = next(iter(form.errors.get("file", [])), ""), {}
     try:
         if form.is_valid():
             file = form.cleaned_data["file"]
             query = await asyncio.to_thread(_query_of_file, file.read(), file.name)
         elif "account" in request.GET and not problem:
             query = await _query_of_traffic(request.GET["account"])
-        else:
-            lesson = await _lesson(request.GET if "nets" in request.GET else EXAMPLE)
-            query = {}
+        elif "nets" in request.GET:
+            _check_numbers(request.GET, "accounts", len(graph_of(*_graph_fields(request.GET)).sides))
+            _check_numbers(request.GET, "clusters", 2)
     except ValueError as error:
-        problem, lesson, query = str(error), await _lesson(EXAMPLE), {}
+        problem = str(error)
     if query:
         return redirect(f"{request.path}?{urlencode(query, safe=',')}")
-    context = {"lesson": lesson, "moves": _moves(lesson), "form": form, "problem": problem}
+    context = {"shelf": shelf(), "form": form, "problem": problem}
     return render(request, "by_hand.html", context, status=422 if problem else 200)
 
 
-async def example() -> dict[str, Any]:
-    """The page's context for the built-in example, without its forms."""
-    lesson = await _lesson(EXAMPLE)
-    return {"lesson": lesson, "moves": _moves(lesson)}
-
-
-async def _lesson(query: QueryDict | dict[str, str]) -> dict[str, Any]:
-    """What ``static/js/partitioner/passes.js`` plays."""
-    async with _stepping:
-        steps = await asyncio.to_thread(_steps, query["nets"], query.get("sides", ""))
-    count = len(steps.flat.members)
+def shelf() -> dict[str, Any]:
+    """What a link may name, for ``static/js/pages/byhand.js``."""
     return {
-        **msgspec.to_builtins(steps),
-        "names": list(LETTERS[:count]),
-        "is_example": query is EXAMPLE,
-        "accounts": _numbers(query, "accounts", count),
-        "clusters": _numbers(query, "clusters", 2) or [1, 2],
-        "nets": query["nets"],
+        "example": EXAMPLE,
+        "stories": msgspec.to_builtins(graph_stories()),
+        "exercises": [
+            msgspec.to_builtins(each.published()) | {"number": number}
+            for number, each in enumerate(exercises(), 1)
+            if each.nets
+        ],
     }
 
 
-@lru_cache(maxsize=32)
-def _steps(nets: str, sides: str) -> Steps:
-    from consensus.redistribution.partitioner.small import Net, SmallGraph, step  # it imports NumPy
+def _graph_fields(query: QueryDict) -> tuple[str, str, str]:
+    return query.get("nets", ""), query.get("sides", ""), query.get("limit", "")
 
-    parsed = []
-    for word in nets.split(","):
-        match = _NET.fullmatch(word)
-        if not match:
-            raise ValueError(f"The address has the net {word[:20]!r}, but a net looks like 1-2 or 1-2-3x5.")
-        parsed.append(Net([int(pin) - 1 for pin in match[1].split("-")], int(match[2] or 1)))
+
+async def _steps_as_json(query: QueryDict) -> HttpResponse:
     try:
-        graph = SmallGraph(["01".find(side) for side in sides], parsed)
+        async with _stepping:
+            steps = await asyncio.to_thread(_steps, *_graph_fields(query))
     except ValueError as error:
-        raise ValueError(f"This graph cannot be stepped: {error}.") from None
-    return step([graph])[0]
+        return JsonResponse({"detail": str(error)}, status=422)
+    return HttpResponse(msgspec.json.encode(steps), content_type="application/json")
 
 
-def _numbers(query: QueryDict | dict[str, str], name: str, count: int) -> list[int]:
+@lru_cache(maxsize=32)
+def _steps(nets: str, sides: str, limit: str = "") -> Steps:
+    from consensus.redistribution.partitioner.small import step  # it imports NumPy
+
+    return step([graph_of(nets, sides, limit)])[0]
+
+
+def _check_numbers(query: QueryDict, name: str, count: int) -> None:
     words = query.get(name, "")
     if words and not re.fullmatch(rf"[1-9][0-9]{{0,8}}(,[1-9][0-9]{{0,8}}){{{count - 1}}}", words):
         raise ValueError(f"The address must have {count} numbers as its {name}, or none.")
-    return [int(word) for word in words.split(",") if word]
 
 
 def _query(vertices: list[int], sides: list[int], nets: list[Net]) -> dict[str, str]:
@@ -133,12 +131,12 @@ async def _query_of_traffic(account: str) -> dict[str, str]:
         traffic = small.Large(sample.vertices, sample.start, sample.accounts)
         around = int(account) - 1 if account else traffic.busiest()
         vertices, pair = traffic.piece(around, blocks)
-        if len(vertices) < small.VERTICES_MIN:
+        if len(vertices) < small_graph.VERTICES_MIN:
             whom = f"account {account}" if account else "any account"
             raise ValueError(f"Too few accounts have traded around {whom} lately. Run a load, and try again.")
         sides = [pair.index(blocks[vertex]) for vertex in vertices]
         clusters = ",".join(str(bank.placement.clusters[block]) for block in pair)
-        return _query(vertices, sides, traffic.nets_among(vertices)[: small.NETS_MAX]) | {
+        return _query(vertices, sides, traffic.nets_among(vertices)[: small_graph.NETS_MAX]) | {
             "clusters": clusters
         }
 
@@ -150,33 +148,16 @@ def _query_of_file(data: bytes, name: str) -> dict[str, str]:
     from consensus.redistribution.partitioner import hgr, small
 
     parsed = hgr.parse(data, name, bytes_max=TEXT_BYTES_MAX)
-    if not small.VERTICES_MIN <= parsed.vertices <= VERTICES_MAX:
-        raise ValueError(
-            f"{name} has {parsed.vertices:,} vertices; it takes {small.VERTICES_MIN} to {VERTICES_MAX:,}."
-        )
+    if not small_graph.VERTICES_MIN <= parsed.vertices <= VERTICES_MAX:
+        taken = f"{small_graph.VERTICES_MIN} to {VERTICES_MAX:,}"
+        raise ValueError(f"{name} has {parsed.vertices:,} vertices; it takes {taken}.")
     graph = small.Large(parsed.vertices, parsed.net_start, parsed.pins, parsed.net_weight)
-    is_whole = parsed.vertices <= small.VERTICES_MAX
+    is_whole = parsed.vertices <= small_graph.VERTICES_MAX
     vertices = list(range(parsed.vertices)) if is_whole else graph.piece(graph.busiest())[0]
     sides = [2 * index // len(vertices) for index in range(len(vertices))]
     nets = graph.nets_among(vertices)
     try:
-        checked = small.SmallGraph(sides, nets if is_whole else nets[: small.NETS_MAX])
+        checked = SmallGraph(sides, nets if is_whole else nets[: small_graph.NETS_MAX])
     except ValueError as error:
         raise ValueError(f"{name if is_whole else f'The busiest piece of {name}'} has {error}.") from None
     return _query(vertices, sides, checked.nets)
-
-
-def _moves(lesson: dict[str, Any]) -> list[dict[str, Any]]:
-    """The moves of FM alone, for the table."""
-    return [
-        {
-            "pass": number,
-            "name": lesson["names"][position["chosen"]],
-            "to": lesson["clusters"][1 - position["sides"][position["chosen"]]],
-            "gain": position["gains"][position["chosen"]],
-            "cut": fm_pass["positions"][index + 1]["cut"],
-            "kept": index < fm_pass["kept"],
-        }
-        for number, fm_pass in enumerate(lesson["flat"]["passes"], 1)
-        for index, position in enumerate(fm_pass["positions"][:-1])
-    ]

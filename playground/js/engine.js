@@ -18,9 +18,9 @@ const keyOf = (request) =>
   );
 
 export class PythonWorker {
-  /** @param {number} bytes of all that it downloads */
+  /** @param {{engine: number, numpy: number}} bytes of what it downloads at once, and for the planner */
   constructor(address, bytes) {
-    Object.assign(this, { address, bytes, status: find("[data-loading]") });
+    Object.assign(this, { address, bytes, needsNumpy: false, status: find("[data-loading]") });
     /** The requests without an answer, in the order in which the worker gives them. */
     this.waiting = [];
   }
@@ -37,7 +37,8 @@ export class PythonWorker {
   }
 
   ask(request) {
-    return this.#send(JSON.stringify(request));
+    this.needsNumpy ||= Boolean(request.steps);
+    return this.#send(request.steps ? { toStep: JSON.stringify(request) } : JSON.stringify(request));
   }
 
   /** @param {(share: number) => void} onProgress */
@@ -55,7 +56,7 @@ export class PythonWorker {
   }
 
   #onMessage({ loaded, marked, isReady, failure, answer, error }) {
-    if (loaded) this.#showProgress(loaded / this.bytes);
+    if (loaded) this.#showProgress(loaded / (this.bytes.engine + this.needsNumpy * this.bytes.numpy));
     else if (marked) this.waiting[0].onProgress(marked);
     else if (isReady) this.#show("ready", "");
     else if (failure) this.#fail(`The engine did not load: ${failure}`);
@@ -76,7 +77,7 @@ export class PythonWorker {
     const failed = this.worker;
     failed?.terminate();
     const advice = failed && (await followNewBuild(this.waiting.length > 0));
-    this.worker = null;
+    Object.assign(this, { worker: null, needsNumpy: false });
     for (const { reject } of this.waiting.splice(0)) reject(new Error(advice || reason.replace(/\.?$/, ".")));
     this.#show("failed", advice || (failed ? "No engine. A move tries again." : "No WebAssembly: watch only"));
   }
@@ -89,10 +90,13 @@ export class PythonWorker {
   }
 }
 
+/** A page has one, whichever routes of the site it stands for. */
+let python = null;
+
 export function engineAt() {
   const { root, worker, bytes, prepared } = JSON.parse(find("#engine").textContent);
   const files = new Map(prepared.map(([request, file]) => [keyOf(request), root + file]));
-  const python = new PythonWorker(root + worker, bytes);
+  python ??= new PythonWorker(root + worker, bytes);
   const stage = find("#stage");
   greetNewBuild();
   const load = () => python.status.dataset.loading || python.start();

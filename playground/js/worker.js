@@ -5,6 +5,7 @@ import { info } from "pyodide/pyodide-lock.json";
 /** A download that brings nothing for so long has failed. */
 const STALLED_MS = 30_000;
 
+const fetchFile = fetch;
 let loaded = 0;
 
 /** The files are compressed by the build, because not every web server would do it. */
@@ -23,7 +24,7 @@ async function download(name) {
     },
   });
   expectMore();
-  const response = await fetch(`${name}.packed`, { signal: stalled.signal });
+  const response = await fetchFile(`${name}.packed`, { signal: stalled.signal });
   if (!response.ok) throw new Error(`the server answered ${response.status}`);
   const stream = response.body.pipeThrough(counter).pipeThrough(new DecompressionStream("gzip"));
   try {
@@ -46,36 +47,58 @@ async function start() {
   // It fetches these two itself, and from now on can fetch nothing else.
   const headers = { "Content-Type": "application/wasm" };
   globalThis.fetch = async (url) => new Response(String(url).endsWith(".wasm") ? wasm : library, { headers });
-  const pyodide = await loadPyodide({ createPyodideModule, indexURL: "./", lockFileContents: { info, packages: {} } });
+  const options = { indexURL: "./", lockFileContents: { info, packages: {} }, env: { NUMBA_DISABLE_JIT: "1" } };
+  const pyodide = await loadPyodide({ createPyodideModule, ...options });
   pyodide.unpackArchive(packages, "zip");
-  return pyodide.runPython(`
+  pyodide.runPython(`
+from importlib import invalidate_caches
 from consensus.simulation.sandbox.play import play_json
 
-def answer(request, on_progress=None):
-    if on_progress is None:
-        return play_json(request).decode()
+def play(request):
+    return play_json(request).decode()
+
+def mark(request, on_progress):
     from consensus.course.mark.page import mark_json
     return mark_json(request, on_progress).decode()
 
-answer`);
+def step(request):
+    invalidate_caches()
+    from consensus.redistribution.partitioner.stepped import steps_json
+    return steps_json(request).decode()`);
+  return pyodide;
 }
 
-const started = start().then(
-  (play) => {
-    postMessage({ isReady: true });
-    return play;
-  },
-  (error) => postMessage({ failure: error.message }),
-);
+/** Announces the end of a download. After a failure, the page ends this worker. */
+const announced = (loading) =>
+  loading.then(
+    (result) => {
+      postMessage({ isReady: true });
+      return result;
+    },
+    (error) => new Promise(() => postMessage({ failure: error.message })),
+  );
 
-addEventListener("message", async ({ data }) => {
-  const play = await started;
-  if (!play) return;
-  try {
-    const onProgress = (done, total) => postMessage({ marked: done / total });
-    postMessage({ answer: data.toMark ? play(data.toMark, onProgress) : play(data) });
-  } catch (error) {
-    // The last line of Python's traceback.
-    postMessage({ error: error.message.trim().split("\n").at(-1) });
-  }
+const started = announced(start());
+let numpy = null;
+
+async function answerTo(request) {
+  const { toMark, toStep } = request;
+  const pyodide = await started;
+  const call = (name, ...given) => pyodide.globals.get(name)(...given);
+  if (toMark) return call("mark", toMark, (done, total) => postMessage({ marked: done / total }));
+  if (!toStep) return call("play", request);
+  await (numpy ??= announced(download("numpy.zip").then((archive) => pyodide.unpackArchive(archive, "zip"))));
+  return call("step", toStep);
+}
+
+/** The answers leave in the order of the requests. */
+let turns = Promise.resolve();
+addEventListener("message", ({ data }) => {
+  turns = turns
+    .then(() => answerTo(data))
+    .then(
+      (answer) => postMessage({ answer }),
+      // The last line of Python's traceback.
+      (error) => postMessage({ error: error.message.trim().split("\n").at(-1).replace("ValueError: ", "") }),
+    );
 });

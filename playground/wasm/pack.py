@@ -14,6 +14,7 @@ from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
 from zipfile import ZipFile, ZipInfo
 
+from consensus.redistribution.partitioner.stepped import steps_json
 from consensus.simulation.sandbox.play import play_json
 
 UNCHECKED_HEADER = MAGIC_NUMBER + b"\1" + bytes(11)
@@ -26,6 +27,7 @@ def compiled(source: bytes, name: str) -> bytes:
 
 def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
+    steps_json('{"nets": "A-B,B-C-D,E-F,G-H", "sides": "01010101"}')
     import_module("consensus.course.mark.page")
     wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("", "-le", "-be")]
     for encoding in ("utf-8-sig", *wide, "cp1252", "cp437"):  # of an export, and of the names in an archive
@@ -36,14 +38,16 @@ def main() -> None:
         ZipFile(library) as whole_library,
         ZipFile("/out/library.zip", "w") as needed_library,
         ZipFile("/out/packages.zip", "w") as packages,
+        ZipFile("/out/numpy.zip", "w") as on_demand,
     ):
         for path in sorted(loaded):
             root = next((root for root in sys.path if root and path.startswith(f"{root}/")), "")
             name = path.removeprefix(f"{root}/")
+            archive = on_demand if name.startswith(("numpy/", "consensus/redistribution/")) else packages
             if root == library:
                 needed_library.writestr(ZipInfo(f"{name}c"), compiled(whole_library.read(name), name))
             elif root and name.endswith(".py"):
-                packages.writestr(ZipInfo(cache_from_source(name)), compiled(Path(path).read_bytes(), name))
-                packages.writestr(ZipInfo(name), "")  # consensus.renamed needs the file, but not its text
+                archive.writestr(ZipInfo(cache_from_source(name)), compiled(Path(path).read_bytes(), name))
+                archive.writestr(ZipInfo(name), "")  # consensus.renamed needs the file, but not its text
             elif root:
-                packages.writestr(ZipInfo(name), Path(path).read_bytes())
+                archive.writestr(ZipInfo(name), Path(path).read_bytes())

@@ -9,10 +9,16 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from bankweb.redistribution.by_hand import EXAMPLE, LETTERS
+from bankweb.redistribution.by_hand import EXAMPLE
+from consensus.simulation.sandbox.exercises.exercise import fragment_of
+from consensus.simulation.sandbox.fm.stories import graph_stories
+from consensus.text_files.small_graph import LETTERS
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.stage import beats, save
+from tests.browser.test_exercise_page import copied_answer
+from tests.course.mark.test_marking import marks_of
+from tests.simulation.test_fm_practice import exercise_with
 
 Visit = Callable[..., Visitor]
 PATH = "/shards/by-hand/"
@@ -29,6 +35,22 @@ SEATS = """() => [...document.querySelectorAll(".account .body")].flatMap((body)
   const [seat, whole] = [body, body.ownerSVGElement].map((element) => element.getBoundingClientRect());
   return [(seat.x - whole.x) / whole.width, (seat.y - whole.y) / whole.height];
 })"""
+
+
+def opened(visit: Visit, link: str = "") -> Page:
+    page = visit().open_live_page(PATH + link)
+    settled(page)
+    return page
+
+
+def settled(page: Page) -> None:
+    page.locator("#stage[data-following]:not([aria-busy])").wait_for()
+
+
+def pick(page: Page, names: str) -> None:
+    for name in names:
+        page.locator(f"[data-account={name}]").click()
+        settled(page)
 
 
 def cut_of(is_right: dict[str, bool]) -> int:
@@ -60,7 +82,7 @@ def checked_cut(page: Page) -> int:
 def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     visit: Visit, browser: Browser, tmp_path: Path
 ) -> None:
-    page = visit().open_live_page(PATH)
+    page = opened(visit)
     cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("pairs", "free", "fuse")}
     assert cuts["bands"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
     expect(page.locator(".records .value")).to_have_text([str(cuts[k]) for k in ("bands", "fm", "result")])
@@ -86,7 +108,7 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
 def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_is_explained(
     visit: Visit,
 ) -> None:
-    page = visit().open_live_page(PATH)
+    page = opened(visit)
     page.get_by_role("button", name="Start", exact=True).click()
     for _ in range(3):
         page.keyboard.press(".")
@@ -109,14 +131,14 @@ def test_accounts_keep_their_seats_when_the_window_grows_and_a_rise_of_the_cut_i
 
 
 def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Visit, axe: str) -> None:
-    page = visit().open_live_page(PATH)
+    page = opened(visit)
     for name in ("One beat forward", "One beat back", "Play the beats"):
         page.get_by_role("button", name=name).click()
     page.locator("[data-phase]").last.click()
     page.locator("[data-phase=past]").first.click()
     page.get_by_role("button", name="One beat forward").click()
     assert serious_violations(page, axe) == []
-    page.get_by_role("button", name="Try it yourself").click()
+    page.get_by_role("button", name="Move freely").click()
     page.locator("[data-account=J]").click()
     assert checked_cut(page) == 10
     page.locator("[data-account=I]").click()
@@ -131,7 +153,7 @@ def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Vi
     page.get_by_role("button", name="Let FM go on").click()
     expect(page).to_have_url(re.compile("sides=001010111011"))
     page.reload()
-    page.locator(".cut-sign").wait_for()
+    settled(page)
     assert checked_cut(page) == 8
 
 
@@ -140,7 +162,7 @@ def test_it_opens_on_an_uploaded_graph_and_on_the_banks_traffic(visit: Visit, tm
     visitor = visit()
     page = visitor.open_live_page(PATH)
     (tmp_path / "ring.hgr").write_text("\n".join(["8 8", *(f"{v} {v % 8 + 1}" for v in range(1, 9))]))
-    page.get_by_role("link", name="Other accounts").click()
+    page.get_by_role("link", name="Other graphs").click()
     page.get_by_label("hMETIS file").set_input_files(tmp_path / "ring.hgr")
     page.get_by_role("button", name="Use this graph").click()
     expect(page.locator(".account")).to_have_count(8)
@@ -154,3 +176,88 @@ def test_it_opens_on_an_uploaded_graph_and_on_the_banks_traffic(visit: Visit, tm
     page.get_by_role("button", name="Use this bank").click()
     for account in accounts:
         expect(page.locator(".account .number", has_text=str(account))).to_be_visible()
+
+
+@pytest.mark.controls
+def test_a_student_practises_a_pass_on_a_typed_graph(visit: Visit, axe: str) -> None:
+    page = opened(visit)
+    page.get_by_label("Nets, such as").fill("A-Bx3,B-E-Fx2,B-Fx2,C-Dx3,C-F,D-F")
+    page.get_by_label("Sides of").fill("000111")
+    page.get_by_label("Most accounts").fill("4")
+    page.get_by_role("button", name="Use these nets").click()
+    expect(page.locator(".account")).to_have_count(6)
+    page.get_by_role("button", name="Practise a pass").click()
+    caption, rows = page.locator("[data-caption]"), page.locator(".hand-sheet tbody tr")
+    expect(rows.last.locator("td")).to_have_text(["?"] * 7)
+    assert not any("gain" in title for title in page.locator(".account title").all_text_contents())
+    page.get_by_role("button", name="Show gains").click()
+    expect(rows.last.locator("td")).to_have_text(["−3", "+1", "+4", "+2", "0", "+2", "?"])
+
+    pick(page, "B")
+    expect(page.locator(".cut-sum text.sum")).to_contain_text(["+2", "+2", "−3", "+1"])
+    pick(page, "CC")
+    expect(caption).to_contain_text("locked: a vertex")
+    pick(page, "A")
+    expect(caption).to_contain_text("balance")
+    pick(page, "FEABD")
+    expect(rows.locator(".cut")).to_have_text(["8", "4", "4", "2", "5", "6", "8"])
+    page.locator("[data-keep='1']").press("Enter")
+    expect(page.locator("[data-row=refused] button")).to_be_focused()
+    assert serious_violations(page, axe) == []
+    page.locator("[data-keep='3']").click()
+    expect(page.locator("[data-row=undone]")).to_have_count(3)
+
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.get_by_role("button", name="One beat back").click()
+    page.get_by_role("button", name="Copy link").click()
+    expect(page.locator("[data-toast]")).to_contain_text("clipboard")
+    assert page.evaluate("navigator.clipboard.readText()").endswith("keep+3&at=6")
+    page.reload()
+    expect(page.locator(".gain.is-locked")).to_have_count(6)
+    page.get_by_role("button", name="One beat forward").click()
+    page.get_by_role("button", name="Next pass").click()
+    expect(rows.locator(".cut")).to_have_text(["2", "?"])
+
+
+@pytest.mark.controls
+def test_homework_shows_no_verdict_and_its_marked_link_shows_the_mistake(
+    visit: Visit, tmp_path: Path
+) -> None:
+    exercise = exercise_with(tmp_path)
+    page = visit().page
+    page.goto("/lab/step/" + fragment_of(exercise.link_fields()))
+    pick(page, "B")
+    page.get_by_role("button", name="Start again").click()
+    expect(page.locator(".gain.is-locked")).to_have_count(0)
+    pick(page, "ADCE")
+    expect(page.locator(".gain.is-locked")).to_have_count(4)
+    expect(page.locator(".cut-sign, [data-reached], [data-part=gains]:visible")).to_have_count(0)
+    assert not re.search(r"\d", "".join(page.locator(".hand-sheet td").all_text_contents()))
+    (mark,) = marks_of(copied_answer(page), exercise=exercise)
+    assert mark.points == 1
+    page.goto(mark.link)
+    expect(page.locator("[data-caption]")).to_contain_text("Not E")
+
+
+@pytest.mark.controls
+@pytest.mark.timeout(180)
+def test_the_chapter_plays_asks_and_is_remembered(visit: Visit) -> None:
+    page = visit().page
+    page.goto("/lab/")
+    page.locator("[data-story=net]").click()
+    settled(page)
+    page.goto(f"{PATH}#story=net&at=0")
+    for story in graph_stories():
+        expect(page).to_have_title(re.compile(f"^{story.title}"))
+        page.get_by_role("button", name=story.title).click()
+        for beat in story.beats:
+            expect(page.locator("[data-caption]")).to_contain_text(beat.say)
+            if beat.question:
+                page.locator("[data-choice]").nth(beat.question.answer).click()
+                page.get_by_role("button", name="Continue").click()
+            else:
+                page.keyboard.press(".")
+        page.locator("[data-part=lead]").click()
+    expect(page.locator(".exercise-title")).to_contain_text("The first two moves")
+    page.goto("/lab/")
+    expect(page.locator("[data-story][data-seen]")).to_have_count(len(graph_stories()))

@@ -21,9 +21,12 @@ import pytest
 from playwright.sync_api import expect
 
 from consensus import client
+from consensus.redistribution.partitioner.small import step
 from consensus.simulation.sandbox.exercises.files import built_in
+from consensus.simulation.sandbox.fm.stories import graph_stories
 from consensus.simulation.sandbox.play import play_json
 from consensus.simulation.sandbox.stories import one_value_stories, stories
+from consensus.text_files.small_graph import graph_of
 from tests.browser.accessibility import serious_violations
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
 from tests.browser.test_exercise_page import copied_answer, deliver
@@ -32,6 +35,7 @@ from tests.course.mark.test_marking import EXPORTS, NAME, RIGHT, TASK, WRONG, ta
 from tests.programs import require_nodejs
 from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
+from tests.simulation.test_fm_practice import random_graph
 
 ROOT = Path(__file__).parents[2]
 PATH = "course/week-3/"
@@ -121,7 +125,7 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     assert sum(sizes) < FIRST_STORY_BYTES_MAX
 
     page.goto(".")
-    assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + 1
+    assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + len(graph_stories()) + 1
     page.locator("[data-story=one-round]").click()
     settled(page)
     page.locator("[data-node='1']").click()
@@ -162,12 +166,37 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.get_by_role("link", name="Partitioner", exact=True).click()
     page.get_by_role("button", name="Result").click()
     expect(page.locator("[data-caption]")).to_contain_text("Grouping the accounts first reached")
-    page.get_by_role("button", name="Try it yourself").click()
-    expect(page.get_by_role("button", name="Back to FM’s moves")).to_be_visible()
+    page.get_by_role("button", name="Practise a pass").click()
+    expect(page.locator(".hand-sheet table")).to_be_visible()
 
     assert any(url.endswith(".wasm.packed") for url in requested), "the worker's requests are seen too"
     assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
     assert problems == []
+
+
+@pytest.mark.timeout(300)
+def test_the_browsers_planner_steps_exactly_as_the_native_one(page):
+    graphs = [random_graph(seed, sizes=(4, 7, 12, 30)) for seed in range(12)]
+    graphs.append({"nets": f"A-Bx{2**40},B-C-Dx{2**33},E-F,G-Hx5000", "sides": "01010101"})
+    page.goto(".")
+    answers = page.evaluate(ASK_WORKER_JS, [{"toStep": json.dumps(graph)} for graph in graphs])
+    expected = step([graph_of(**graph) for graph in graphs])
+    assert [answer.encode() for answer in answers] == [msgspec.json.encode(steps) for steps in expected]
+
+
+@pytest.mark.timeout(300)
+def test_numpy_loads_only_for_a_graph_of_ones_own_and_again_after_a_failure(page):
+    requested = []
+    page.context.on("request", lambda request: requested.append(request.url))
+    page.goto("lab/step/#exercise=first-moves")
+    page.locator("[data-account=C]").click()
+    expect(page.locator("[data-reached]")).to_have_count(1, timeout=ENGINE_MS)
+    assert not any("numpy" in url for url in requested)
+    page.context.route("**/numpy.zip.packed", lambda route: route.fulfill(status=503), times=1)
+    page.goto("shards/by-hand/?nets=1-2x3,2-3-4&sides=0101")
+    expect(page.locator(".hand-problem")).to_contain_text("503", timeout=ENGINE_MS)
+    page.goto("shards/by-hand/?nets=1-2x3,2-3-4&sides=0101#at=1")
+    expect(page.locator(".gains text")).to_have_text(["+3", "+3", "+1", "0"], timeout=ENGINE_MS)
 
 
 def test_the_engine_does_not_load_before_the_story(page):

@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 import pytest
 from playwright.sync_api import Page, expect
 
+from consensus.simulation.sandbox.fm.stories import graph_stories
 from consensus.simulation.sandbox.stories import one_value_stories, stories
 from consensus.simulation.stepping.rules import RULES, SOLUTIONS
 from tests.browser.accessibility import serious_violations
@@ -239,7 +240,7 @@ def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
 
 def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/")
-    assert draw_every_card(page) == len(one_value_stories()) + len(stories())
+    assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + len(graph_stories())
     page.locator("[data-story=leader-dies]").click()
     page.get_by_role("button", name="The next in line").click()
     expect(page.locator("[data-choice=right]")).to_contain_text("times out first")
@@ -258,7 +259,7 @@ def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit:
 
 
 @pytest.mark.controls
-def test_learn_has_four_chapters_and_leads_on_to_the_map_and_to_real_processes(visit: Visit) -> None:
+def test_learn_has_five_chapters_and_leads_on_to_the_map_and_to_real_processes(visit: Visit) -> None:
     page = visit().page
     for name, path in (
         ("Propose a value", "/lab/step/#one=3"),
@@ -267,7 +268,14 @@ def test_learn_has_four_chapters_and_leads_on_to_the_map_and_to_real_processes(v
         ("scenarios and lessons", "/lab/scenarios/"),
     ):
         page.goto("/lab/")
-        chapters = ["One value", "A log", "Two-phase commit", "Moving accounts", "Break Paxos"]
+        chapters = [
+            "One value",
+            "A log",
+            "Two-phase commit",
+            "Moving accounts",
+            "The partitioner",
+            "Break Paxos",
+        ]
         expect(page.get_by_role("main").get_by_role("heading", level=2)).to_contain_text(chapters)
         page.get_by_role("link", name=name).click()
         expect(page).to_have_url(re.compile(re.escape(path)))

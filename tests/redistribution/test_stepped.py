@@ -40,7 +40,7 @@ def check_position(graph: SmallGraph, level: Level, position: Position, locked: 
     cut_nets = [net for net in level.nets if len({sides[pin] for pin in net.pins}) > 1]
     assert sum(net.weight for net in cut_nets) == cut
 
-    free = {pin for net in cut_nets for pin in net.pins} - locked
+    free = set(vertices) - locked
     assert [sorted(bucket) for bucket in position.buckets] == [
         sorted(vertex for vertex in free if gains[vertex] == gain)
         for gain in sorted({gains[vertex] for vertex in free}, reverse=True)

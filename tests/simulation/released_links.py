@@ -89,7 +89,7 @@ def read(path):
 if __name__ == "__main__":
     links = [(story.bank, story.rule or story.variant, ",".join(story.moves)) for story in stories()]
     links += [(story.one, story.rule, ",".join(story.moves)) for story in one_value_stories()]
-    for each in built_in().values():
+    for each in (each for each in built_in().values() if not each.nets):
         links.append((each.one or each.bank, each.rule, ",".join([*each.start, *each.solution])))
     links += map(random_one_value_link, range(60))
     links += [random_one_value_link(seed, f"p{seed % 3 + 1}") for seed in range(60, 90)]

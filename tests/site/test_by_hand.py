@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.site.fakes import Site
@@ -18,6 +20,8 @@ PATH = "/shards/by-hand/"
         ("nets=1-2x0&sides=000111", "weighs"),
         ("nets=1-2&sides=000001", "at most 4"),
         ("nets=1-2&sides=00011x", "0 and 1"),
+        ("nets=A-B&sides=000111&limit=3", "4 to 6"),
+        ("nets=A-B&sides=000111&limit=half", "no limit"),
         ("nets=1-2", "0 accounts"),
         ("nets=1-2&sides=000111&accounts=1,2", "6 numbers"),
         ("account=0", "no account 0"),
@@ -31,8 +35,17 @@ async def test_address_that_cannot_be_stepped_gets_its_reason_and_the_example(
     await site.sign_in()
     answer = await site.get(f"{PATH}?{query}")
     assert answer.status == 422
-    assert named in answer.text.partition('role="alert">')[2].partition("</p>")[0]
-    assert "hand-lesson" in answer.text
+    assert named in answer.text.partition('data-part="problem"')[2].partition("</p>")[0]
+    assert "hand-shelf" in answer.text
+
+
+async def test_the_planners_steps_keep_the_limit_of_the_link(site: Site) -> None:
+    await site.sign_in()
+    chain = f"{PATH}?steps=1&nets=A-B,B-C,C-D&sides=0011"
+    for limit, lowest in (("", 1), ("4", 0)):
+        first = json.loads((await site.get(f"{chain}&limit={limit}")).text)["flat"]["passes"][0]
+        assert first["positions"][first["kept"]]["cut"] == lowest
+    assert (await site.get(f"{chain}&limit=5")).status == 422
 
 
 def test_large_file_is_represented_by_a_connected_piece() -> None:

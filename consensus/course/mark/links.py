@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl, unquote
 CELL_CHARS_MAX: Final = 100_000
 """The rest of a longer cell is not searched. A link with six branches of 100 moves has a fifth of this."""
 _ESCAPES_MAX: Final = 3
-_FIELDS: Final = "exercise|one|bank|rule|story|moves|title|at"
+_FIELDS: Final = "exercise|one|bank|nets|rule|story|moves|title|at"
 _HREF: Final = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)')""", re.IGNORECASE)
 _INVISIBLE: Final = re.compile(r"</?(?:wbr|span|b|i|u|em|strong)\b[^<>]*>|[\u00ad\u200b]", re.IGNORECASE)
 _BREAK: Final = re.compile(r"<br ?/?>\n?", re.IGNORECASE)
@@ -22,7 +22,7 @@ _REDIRECTION: Final = re.compile(
 )
 _FRAGMENT: Final = re.compile(
     rf"""(?:\#|%23|^)((?:{_FIELDS})(?:=|%(?:25)*3D)(?:
-        moves=[a-z]+\ [0-9][\w\ .,-]*     # its pluses have become spaces
+        moves=[a-z]+\ [0-9A-Z][\w\ .,-]*  # its pluses have become spaces
         | [^\s<>"\]]
         | \n(?=[\w.,%-]{{0,40}}[+&=])     # a mail program has broken the line
     )*)""",

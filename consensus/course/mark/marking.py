@@ -15,7 +15,7 @@ from consensus.course.mark.export import Export, Submission
 from consensus.course.mark.links import Link
 from consensus.course.mark.results import Mark, Marks, Student, rounded
 from consensus.course.mark.table import one_line
-from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
+from consensus.simulation.sandbox.exercises.exercise import GRAPH, Exercise, fragment_of
 from consensus.simulation.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attempt
 
 LOCAL_SANDBOX: Final = "http://127.0.0.1:8000/lab/step/"
@@ -32,7 +32,9 @@ def mark(
 ) -> Marks:
     """The table's links lead to ``sandbox``, or else to the one that most students have used."""
     answers = [answer for each in export.submissions for answer in each.answers]
-    addresses = Counter(link.address for answer in answers for link in answer.links[-1:] if link.address)
+    used_addresses = [link.address for answer in answers for link in answer.links[-1:] if link.address]
+    # The sandbox passes a link about FM on to the partitioner's page.
+    addresses = Counter(address.replace("/shards/by-hand/", "/lab/step/") for address in used_addresses)
     sandbox = sandbox or max(addresses, key=addresses.__getitem__, default=LOCAL_SANDBOX)
     full = {exercise.name: rounded(exercise.points) for exercise in sheet}
     marks = Marks(full, export.name_columns, export.id_columns, export.link_columns, [], [*export.notices])
@@ -114,7 +116,7 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
         return row("The link is damaged: a part of its moves was cut off.", {})
     theirs: dict[str, str] = {
         name: link.fields[name]
-        for name in ("story", "one", "bank", "rule", "variant", "moves")
+        for name in ("story", "one", "bank", "rule", "variant", *GRAPH, "moves")
         if name in link.fields
     }
     name = link.fields.get("exercise", exercise.name)
@@ -123,8 +125,8 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
     if name != exercise.name:
         return row(f"The link is for another exercise, “{name[:60]}”.", {"exercise": name} | theirs)
     # Without the exercise around them, the moves show what the student did instead.
-    if not link.fields.keys() & {"story", "one", "bank"} and "exercise" in link.fields:
-        theirs = {"one": exercise.one, "bank": exercise.bank, "rule": exercise.rule} | theirs
+    if not link.fields.keys() & {"story", "one", "bank", "nets"} and "exercise" in link.fields:
+        theirs = {key: getattr(exercise, key) for key in ("one", "bank", "rule", *GRAPH)} | theirs
     if difference := _difference(exercise, link):
         return row(difference, theirs)
     moves, at = link.listed("moves") or exercise.start, link.fields.get("at", "")
@@ -132,7 +134,7 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
         played = _attempt(exercise.request(moves), int(at) if re.fullmatch("[0-9]{1,3}", at) else 0)
     except Exception as error:  # with a rule off, replicas can reach states for which they were not written
         return row(f"The sandbox has failed on these moves ({error!r:.80}), {_BY_HAND}", theirs)
-    shown = exercise.link_fields() | {"moves": ",".join(moves), "at": str(played.beat)}
+    shown = exercise.link_fields() | {"homework": "", "moves": ",".join(moves), "at": str(played.beat)}
     return msgspec.structs.replace(
         row(played.reason, shown if played.has_begun else theirs),
         solved=played.is_solved,
@@ -157,7 +159,19 @@ def _difference(exercise: Exercise, link: Link) -> str:
         return f"The link switches off the rule “{others[0][:40]}”."
     if variant := fields.get("variant"):
         return f"The link switches on the variant “{variant[:40]}”."
+    if exercise.nets or "nets" in fields:
+        return _difference_of_graphs(exercise, link)
     wanted = f"one={exercise.one}" if exercise.one else f"bank={exercise.bank}"
     implied = wanted if fields.keys() & {"exercise", "rule"} else f"bank={Request().bank}"
     given = next((f"{name}={fields[name]}" for name in ("one", "bank") if name in fields), implied)
     return "" if given == wanted else f"The link changes the start: it has {given[:40]} instead of {wanted}."
+
+
+def _difference_of_graphs(exercise: Exercise, link: Link) -> str:
+    fields = link.fields
+    if not exercise.nets:
+        return "The link is that of the partitioner."
+    if fields.keys() & {"one", "bank"} or not fields.keys() & {"exercise", "nets"}:
+        return "The link is not that of the partitioner."
+    changed = [key for key in GRAPH if fields.get(key, getattr(exercise, key)) != getattr(exercise, key)]
+    return f"The link changes the {changed[0]} of the hypergraph." if changed else ""

@@ -14,53 +14,18 @@ import numpy as np
 
 from consensus import project
 from consensus.redistribution.partitioner.traffic import Ids, Ints
+from consensus.text_files.small_graph import Net, SmallGraph
 
-VERTICES_MIN: Final = 6
-VERTICES_MAX: Final = 30
-NETS_MAX: Final = 120
-WEIGHT_MAX: Final = 2**40
 PIECE_HALF: Final = 7
 """A piece of a large graph consists of two neighbourhoods of this many vertices."""
 TIMEOUT_S: Final = 60.0
-
-
-class Net(msgspec.Struct):
-    pins: list[int]
-    weight: int = 1
-
-
-class SmallGraph(msgspec.Struct):
-    """A hypergraph whose vertices each lie on side 0 or 1. One that cannot be stepped raises ValueError."""
-
-    sides: list[int]
-    nets: list[Net]
-
-    def __post_init__(self) -> None:
-        count = len(self.sides)
-        if not VERTICES_MIN <= count <= VERTICES_MAX:
-            raise ValueError(f"{count} accounts; it takes {VERTICES_MIN} to {VERTICES_MAX}")
-        if not 1 <= len(self.nets) <= NETS_MAX:
-            raise ValueError(f"{len(self.nets)} nets; it takes 1 to {NETS_MAX}")
-        if not set(self.sides) <= {0, 1} or not count - self.limit <= sum(self.sides) <= self.limit:
-            raise ValueError(f"the sides are 0 and 1, and each holds at most {self.limit} accounts")
-        for net in self.nets:
-            if len(set(net.pins)) < 2 or not all(0 <= pin < count for pin in net.pins):
-                raise ValueError(f"a net joins two or more of the {count} accounts")
-            if not 1 <= net.weight <= WEIGHT_MAX:
-                raise ValueError(f"a net weighs 1 to {WEIGHT_MAX:,}")
-
-    @property
-    def limit(self) -> int:
-        """The most vertices on one side: the least that lets a single vertex move."""
-        return len(self.sides) // 2 + 1
 
 
 class Position(msgspec.Struct):
     """What FM sees before a move.
 
     Attributes:
-        buckets: the vertices that may still move, the highest gain first. As in every pass of the planner, a
-            vertex enters a bucket only once one of its nets is cut.
+        buckets: the vertices that are not locked, the highest gain first.
         blocked: the vertices for which the other side has no room.
         chosen: the vertex that moves next; None at the end of the pass.
     """

@@ -2,7 +2,7 @@
 
 Nothing is imitated: :func:`~.fm.fm_pass`, :func:`~.refine.refine` and :func:`~.multilevel.multilevel` run as
 they are, with listeners in place of a few of the functions that they call. Compiled code cannot be listened
-to, so this is a program of its own, for ``NUMBA_DISABLE_JIT=1``. It reads a :class:`~.small.SmallGraph` from
+to, so this is a program of its own, for ``NUMBA_DISABLE_JIT=1``. It reads a ``SmallGraph`` from
 each line of its input and writes a line of :class:`~.small.Steps`, both as JSON.
 """
 
@@ -33,12 +33,14 @@ from consensus.redistribution.partitioner.gains import (
 from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 from consensus.redistribution.partitioner.multilevel import multilevel
 from consensus.redistribution.partitioner.refine import refine
-from consensus.redistribution.partitioner.small import Level, Net, Pass, Position, SmallGraph, Steps
+from consensus.redistribution.partitioner.small import Level, Pass, Position, Steps
+from consensus.text_files.small_graph import Net, SmallGraph, graph_of
 
 COARSEST_VERTICES_PER_BLOCK: Final = 2
 """The planner stops coarsening at 40, which would leave a small graph as it is."""
 
 
+@np.errstate(over="ignore")  # the random number generator wraps around on purpose
 def steps_of(small: SmallGraph) -> Steps:
     if not INTERPRETED:
         raise RuntimeError("the partitioner can be stepped only with NUMBA_DISABLE_JIT=1")
@@ -50,6 +52,9 @@ def steps_of(small: SmallGraph) -> Steps:
         np.ones((count, 2), dtype=np.int64),
     )
     limit = np.array([small.limit, count], dtype=np.int64)
+    # To save time, FM skips the vertices that are on no cut net, unless a block pulls at them. An equal pull
+    # from both blocks changes no gain, and makes it look at every free vertex, as it does in textbooks.
+    pull = np.ones((count, 2), dtype=np.int64)
     singles = [[vertex] for vertex in range(count)]
     flat, levels = _level(graph, singles), [_level(graph, singles)]
 
@@ -66,14 +71,22 @@ def steps_of(small: SmallGraph) -> Steps:
         return _recording_refine(level)(*arguments, **options)
 
     start = np.array(small.sides, dtype=np.int32)
-    _recording_refine(flat)(to_graph_arrays(graph), start, 2, make_terms(limit, 2), seed_state(0))
+    _recording_refine(flat)(to_graph_arrays(graph), start, 2, make_terms(limit, 2, pull=pull), seed_state(0))
     _calling(
         multilevel,
         contract=on_contract,
         refine=on_refine,
         COARSEST_VERTICES_PER_BLOCK=COARSEST_VERTICES_PER_BLOCK,
-    )(graph, 2, limit, seed_state(0))
+    )(graph, 2, limit, seed_state(0), pull=pull)
     return Steps(small.limit, flat, levels)
+
+
+def steps_json(request: str) -> bytes:
+    """For the playground. The request has the fields of a link."""
+    fields = msgspec.json.decode(request)
+    return msgspec.json.encode(
+        steps_of(graph_of(*(fields.get(key, "") for key in ("nets", "sides", "limit"))))
+    )
 
 
 def _calling(function: Callable[..., Any], **names: Any) -> Callable[..., Any]:
@@ -128,8 +141,7 @@ def _position(
 
 
 if __name__ == "__main__":
-    with np.errstate(over="ignore"):  # the random number generator wraps around on purpose
-        for line in sys.stdin.buffer:
-            sys.stdout.buffer.write(
-                msgspec.json.encode(steps_of(msgspec.json.decode(line, type=SmallGraph))) + b"\n"
-            )
+    for line in sys.stdin.buffer:
+        sys.stdout.buffer.write(
+            msgspec.json.encode(steps_of(msgspec.json.decode(line, type=SmallGraph))) + b"\n"
+        )

@@ -11,6 +11,7 @@ file or Django. The modules are internal; a sandbox's link is the stable format 
 * ``picture``, ``cards``: the scene of a beat, read from the replicas.
 * ``records``, ``variants``: two-phase commit in the words of textbooks, and with their ways to recover.
 * ``damage``: what goes wrong when a safety rule is switched off.
+* ``fm``: a pass of the partitioner for practice, and its stories.
 * ``stories``: moves with captions and questions.
 * ``conditions``, ``referee``: whether moves reach a goal. ``exercises`` has the tasks, and marks answers.
 """

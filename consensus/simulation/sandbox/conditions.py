@@ -15,6 +15,7 @@ from consensus.protocol.vocabulary import NO_OP
 from consensus.simulation.sandbox import migrations
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.client import Request
+from consensus.simulation.sandbox.fm.practice import Pass
 from consensus.simulation.sandbox.one_value.outlook import may_be_chosen
 from consensus.simulation.sandbox.one_value.world import Event, World
 from consensus.simulation.sandbox.shape import RefusedError, Shape
@@ -28,7 +29,7 @@ class BankAtBeat(NamedTuple):
     end: str
 
 
-State = World | BankAtBeat
+State = World | BankAtBeat | Pass
 
 
 class _Kind(NamedTuple):
@@ -267,6 +268,20 @@ _OF_A_BANK: Final = (
 )
 
 
+# --- a pass of FM ----------------------------------------------------------------------------
+
+
+def _mistake(state: Pass, *_: object) -> str:
+    return state.mistake
+
+
+_OF_A_PASS: Final = (
+    _Kind("3 moves are right", lambda state, count: len(state.moved) >= count, True, _mistake),
+    _Kind("the pass is complete", lambda state: not state.allowed, True, _mistake),
+    _Kind("the best prefix is kept", lambda state: state.kept is not None, True, _mistake),
+)
+
+
 # --- reading ---------------------------------------------------------------------------------
 
 _COUNTS: Final = {"one": "1", "two": "2", "three": "3", "four": "4", "five": "5"}
@@ -275,6 +290,7 @@ _PLACES: Final = {
     "A": "(?P<letter>[A-Z])",
     "n1": "n(?P<node>[0-9]{1,3})",
     "3 nodes": "(?P<count>[0-9]{1,2}) nodes?",
+    "3 moves are": "(?P<count>[0-9]{1,2}) (?:moves are|move is)",
     "account 1": "account (?P<account>[0-9]{1,10})",
     "cluster 2": "cluster (?P<cluster>[0-9]{1,3})",
 }
@@ -305,6 +321,10 @@ def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
             if place == "count" and not 1 <= name <= len(nodes):
                 raise RefusedError(f"“{claim.text}”: the number must be from 1 to {len(nodes)}.")
     return Condition(text, triggers, states)
+
+
+def condition_of_a_pass(text: str) -> Condition:
+    return Condition(text, [], [_claim_of(part, _OF_A_PASS) for part in text.split(" and ")])
 
 
 def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:

@@ -21,10 +21,11 @@ from consensus.simulation import scene
 from consensus.simulation.invariants import Violation
 from consensus.simulation.sandbox import moves
 from consensus.simulation.sandbox.bank import Bank
-from consensus.simulation.sandbox.conditions import BankAtBeat, State, condition_of
+from consensus.simulation.sandbox.conditions import BankAtBeat, State, condition_of, condition_of_a_pass
 from consensus.simulation.sandbox.damage import Damage, DamageError
 from consensus.simulation.sandbox.ending import check_at_rest, ending_of, is_at_rest
 from consensus.simulation.sandbox.facts import Fact, fact
+from consensus.simulation.sandbox.fm import practice
 from consensus.simulation.sandbox.moment import Moment, News
 from consensus.simulation.sandbox.news import news_of, rounds, transactions
 from consensus.simulation.sandbox.one_value import play as one_value
@@ -58,6 +59,8 @@ class Request(msgspec.Struct, frozen=True):
         goal: the conditions of an exercise. The moves must then begin with its ``start``, and be ``allowed``.
         solution: of that exercise. If it is given, the answer has a hint for the end of the moves.
         variant: those of two-phase commit that are on, with commas between them.
+        nets: with ``sides`` and ``limit``, a hypergraph on which the moves are a pass of FM, without a bank.
+        blind: in that pass, tell neither gains nor cuts, nor whether a move is right.
     """
 
     bank: str = "2x3"
@@ -73,6 +76,10 @@ class Request(msgspec.Struct, frozen=True):
     goal: tuple[str, ...] = ()
     solution: tuple[str, ...] = ()
     variant: str = ""
+    nets: str = ""
+    sides: str = ""
+    limit: str = ""
+    blind: bool = False
 
 
 class Beat(msgspec.Struct, omit_defaults=True):
@@ -198,6 +205,10 @@ def _check_limits(request: Request) -> None:
 
 def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
     """Every beat, though only those from ``first`` on are drawn. The rule is off until this is closed."""
+    if request.nets:
+        for each in practice.steps(request.nets, request.sides, request.limit, request.moves, request.blind):
+            yield Beat(each.caption, 0, msgspec.to_builtins(each.scene), each.move, end=each.end), each.state
+        return
     if not request.one:
         with rules.switched_off(request.rule):
             run = Run(request)
@@ -214,6 +225,8 @@ def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
 
 
 def _referee_of(request: Request) -> Referee:
+    if request.nets:
+        return Referee(request.start, (), [condition_of_a_pass(text) for text in request.goal])
     start = _path_of(Request(request.bank, request.start, request.rule, _UNDRAWN, ahead=0, one=request.one))
     goal = [condition_of(text, shape_for(request), bool(request.one)) for text in request.goal]
     return Referee(start, request.allowed, goal)

@@ -76,6 +76,9 @@ CHAPTERS: Final = {
         "Two-phase commit", "One transfer changes several logs: first without Paxos, then on top of it."
     ),
     "moving": Chapter("Moving accounts", "Accounts that pay each other belong in one cluster."),
+    "partitioner": Chapter(
+        "The partitioner", "Which accounts should move, so that few transactions cross clusters?"
+    ),
 }
 
 

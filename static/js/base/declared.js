@@ -34,3 +34,5 @@ export const STATUS_FIELDS = [
 ];
 /** Those that a node's panel lists. */
 export const FIGURES = ["watermark", "applied", "proposed", "checkpoint", "lag", "queue", "in_flight"];
+/** The names of the vertices in the partitioner by hand. */
+export const VERTEX_LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabde";

@@ -10,7 +10,7 @@ import { drawingOf } from "../stage/drawing.js";
 import { patch } from "../stage/patch.js";
 
 const [WIDTH, HEIGHT] = [350, 200];
-/** A run of One value needs more room than a cluster. */
+/** A run of One value, or a hypergraph, needs more room than a cluster. */
 const ONE_SCALE = 1.7;
 
 function showProgress() {
@@ -22,6 +22,14 @@ function showProgress() {
   }
   const share = (kind) => `${findAll(`[data-${kind}][data-seen]`).length} of ${findAll(`[data-${kind}]`).length}`;
   text(find("[data-progress]"), `${share("story")} done, ${share("exercise")} solved`);
+}
+
+async function drawGraph(card) {
+  const { cardOf } = await import("../partitioner/board.js");
+  const [width, height] = [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT];
+  const picture = svg("svg", { class: "hand", viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });
+  patch(picture, cardOf(JSON.parse(card.dataset.graph), width, height));
+  find(".stage-picture", card).append(picture);
 }
 
 async function draw(engine, card) {
@@ -46,7 +54,7 @@ const engine = engineAt(find("[data-engine]").dataset.engine);
 const observer = new IntersectionObserver((entries) => {
   const cards = entries.filter(({ isIntersecting }) => isIntersecting).map(({ target }) => target);
   for (const card of cards) observer.unobserve(card);
-  Promise.all(cards.map((card) => draw(engine, card))).catch((error) =>
+  Promise.all(cards.map((card) => (card.dataset.graph ? drawGraph(card) : draw(engine, card)))).catch((error) =>
     toast(`The pictures cannot be drawn: ${error.message}`, "warn"),
   );
 });

@@ -1,14 +1,18 @@
 /** The picture of the partitioner by hand: two territories with accounts and nets, the gain buckets, and the cut's curve. */
 
-import { attribute, find } from "../base/dom.js";
+import { attribute, find, make, show } from "../base/dom.js";
+import { Asking } from "../stage/asking.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
-import { cutSum, gainSum, padlock, transfers } from "./cutsum.js";
-import { isCut, nameOf, partOfGain, signed } from "./passes.js";
+import { cutSum, gainSum, netList, padlock, transfers } from "./cutsum.js";
+import { isCut, nameOf, namesOf, partOfGain, signed } from "./passes.js";
 import { distanceToLine, Seating } from "./seats.js";
+import { netsInWords, tableOf } from "./table.js";
 
 const GAP = 14;
+/** Of a wide picture. css/hand.css puts the table beside it. */
+const BOARD_SHARE = 0.67;
 const mean = (points) => ({ x: points.reduce((sum, { x }) => sum + x, 0) / points.length, y: points.reduce((sum, { y }) => sum + y, 0) / points.length });
 const through = (points) => `M${points.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}`;
 const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
@@ -24,7 +28,7 @@ const aside = ({ chosen, nets }, vertex) => (
 
 function layOut({ names }, width, height) {
   const isNarrow = width < 1.15 * height;
-  const board = { x: 0, y: 0, width: isNarrow ? width : width * 0.67, height: isNarrow ? height * 0.66 : height };
+  const board = { x: 0, y: 0, width: isNarrow ? width : width * BOARD_SHARE, height: isNarrow ? height * 0.66 : height };
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
@@ -47,11 +51,30 @@ export class HandPicture extends Picture {
     this.svg.classList.add("hand");
     /** The vertex that is being dragged, and where it is. */
     this.dragged = null;
+    this.sheet = make("div", { class: "hand-sheet", tabindex: 0, role: "group", "aria-label": "The table of the pass", hidden: "" });
+    root.append(this.sheet);
+  }
+
+  /** The table is HTML, and lies where the panels would be. */
+  show(scene) {
+    const { sheet } = this;
+    if (scene.table && scene !== this.scene) {
+      const focused = sheet.contains(document.activeElement) && document.activeElement.dataset.keep;
+      const onKeep = scene.isPractice ? this.onPick.prefix : undefined;
+      sheet.replaceChildren(tableOf(scene.table, scene.names, "The pass", onKeep), make("p", {}, netsInWords(scene)));
+      if (focused) find(`[data-keep="${focused}"]`, sheet)?.focus();
+    }
+    show(sheet, Boolean(scene.table));
+    attribute(sheet, "data-short", Number.isInteger(scene.chosen) && "");
+    super.show(scene);
+    const row = scene.table && find("[data-row=kept], [data-row=refused], tbody tr:last-child", sheet);
+    if (row) sheet.scrollTop = row.offsetTop + row.offsetHeight - sheet.clientHeight;
   }
 
   describe(width, height) {
     const { scene } = this;
     const layout = layOut(scene, width, height);
+    attribute(this.sheet, "data-narrow", layout.isNarrow && "");
     const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
     const context = { scene, layout, seats, canPick: "account" in this.onPick, hueOf: (side) => hue(scene, side) };
     return {
@@ -68,13 +91,12 @@ export class HandPicture extends Picture {
    * The same position always has the same seats, so winding back retraces the moves. They are kept as shares of their
    * rooms, so they also stay when the window changes its size.
    */
-  #seats({ board, territories: sides, radius, spacing, isNarrow }) {
+  #seats(layout) {
+    const { radius, spacing, isNarrow } = layout;
     const { scene } = this;
-    const graph = JSON.stringify([scene.names.length, scene.accounts]);
+    const graph = JSON.stringify([scene.names.length, scene.accounts, scene.subject]);
     if (graph !== this.graph) Object.assign(this, { graph, known: new Map(), lastByShape: new Map() });
-    const [inset, top, bottom] = isNarrow ? [14, 62, 18] : [34, 74, 28];
-    const rooms = scene.members.map((_, vertex) => sides[scene.sides?.[vertex]] ?? board)
-      .map(({ x, width, height }) => ({ x: x + inset, y: top, width: width - 2 * inset, height: height - top - bottom }));
+    const rooms = roomsOf(scene, layout);
     const key = JSON.stringify([isNarrow, scene.members, scene.sides, scene.depth]);
     if (!this.known.has(key)) {
       const seating = new Seating(scene.nets, scene.members.map((members) => radiiOf(members, radius).outer), rooms, spacing);
@@ -91,6 +113,21 @@ export class HandPicture extends Picture {
   }
 }
 
+function roomsOf(scene, { board, territories: sides, isNarrow }) {
+  const [inset, top, bottom] = isNarrow ? [14, 62, 18] : [34, 74, 28];
+  return scene.members.map((_, vertex) => sides[scene.sides?.[vertex]] ?? board)
+    .map(({ x, width, height }) => ({ x: x + inset, y: top, width: width - 2 * inset, height: height - top - bottom }));
+}
+
+/** The marks of a story's card. */
+export function cardOf(graph, width, height) {
+  const scene = { ...graph, names: namesOf(graph.sides.length), members: graph.sides.map((_, vertex) => [vertex]), accounts: [], clusters: [1, 2] };
+  const layout = layOut(scene, width / BOARD_SHARE, height);
+  const seats = new Seating(scene.nets, scene.sides.map(() => layout.radius), roomsOf(scene, layout), layout.spacing).fresh();
+  const context = { scene, layout, seats };
+  return [territories(context), ...nets(context), accounts(context)];
+}
+
 const shareOf = (room, { x, y }) => ({ x: (x - room.x) / room.width, y: (y - room.y) / room.height });
 const placeIn = (room, { x, y }) => ({ x: room.x + x * room.width, y: room.y + y * room.height });
 
@@ -99,9 +136,12 @@ function panelsOf(context) {
   const { scene, layout: { panels: [upper, lower], isNarrow } } = context;
   const whole = { ...upper, width: lower.x + lower.width - upper.x, height: lower.y + lower.height - upper.y };
   const cut = scene.curve ? curve : records;
+  const isChosen = Number.isInteger(scene.chosen);
+  if (scene.table) return isChosen ? [gainSum(context, isNarrow ? whole : { ...whole, y: whole.height / 2, height: whole.height / 2 })] : [];
+  if (scene.isExplained) return [gainSum(context, whole)];
+  if (scene.listsNets) return [netList(context, whole)];
   if (scene.hasKey) return [cutSum(context, whole)];
   if (!scene.buckets) return scene.ladder ? [ladder(context, upper), cut(context, lower)] : [cut(context, whole)];
-  const isChosen = Number.isInteger(scene.chosen);
   if (isChosen && scene.locked.length > 0) return isNarrow ? [gainSum(context, whole)] : [gainSum(context, upper), cut(context, lower)];
   if (!isNarrow) return [buckets(context, upper), (isChosen ? gainSum : cut)(context, lower)];
   return [(scene.buckets.flat().some((vertex) => !scene.blocked.includes(vertex)) ? buckets : cut)(context, whole)];
@@ -134,14 +174,14 @@ function territories({ scene, layout }) {
 function cutSign({ scene, layout: { board, isNarrow } }) {
   const size = isNarrow ? 16 : 23;
   const figure = Number.isInteger(scene.chosen) ? `${scene.cut} → ${scene.cut - scene.gains[scene.chosen]}` : String(scene.cut);
-  const said = `${figure} ${isNarrow ? "" : `transfer${figure === "1" ? "" : "s"} `}cross${figure === "1" ? "es" : ""}`;
+  const said = scene.hasTerms ? `cut ${figure}` : `${figure} ${isNarrow ? "" : `transfer${figure === "1" ? "" : "s"} `}cross${figure === "1" ? "es" : ""}`;
   const width = size * (1.4 + 0.53 * said.length);
-  return scene.sides && group("cut", { x: board.width / 2, y: 10 }, { class: "cut-sign", title: "The cut: the weight of the nets that cross clusters." },
+  return scene.cut !== undefined && group("cut", { x: board.width / 2, y: 10 }, { class: "cut-sign", title: "The cut: the weight of the nets that cross clusters." },
     box("box", -width / 2, 0, width, size * 1.55, size * 0.78), words("cut", 0, size * 1.12, said, "centred", size));
 }
 
 function cutMeaning({ scene, layout: { board, isNarrow } }) {
-  return scene.sides && words("meaning", board.width / 2, isNarrow ? 50 : 63, "the cut", "centred cut-meaning", isNarrow ? 13 : 15);
+  return scene.sides && !scene.hasTerms && words("meaning", board.width / 2, isNarrow ? 50 : 63, "the cut", "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
 /** Hulls below lines, and the weights on top. */
@@ -169,6 +209,7 @@ function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
     const counts = Number.isInteger(scene.chosen) ? partOfGain(net, scene) !== 0 : crossing || net.weight > 1 || isHull;
+    const isNamed = scene.hasTerms ? !Number.isInteger(scene.chosen) || net.pins.includes(scene.chosen) : scene.hasKey ? crossing : counts;
     return {
       isHull,
       shape: mark("path", key, {
@@ -177,10 +218,10 @@ function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (scene.hasKey ? crossing : counts) && group(
+      label: isNamed && group(
         key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
         { class: `weight ${state}${isHull ? " is-hull" : ""}` }, !isHull && mark("circle", "disc", { r: 13 }),
-        words("weight", 0, 5, isHull && scene.hasKey && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
+        words("weight", 0, 5, isHull && scene.hasKey && !scene.hasTerms && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
       ),
     };
   });
@@ -204,7 +245,7 @@ function accounts({ scene, layout: { radius, board }, seats, canPick }) {
     const side = scene.sides?.[vertex];
     const facts = [
       scene.accounts[account] && `account ${scene.accounts[account]}`, side !== undefined && `cluster ${scene.clusters[side]}`,
-      scene.locked?.includes(vertex) ? "locked" : scene.gains && `gain ${signed(scene.gains[vertex])}`,
+      scene.locked?.includes(vertex) ? "locked" : scene.gains && !scene.hidesGains && `gain ${signed(scene.gains[vertex])}`,
     ];
     return group(account, place, {
       class: `account ${vertex === scene.chosen && scale === 1 ? "is-chosen" : ""} ${aside(scene, vertex)}`, "data-hue": hue(scene, side), "data-account": scene.names[account],
@@ -219,13 +260,15 @@ function accounts({ scene, layout: { radius, board }, seats, canPick }) {
 }
 
 function gains({ scene, layout: { radius }, seats }) {
-  return mark("g", "gains", { "aria-hidden": "true" }, (scene.gains ?? []).map((gain, vertex) => {
+  return mark("g", "gains", { "aria-hidden": "true" }, scene.members.map((_, vertex) => {
+    const gain = scene.gains?.[vertex];
     const { outer } = radiiOf(scene.members[vertex], radius);
     const place = { x: seats[vertex].x + outer * 0.75 + 7, y: seats[vertex].y - outer * 0.75 - 5 };
     const key = scene.members[vertex][0];
-    if (scene.locked.includes(vertex)) {
+    if (scene.locked?.includes(vertex)) {
       return group(key, place, { class: `gain is-locked ${aside(scene, vertex)}` }, padlock());
     }
+    if (gain === undefined || scene.hidesGains) return null;
     const label = signed(gain);
     const width = 14 + 8.5 * label.length;
     const changed = scene.gainsBefore && scene.gainsBefore[vertex] !== gain;
@@ -246,14 +289,14 @@ function remarkOn(bucket, scene) {
 }
 
 function bucketChip(scene, vertex, place, width, height) {
-  const isBlocked = scene.blocked.includes(vertex) && scene.buckets.flat().includes(vertex);
+  const isBlocked = scene.blocked.includes(vertex) && !scene.locked.includes(vertex);
   return group(scene.members[vertex][0], place, {
     class: `chip-of-bucket ${vertex === scene.chosen ? "is-chosen" : ""} ${isBlocked ? "is-blocked" : ""}`, "data-hue": hue(scene, scene.sides[vertex]),
     title: isBlocked && "The other cluster has no room for it.",
   }, box("chip", -width / 2, -height / 2, width, height, height / 2), words("name", 0, 5.6, nameOf(scene, vertex), "centred", 16));
 }
 
-/** A row for each gain, one for the vertices in no bucket if there is room, and a last one into which the vertices drop that have moved. */
+/** A row for each gain, and a last one into which the vertices drop that have moved. */
 function buckets({ scene, layout: { isNarrow } }, panel) {
   const [top, pitch] = isNarrow ? [26, 38] : [34, 44];
   const rowCount = Math.max(2, Math.floor((panel.height - top) / pitch) - 1);
@@ -265,8 +308,6 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   const hidden = isShortened ? scene.members.length - scene.locked.length - shown.flat().length : 0;
   const left = 12 + 9 * Math.max(6, ...shown.map(([vertex]) => worth(scene.gains[vertex]).length));
   const rows = shown.map((bucket, row) => ({ bucket, row, gain: scene.gains[bucket[0]], remark: remarkOn(bucket, scene) }));
-  const inner = [...scene.members.keys()].filter((vertex) => ![...all.flat(), ...scene.locked].includes(vertex));
-  if (inner.length > 0 && all.length < rowCount + !scene.locked.length) rows.push({ bucket: inner, row: all.length, remark: "nothing crosses" });
   if (scene.locked.length > 0) rows.push({ bucket: scene.locked, row: rowCount, remark: "have moved already" });
   const size = pitch * 0.73;
   const drawn = rows.map(({ bucket, row, gain, remark }) => {
@@ -281,11 +322,11 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
     });
     const ground = group(row, { x: 0, y }, { class: `bucket ${tone(gain)}` },
       box("row", left, 2 - pitch / 2, panel.width - left, pitch - 4, 8),
-      gain === undefined ? bucket === scene.locked && group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, worth(gain), "ended strong", 17),
+      gain === undefined ? group("lock", { x: left - 20, y: 0 }, { class: "gain is-locked" }, padlock()) : words("gain", left - 8, 6, worth(gain), "ended strong", 17),
       needed + 8 * remark.length < room && words("remark", panel.width - 10, 5.5, remark, "ended remark", 16));
     return { chips, ground };
   });
-  return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts on a cut net that are not locked, by gain." },
+  return group("buckets", panel, { class: "buckets", title: "The gain buckets: the accounts that are not locked, by gain." },
     heading("Whose move gains most?", isNarrow),
     mark("g", "rows", {}, drawn.map(({ ground }) => ground)),
     hidden > 0 && words("more", left + 7, top + (shown.length + 0.5) * pitch, `and ${hidden} more`, "note", 16),
@@ -354,7 +395,7 @@ function records({ scene, layout: { isNarrow } }, panel) {
   const [top, size] = isNarrow ? [26, 14] : [40, 18];
   const pitch = Math.min(130, (panel.height - top) / Math.max(2, all.length));
   const height = 0.7 * pitch - size;
-  return group("records", panel, { class: "records" }, heading("Transfers that cross", isNarrow), all.map(({ name, term, cut }, index) => {
+  return group("records", panel, { class: "records" }, heading(scene.hasTerms ? "The cut" : "Transfers that cross", isNarrow), all.map(({ name, term, cut }, index) => {
     const figure = Math.max(size, 0.5 * height);
     const length = (panel.width - 10 - 0.7 * figure * String(longest).length) * cut / longest;
     return group(name, { x: 0, y: top + size + index * pitch }, { class: index < all.length - 1 ? "is-earlier" : null },
@@ -364,9 +405,10 @@ function records({ scene, layout: { isNarrow } }, panel) {
 }
 
 /** Play beats on the stage `root`. A saved file starts here. */
-export function start(root, beats, onPick) {
+export function start(root, beats, onPick, onAnswer) {
   const picture = new HandPicture(find("[data-picture]", root), onPick);
   const player = new BeatPlayer(root, ({ scene }) => picture.show(scene));
-  player.open(beats, { plays: !onPick });
+  new Asking(player, onAnswer);
+  if (beats.length > 0) player.open(beats);
   return { picture, player };
 }

@@ -1,15 +1,15 @@
 /** How the cut adds up, and how a move's gain does: a row for each net that counts, and the sum below them. */
 
 import { box, group, mark, words } from "../stage/marks.js";
-import { isCut, nameOf, partOfGain } from "./passes.js";
+import { isCut, nameOf, partOfGain, signed } from "./passes.js";
 
 const PINS_MAX = 4;
 export const transfers = (count, pins = []) => `${count} ${["three-way ", "four-way "][pins.length - 3] ?? ""}transfer${count === 1 ? "" : "s"}`;
 const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
-function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, say, total, look = "" }) {
+function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, counts = valueOf, say, total, look = "" }) {
   const { sides } = scene;
-  const nets = (scene.shown ?? scene.nets).filter(valueOf).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
+  const nets = (scene.shown ?? scene.nets).filter(counts).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
   const size = isNarrow && nets.length > 4 ? 14 : 19;
   const rowCount = Math.min(nets.length, Math.floor(panel.height / (1.6 * size)) - 2);
   const pitch = Math.min(isNarrow ? 44 : 64, panel.height / (rowCount + 2));
@@ -25,12 +25,18 @@ function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf
       mark("path", "net", { class: `net is-touched ${isCut(net, sides) ? "is-cut" : ""} ${net.pins.length > 2 ? "is-hull" : ""}`, d: "M22 0h120", "stroke-width": net.pins.length > 2 ? 2.6 * r : 3 }),
       net.pins.toSorted((a, b) => sides[a] - sides[b]).map(pin))),
     rest !== 0 && row(shown.length, say(rest), "", words("name", 0, 0.35 * size, "others", "", size)),
-    row(shown.length + (rest !== 0), total[1], "value", mark("path", "axis", { class: "axis", d: `M0 ${-0.45 * pitch}H${right}` }), words("name", 0, 0.35 * size, total[0], "value", size)));
+    total && row(shown.length + (rest !== 0), total[1], "value", mark("path", "axis", { class: "axis", d: `M0 ${-0.45 * pitch}H${right}` }), words("name", 0, 0.35 * size, total[0], "value", size)));
 }
+
+const weight = (count) => `weight ${count}`;
+const share = (part, pins) => `${pins ? ["becomes cut: ", "stays cut: ", "leaves the cut: "][Math.sign(part) + 1] : ""}${signed(part)}`;
+
+export const netList = (context, panel) => sumOf(context, panel, { heading: "The nets", say: weight, valueOf: (net) => net.weight });
 
 export const cutSum = (context, panel) => sumOf(context, panel, {
   heading: "These cross clusters now", say: transfers, total: [`The cut, ${context.scene.shown ? "so far" : "in all"}`, transfers(context.scene.cut)],
   valueOf: (net) => net.weight * isCut(net, context.scene.sides),
+  ...(context.scene.hasTerms && { heading: "The nets that are cut", say: weight, total: ["The cut", String(context.scene.cut)] }),
 });
 
 export function gainSum(context, panel) {
@@ -40,6 +46,7 @@ export function gainSum(context, panel) {
   return sumOf(context, panel, {
     heading: `If ${nameOf(scene, chosen)} moves to cluster ${clusters[1 - sides[chosen]]}`, say: effect, valueOf: (net) => partOfGain(net, scene),
     look: gain > 0 ? "gains" : "", total: [gain < 0 ? "The loss" : "The gain", `${Math.abs(gain)} ${gain < 0 ? "more" : "fewer"} will cross`],
+    ...(scene.hasTerms && { counts: ({ pins }) => pins.includes(chosen), say: share, total: ["The gain", signed(gain)] }),
   });
 }
 

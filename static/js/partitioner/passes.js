@@ -3,9 +3,13 @@
  * beats of a visitor's own moves.
  *
  * A scene has the `members` and `nets` of a level and, once it is divided, a position: `sides`, `cut`, `gains`, `buckets`,
- * `blocked` and `chosen`. `curve` is the cut after each move of a pass, and `records` what each method reached.
+ * `blocked` and `chosen`. `curve` is the cut after each move of a pass, and `records` what each method reached. Stories and
+ * practice may add a `table` (table.js), and set `hidesGains`, and `hasTerms` to say "cut" instead of "transfers that cross".
  */
 
+import { VERTEX_LETTERS } from "../base/declared.js";
+
+export const namesOf = (count) => [...VERTEX_LETTERS.slice(0, count)];
 export const signed = (number) => (number > 0 ? `+${number}` : String(number).replace("-", "−"));
 export const isCut = ({ pins }, sides) => pins.some((pin) => sides[pin] !== sides[pins[0]]);
 export const nameOf = ({ members, names }, vertex) => members[vertex].map((account) => names[account]).join("");
@@ -18,15 +22,16 @@ export const partOfGain = (net, { sides, chosen }) => (
 const lossOf = (scene) => scene.nets.reduce((sum, net) => sum - Math.min(0, partOfGain(net, scene)), 0);
 const moves = (count) => (count === 1 ? "1 move" : `${count} moves`);
 
-function baseOf({ names, accounts, clusters, limit, flat }, { members, nets }) {
+function baseOf({ names, accounts, clusters, limit, flat, graph }, { members, nets }) {
   const highest = Math.max(...flat.passes.flatMap(({ positions }) => positions.map(({ cut }) => cut)));
-  return { names, accounts, clusters, limit, members, nets, highest };
+  return { names, accounts, clusters, limit, members, nets, highest, subject: graph.nets };
 }
 
+/** A graph may be too small to be coarsened. */
 const recordsOf = ({ flat, levels }) => [
   { name: "single moves", term: "Fiduccia–Mattheyses", cut: endOf(flat).cut },
   { name: "groups first", term: "coarsening", cut: endOf(levels[0]).cut },
-];
+].slice(0, levels.length);
 
 /** The scene after the first `count` moves of a pass. */
 function sceneAfter(base, { positions }, count) {
@@ -69,7 +74,7 @@ function* beatsOfPass(base, pass, explains) {
   }
   const end = sceneAfter(base, pass, last);
   const best = pass.positions[pass.kept].cut;
-  const why = last < end.sides.length ? "Those that have not moved are on no cut net, or do not fit" : "No move is left";
+  const why = last < end.sides.length ? "Those that have not moved do not fit" : "No move is left";
   yield { kind: "stuck", caption: `${why}. The cut was lowest, at ${best}, after ${moves(pass.kept)}.`, scene: end };
   const caption = pass.kept < last ? `The pass keeps the ${moves(pass.kept)} up to the lowest cut, and undoes the other ${last - pass.kept}.` : "So FM keeps all moves.";
   yield { kind: "rewind", caption, scene: woundBack(base, pass) };
@@ -83,10 +88,10 @@ function* beatsOfFm(lesson) {
   const pairs = base.nets.filter(({ pins }) => pins.length === 2);
   const ofPairs = pairs.reduce((sum, net) => sum + net.weight * isCut(net, sides), 0);
   const scene = { ...base, sides, cut, hasKey: true };
-  if (lesson.is_example) {
+  if (lesson.isExample) {
     yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. The goal is that few cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
-    yield { phase, kind: "bands", caption: `Some transfers touch three accounts. ${cut - ofPairs} of these cross too, so ${cut} cross in all.`, scene };
-  } else yield { phase, kind: "nets", caption: `The goal: ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene };
+    yield { phase, kind: "bands", caption: `Some transfers touch three accounts, so this is a hypergraph, whose edges are called nets. With those, ${cut} transfers cross.`, scene };
+  } else yield { phase, kind: "nets", caption: `In this hypergraph, a net joins the accounts of a transfer. The goal: ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;
@@ -100,6 +105,7 @@ function* beatsOfFm(lesson) {
 function* beatsOfLevels(lesson) {
   const { levels } = lesson;
   const [alone, multilevel] = recordsOf(lesson);
+  if (!multilevel) return;
   const baseAt = (depth) => ({ ...baseOf(lesson, levels[depth]), ladder: levels.map(({ members }) => members), depth, records: [alone] });
   yield { phase: "Group", kind: "free", caption: "Single moves hardly shift a whole group. So forget the clusters, and look for groups first.", scene: baseAt(0) };
   for (let depth = 1; depth < levels.length; depth += 1) {
@@ -134,8 +140,7 @@ export function recount({ nets, limit }, sides) {
   const cut = cutOf(sides);
   const vertices = [...sides.keys()];
   const gains = vertices.map((vertex) => cut - cutOf(flipped(sides, vertex)));
-  const border = vertices.filter((vertex) => nets.some((net) => net.pins.includes(vertex) && isCut(net, sides)));
-  const buckets = [...new Set(border.map((vertex) => gains[vertex]))].sort((a, b) => b - a).map((gain) => border.filter((vertex) => gains[vertex] === gain));
+  const buckets = [...new Set(gains)].sort((a, b) => b - a).map((gain) => vertices.filter((vertex) => gains[vertex] === gain));
   const blocked = vertices.filter((vertex) => sides.filter((side) => side !== sides[vertex]).length >= limit);
   return { sides, cut, gains, buckets, blocked };
 }
@@ -149,7 +154,7 @@ export function ownBeats(lesson, start, moved) {
     positions.push(recount(base, flipped(positions.at(-1).sides, vertex)));
   }
   const records = recordsOf(lesson);
-  const [alone, multilevel] = records.map(({ cut }) => cut);
+  const [alone, multilevel = alone] = records.map(({ cut }) => cut);
   const verdict = (cut) => {
     if (cut < Math.min(alone, multilevel)) return "You have beaten the partitioner.";
     if (cut === Math.min(alone, multilevel)) return "That equals the partitioner’s best.";
@@ -158,7 +163,7 @@ export function ownBeats(lesson, start, moved) {
   return positions.map(({ cut }, count) => ({
     phase: "Your moves",
     kind: "own",
-    caption: count ? `Your cut is ${cut}. ${verdict(cut)}` : `Click or drag an account to move it. Can you get the cut from ${cut} to below ${alone}?`,
+    caption: count ? `Your cut is ${cut}. ${verdict(cut)}` : `Click or drag any account, as often as you like. FM’s single moves took the cut from ${cut} to ${alone}.`,
     scene: { ...sceneAfter(base, { positions }, count), chosen: null, locked: [], records },
   }));
 }

@@ -7,6 +7,7 @@
 import { find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { currentAddress, replaceAddress } from "../base/query.js";
+import { copyLink } from "../shell/clipboard.js";
 import { toast } from "../shell/toasts.js";
 import { Asking } from "../stage/asking.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
@@ -94,6 +95,7 @@ export class SandboxPage {
   async #open(hash) {
     const link = parseLink(hash);
     const { story, exercise, given, setup } = subjectOf(link, this.shelf);
+    if (isAboutFm(hash, story, exercise)) return location.replace(`../../shards/by-hand/${hash}`);
     if (link.damage) toast(link.damage, "warn");
     if (link.story && !story) toast(`There is no story “${link.story}”.`, "warn");
     const shown = link.moves ?? given.moves;
@@ -339,6 +341,9 @@ export class SandboxPage {
   }
 }
 
+/** Such a link belongs to the page of the partitioner by hand. */
+const isAboutFm = (hash, story, exercise) => /[#&;]nets=/.test(hash) || story?.graph || exercise?.nets;
+
 /** What a link opens: its `story` or `exercise`, what is `given` by them, and the `setup` for the engine. */
 function subjectOf(link, shelf) {
   const exercise = exerciseOf(link, shelf);
@@ -378,14 +383,4 @@ function lastBeatOf(moves, { beats }) {
     lastDeed,
     beats.findIndex(({ steps }, index) => index >= lastDeed && steps?.includes(step)),
   );
-}
-
-async function copyLink(link, what, tone = "good") {
-  try {
-    await navigator.clipboard.writeText(link);
-    toast(`${what} is in the clipboard.`, tone);
-  } catch {
-    // Plain HTTP has no clipboard, and neither has a frame of another site.
-    prompt(`${what}:`, link);
-  }
 }

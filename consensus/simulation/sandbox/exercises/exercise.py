@@ -16,6 +16,8 @@ from consensus.simulation.sandbox.shape import RefusedError
 
 _CHARS_MAX: Final = {"name": 60, "title": 60, "task": 200, "level": 20}
 HINT_CHARS_MAX: Final = 200
+GRAPH: Final = ("nets", "sides", "limit")
+"""The keys of an exercise on a pass of FM."""
 
 
 class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -30,6 +32,9 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     level: str = ""
     bank: str = ""
     one: str = ""
+    nets: str = ""
+    sides: str = ""
+    limit: str = ""
     rule: str = ""
     start: tuple[str, ...] = ()
     allowed: tuple[str, ...] = ()
@@ -52,6 +57,9 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             start=self.start,
             allowed=self.allowed,
             goal=self.goal,
+            nets=self.nets,
+            sides=self.sides,
+            limit=self.limit,
         )
 
     def published(self) -> Exercise:
@@ -63,7 +71,8 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         """All but the hints and the solution. Such a link opens in any playground."""
         words = {name: getattr(self, name) for name in ("one", "bank", "rule", "title", "task")}
         lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
-        return {"exercise": self.name} | words | lists
+        graph = {name: getattr(self, name) for name in GRAPH} | {"homework": "1" * self.homework}
+        return {"exercise": self.name} | (graph if self.nets else {}) | words | lists
 
 
 def fragment_of(fields: dict[str, str]) -> str:
@@ -73,12 +82,12 @@ def fragment_of(fields: dict[str, str]) -> str:
 def check(exercise: Exercise) -> None:
     """Raises ``RefusedError``, whose text begins with the key that is wrong."""
     _check_words(exercise)
-    if bool(exercise.bank) == bool(exercise.one):
-        raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3.")
+    _check_kind(exercise)
     if not exercise.goal:
         raise RefusedError("goal: It needs a condition.")
     request = Request(exercise.bank, one=exercise.one, ahead=0)
-    _check_plays("one" if exercise.one else "bank", request)
+    request = msgspec.structs.replace(request, **{key: getattr(exercise, key) for key in GRAPH})
+    _check_plays(next(key for key in ("one", "bank", "nets") if getattr(exercise, key)), request)
     request = msgspec.structs.replace(request, rule=exercise.rule)
     _check_plays("rule", request)
     _check_plays("goal", msgspec.structs.replace(request, goal=exercise.goal))
@@ -122,6 +131,14 @@ def _check_answers(exercise: Exercise) -> None:
             _check_plays(f"must_fail: Answer {number}", msgspec.structs.replace(request, allowed=(), ahead=0))
 
 
+def _check_kind(exercise: Exercise) -> None:
+    if sum(map(bool, (exercise.one, exercise.bank, exercise.nets))) != 1:
+        raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3, or `nets`.")
+    foreign = ("rule", "allowed") if exercise.nets else GRAPH
+    if key := next((key for key in foreign if getattr(exercise, key)), ""):
+        raise RefusedError(f"{key}: An exercise {'with' if exercise.nets else 'without'} `nets` has none.")
+
+
 def _check_words(exercise: Exercise) -> None:
     if not re.fullmatch("[a-z0-9]+([-_][a-z0-9]+)*", exercise.name):
         raise RefusedError("name: It must be small letters, digits and hyphens, such as week-3.")
@@ -139,6 +156,8 @@ def _check_plays(key: str, request: Request) -> None:
 
 
 def _check_allowed(exercise: Exercise) -> None:
+    if not exercise.allowed:
+        return
     moves = one_value_moves if exercise.one else bank_moves
     nodes = shape_for(exercise.request(())).topology.cluster_by_node
     known = {*moves.VERBS, *(f"{verb} {node}" for verb in moves.VERBS_OF_A_NODE for node in nodes)}
@@ -162,7 +181,7 @@ def _check_moves(key: str, before: Request, moves: tuple[str, ...]) -> None:
             first += len(answer.beats) - 1
             steps += [step for beat in answer.beats for step in beat.steps]
             events = new.scene["events"][len(old.scene["events"]) :] if before.one else []
-            if any(event.kind == "absent" for event in events):
+            if any(event.kind == "absent" for event in events) or new.end == "wrong":
                 problem = new.caption
             elif move.startswith("until ") and move.removeprefix("until ") not in steps:
                 problem = "The run ends without that step."

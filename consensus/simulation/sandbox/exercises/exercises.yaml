@@ -307,3 +307,60 @@
     - [until 1 flip chosen, kill 1]
     - [until 1 flip accepted, kill 1, kill 2]
     - [until 1 flip accepted, kill 2]
+
+- name: first-moves
+  title: The first two moves
+  level: easy
+  task: Work out the gains, and make the first two moves of a pass of FM. A cluster may hold four accounts.
+  nets: A-B,A-Fx2,B-C-Fx2,C-Ex3,D-Fx2
+  sides: "000111"
+  limit: 4
+  goal: [1 move is right, 2 moves are right]
+  hints:
+    - A gain is the weight of the nets that leave the cut, minus that of the nets that become cut. Two vertices tie.
+    - After the first move one cluster is full, so the second move must leave it.
+  solution: [move C, move F]
+  must_pass:
+    - [move E, move A]
+  must_fail:
+    - [move F, move C]
+    - [move C, move D]
+    - [move E, move B]
+
+- name: whole-pass
+  title: A whole pass
+  level: medium
+  task: Make a whole pass of FM, in which a cluster may hold four accounts. Then keep the best prefix.
+  nets: A-Bx3,B-E-Fx2,B-Fx2,C-Dx3,C-F,D-F
+  sides: "000111"
+  limit: 4
+  goal: [3 moves are right, the pass is complete, the best prefix is kept]
+  hints:
+    - After a move, only the vertices that share a net with it have a new gain.
+    - The pass goes on while any vertex can move, even at a loss. Then look for the lowest cut in the table.
+  solution: [move C, move E, move F, move A, move B, move D, keep 3]
+  must_pass:
+    - [move C, move F, move E, move A, move B, move D, keep 3]
+  must_fail:
+    - [move C, move E, move F, move A, move B, move D, keep 1]
+    - [move C, move E, move F]
+    - [move C, move E, move B]
+
+- name: over-the-hill
+  title: Over the hill
+  level: exam
+  task: Make a whole pass on this hypergraph, in which a cluster may hold five accounts. Then keep a best prefix.
+  nets: A-Bx2,A-F,B-C-Ex3,B-E-Gx2,B-H,C-D,C-Ex2,C-Gx2
+  sides: "00001111"
+  limit: 5
+  goal: [3 moves are right, the pass is complete, the best prefix is kept]
+  hints:
+    - A net of three leaves the cut only when its last vertex on one side moves.
+    - The second move loses, but it makes room for a move that gains more.
+  solution: [move E, move A, move G, move D, move H, move B, move F, move C, keep 3]
+  must_pass:
+    - [move E, move D, move G, move A, move H, move B, move F, move C, keep 5]
+  must_fail:
+    - [move E, move A, move G, move D, move H, move B, move F, move C, keep 1]
+    - [move E, move A, move G, move D, move H, move B, move F, move C, keep 8]
+    - [move E, move B]

@@ -118,10 +118,12 @@ def _value_of(key: str, value: object) -> Any:
         if not isinstance(value, list):
             raise RefusedError(f"{key}: It must be a list of answers, each with its moves.")
         return tuple(_parts_of(key, answer) for answer in value)
-    if key not in (*_LISTS, "rule"):
+    if key == "sides" and not isinstance(value, str):
+        raise RefusedError('sides: Put them in quotes, such as "0011". YAML would drop the first zeros.')
+    if key not in (*_LISTS, "rule", "nets"):
         return _text_of(key, value)
     parts = _parts_of(key, value)
-    return ",".join(parts) if key == "rule" else parts
+    return ",".join(parts) if key in ("rule", "nets") else parts
 
 
 def _parts_of(key: str, value: object) -> tuple[str, ...]:

@@ -1,0 +1,76 @@
+"""A hypergraph in two clusters that is small enough to partition by hand, and how a link writes it.
+
+``nets=A-B,B-C-Dx5`` lists the nets by their vertices and weight, where 1 may stand for A, 2 for B, and so on.
+``sides=0011`` says where each vertex starts, and ``limit=3`` how many vertices a side may hold.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import Final
+
+import msgspec
+
+LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZabde"
+"""The names of the vertices."""
+VERTICES_MIN: Final = 4
+VERTICES_MAX: Final = len(LETTERS)
+NETS_MAX: Final = 120
+WEIGHT_MAX: Final = 2**40
+_PIN: Final = f"(?:[0-9]{{1,2}}|[{LETTERS}])"
+_NET: Final = re.compile(f"({_PIN}(?:-{_PIN})+)(?:x([0-9]{{1,13}}))?")
+
+
+class Net(msgspec.Struct):
+    pins: list[int]
+    weight: int = 1
+
+
+class SmallGraph(msgspec.Struct):
+    """Each vertex lies on side 0 or 1. A graph that cannot be stepped raises ValueError.
+
+    ``limit`` is the most vertices on one side. By default it is the least that lets a vertex move.
+    """
+
+    sides: list[int]
+    nets: list[Net]
+    limit: int = 0
+
+    def __post_init__(self) -> None:
+        count = len(self.sides)
+        tightest = count // 2 + 1
+        self.limit = self.limit or tightest
+        if not VERTICES_MIN <= count <= VERTICES_MAX:
+            raise ValueError(f"{count} accounts; it takes {VERTICES_MIN} to {VERTICES_MAX}")
+        if not 1 <= len(self.nets) <= NETS_MAX:
+            raise ValueError(f"{len(self.nets)} nets; it takes 1 to {NETS_MAX}")
+        if not tightest <= self.limit <= count:
+            raise ValueError(
+                f"the limit is {self.limit}, but for {count} accounts it is {tightest} to {count}"
+            )
+        if not set(self.sides) <= {0, 1} or not count - self.limit <= sum(self.sides) <= self.limit:
+            raise ValueError(f"the sides are 0 and 1, and each holds at most {self.limit} accounts")
+        for net in self.nets:
+            if len(set(net.pins)) < 2 or not all(0 <= pin < count for pin in net.pins):
+                raise ValueError(f"a net joins two or more of the {count} accounts")
+            if not 1 <= net.weight <= WEIGHT_MAX:
+                raise ValueError(f"a net weighs 1 to {WEIGHT_MAX:,}")
+
+
+def graph_of(nets: str, sides: str, limit: str = "") -> SmallGraph:
+    """From the fields of a link. Equal nets become one. Raises ValueError with a sentence for a visitor."""
+    weights: Counter[tuple[int, ...]] = Counter()
+    for word in nets.split(","):
+        match = _NET.fullmatch(word.strip())
+        if not match:
+            raise ValueError(f"“{word[:20]}” is no net. A net looks like A-B, or A-B-Cx5 with a weight.")
+        pins = {int(pin) - 1 if pin.isdigit() else LETTERS.index(pin) for pin in match[1].split("-")}
+        weights[tuple(sorted(pins))] += int(match[2] or 1)
+    if not re.fullmatch("([1-9][0-9]{0,8})?", limit):
+        raise ValueError(f"“{limit[:20]}” is no limit. A limit is the most accounts that a cluster may hold.")
+    listed = [Net(list(pins), weight) for pins, weight in weights.items()]
+    try:
+        return SmallGraph(["01".find(side) for side in sides], listed, int(limit or 0))
+    except ValueError as error:
+        raise ValueError(f"This graph cannot be stepped: {error}.") from None

@@ -1,0 +1,83 @@
+/**
+ * A pass of FM in which the student picks each move, and then the best prefix. The sandbox's engine judges the picks
+ * (consensus/simulation/sandbox/fm/practice.py). To an exercise's banner, this looks like a sandbox.
+ */
+
+import { namesOf } from "./passes.js";
+
+export class Practice {
+  /**
+   * @param {object} setup the fields of each request to the `engine`
+   * @param {(count: number) => object} labelsOf the numbers of so many accounts, and of the clusters
+   */
+  constructor(player, engine, setup, labelsOf) {
+    Object.assign(this, { player, engine, setup, labelsOf, showsGains: false, branches: {} });
+    /** The engine's beats. The player has them with their tables. */
+    this.answered = [];
+  }
+
+  get beat() {
+    return this.player.beats[this.player.index];
+  }
+
+  get moves() {
+    return this.answered.slice(1).map(({ move }) => move);
+  }
+
+  /** The moves up to the beat that is shown. */
+  get path() {
+    return this.moves.slice(0, this.player.index);
+  }
+
+  /** Returns why a move was refused, if one was. Throws if there is not even a start. */
+  async load(moves) {
+    const { beats, refused } = await this.engine({ ...this.setup, moves });
+    if (beats.length === 0) throw new Error(refused);
+    this.answered = beats;
+    return refused;
+  }
+
+  show(_branch, index = Infinity) {
+    const beats = this.answered.map((_, count) => this.#beatAfter(count));
+    this.player.open(beats, { index, plays: false });
+  }
+
+  point(move) {
+    this.player.say(`The solution goes on with “${move}”.`);
+  }
+
+  /** A pick takes the place of a wrong one, and of an earlier prefix. One against the rules changes nothing. */
+  async make(move) {
+    const path = this.beat.end ? this.path.slice(0, -1) : this.path;
+    const { beats, refused } = await this.engine({ ...this.setup, moves: [...path, move] });
+    if (!refused) this.answered = beats;
+    this.show(null, refused ? path.length : Infinity);
+    if (refused) this.player.say(refused);
+  }
+
+  #beatAfter(count) {
+    const { caption, scene, end, reached } = this.answered[count];
+    const positions = this.answered.slice(0, end ? count : count + 1).map((beat) => beat.scene);
+    const hidesGains = !this.showsGains;
+    const prefix = { [end === "wrong" ? "refused" : "kept"]: scene.kept };
+    return {
+      kind: "practice",
+      caption,
+      end,
+      reached: this.setup.blind ? 0 : reached,
+      scene: {
+        ...scene,
+        ...this.labelsOf(scene.sides.length),
+        names: namesOf(scene.sides.length),
+        members: scene.sides.map((_, vertex) => [vertex]),
+        ...(end === "kept" && { locked: [] }),
+        chosen: scene.picked,
+        hidesGains,
+        hasTerms: true,
+        isPractice: true,
+        subject: this.setup.nets,
+        table: { positions, moved: positions.at(-1).locked, hidesGains, ...prefix },
+      },
+    };
+  }
+}
