@@ -8,7 +8,7 @@ from itertools import combinations
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.stage import choose
+from tests.browser.stage import choose, play_to_the_end
 from tests.browser.test_sandbox import Visit, assert_is_accessible, opened
 
 TWO_REPORTS = (
@@ -98,3 +98,17 @@ def test_a_variant_plays_the_same_moves_to_another_end(visit: Visit) -> None:
     page.reload()
     expect(page.locator(".disk [data-record=abort]")).to_have_count(3)
     assert "variant=abort-on-restart,ask-peers" in page.url
+
+
+def test_a_move_has_named_records_and_bars_for_its_owner_and_the_clients_map(visit: Visit, axe: str) -> None:
+    page = opened(visit, "?view=messages#bank=2x1")
+    choose(page, "[data-disk='1'] [data-pick=account]", "Move it to cluster 2")
+    choose(page, "[data-disk='1'] [data-pick=account]", "Pay 5 to 6")
+    play_to_the_end(page)
+    expect(page.locator(".disk .record > text")).to_have_text(
+        ["freeze", "flip", "copy", "activate", "transfer"]
+    )
+    owners = page.locator(".owner").evaluate_all("all => all.map(({ dataset }) => dataset.owner)")
+    assert owners == ["serves", "frozen", "nobody", "serves", "belief", "belief"]
+    expect(page.locator("[data-message=reply] > text")).to_have_text(["frozen", "not here", "committed"])
+    assert_is_accessible(page, axe)

@@ -10,6 +10,7 @@ file or Django. The modules are internal; a sandbox's link is the stable format 
 * ``facts``, ``words``: what a caption claims, and the sentences that say it.
 * ``picture``, ``cards``: the scene of a beat, read from the replicas.
 * ``records``, ``variants``: two-phase commit in the words of textbooks, and with their ways to recover.
+* ``migrations``: how far the move of an account has come.
 * ``damage``: what goes wrong when a safety rule is switched off.
 * ``fm``: a pass of the partitioner for practice, and its stories.
 * ``stories``: moves with captions and questions.

@@ -57,11 +57,10 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
 
     @property
     def query(self) -> str:
-        """Of its address. Plain two-phase commit with several participants opens as a diagram."""
-        shape = shape_of(self.bank) if self.chapter == "clusters" else None
-        return (
-            "?view=messages" if shape and shape.is_unreplicated and len(shape.topology.clusters) > 2 else ""
-        )
+        """Of its address. A plain move, or a plain commit with several participants, opens as a diagram."""
+        if not self.bank or not (shape := shape_of(self.bank)).is_unreplicated:
+            return ""
+        return "?view=messages" if self.chapter == "moving" or len(shape.topology.clusters) > 2 else ""
 
 
 class Chapter(NamedTuple):

@@ -444,17 +444,171 @@
         - If newcomers could push older transfers aside, a slow transfer might never finish.
         - Only an older transfer may wait for a younger one. So no two transfers can wait for each other.
 
-- name: batch-moves
+- name: plain-move
   title: An account moves
-  about: Freeze, copy, flip.
+  about: Freeze, copy, flip, activate.
+  bank: 2x1
+  moves: [move 1 2, "4", pay 2 1-6 5]
+  card: 1
+  captions:
+    0: Account 1 often pays account 6. In one cluster, they would need no two-phase commit, so account 1 is about to move. Each cluster is one node here.
+    1: The source, n1, logs a freeze record. Account 1 takes no transfers now, so a copy of it stays right. n1 sends that copy.
+    2: The destination, n2, logs the copy, and confirms it. Both disks have the account now.
+    3: n1 logs the flip, which is the commit point of the move. It gives the account up, and tells n2. Until that arrives, nobody serves it.
+    4: n2 hears of the flip. It logs an activate record, and serves account 1 from now on.
+    5: "The upper bar shows the price: from freeze to activate, account 1 took no transfers. In return, it never had two owners."
+    6: We tell the client of the new owner, and it sends A there. Both accounts are in cluster 2, so one record is enough.
+  questions:
+    2:
+      ask: May n2 serve it?
+      choices: ["Yes, it has the balance", "Not yet"]
+      answer: 1
+      why:
+        - n1 may never get the confirmation. It would then keep the account, and both could spend the same money.
+        - n1 is still the owner, and may call the move off. n2 must wait until n1 has given the account up.
+
+- name: write-in-a-move
+  title: A transfer meets a move
+  about: Its payer is frozen.
+  bank: 2x1
+  moves: [move 1 2, pay 1 1-6 5, "1", read 1 1]
+  card: 2
+  captions:
+    0: Account 1 is about to move. A client will want to pay from it meanwhile.
+    1: n1 freezes account 1, and sends a copy with a balance of 10. Next, a client will ask it to pay 5.
+    2: n1 turns A away. That is no abort, for nothing is decided. The client waits a moment, and will ask again.
+    3: n2 logs the copy. Next, the client will ask n1 for the balance.
+    4: n1 still owns account 1, and answers the read B with 10.
+    5: n1 logs the flip. From now on it answers no reads of account 1 either.
+    7: The client asks again. n1 is no longer the owner, and names cluster 2.
+    8: At the new owner, A commits.
+    9: A was sent three times, and ran once. Each transfer of account 1 runs before the freeze or after the move.
+  questions:
+    1:
+      ask: May n1 run that transfer?
+      choices: ["Yes, it is the owner", "No"]
+      answer: 1
+      why:
+        - The copy has left with 10. Account 6 would get 5, and account 1 would arrive with all its money.
+        - The copy would miss it. n2 goes on from the copied balance, so that must not change any more.
+    3:
+      ask: May n1 answer?
+      choices: ["Yes", "No, it is frozen"]
+      answer: 0
+      why:
+        - Between freeze and flip, no cluster can change account 1. So n1’s balance is the true one.
+        - The freeze protects the copy, and a read changes nothing.
+
+- name: old-map
+  title: A client with an old map
+  about: It asks the former owner.
+  bank: 2x1
+  moves: [move 1 2, "4", pay 1 1-6 5, "1", pay 2 1-6 3]
+  card: 6
+  captions:
+    0: A client has a map that says which cluster owns each account. Account 1 is about to move, and nobody will tell the client.
+    3: With the flip, n1 gives account 1 up, and notes where it has gone.
+    5: The move is over. The client’s map still says cluster 1, so it will send its next transfer there.
+    6: n1 checks that it owns the payer. It does not, so it turns A away, and names cluster 2. The client updates its map.
+    7: The client sends A to cluster 2, where it commits.
+    8: With the new map, B goes to the owner at once.
+    9: The old map has cost one detour. So a move need not wait until all clients know of it.
+  questions:
+    5:
+      ask: What harm can that do?
+      choices: ["n1 pays from an old balance", "Only a delay"]
+      answer: 1
+      why:
+        - n1 has logged the flip, and runs nothing on an account that it does not own.
+        - The map is only a hint. Each cluster knows from its own log what it owns, and refuses the rest.
+
+- name: retry-after-a-move
+  title: A retry at the new owner
+  about: The transfer has run already.
+  bank: 2x1
+  moves: [pay 1 1-2 5, move 1.2 2, "4", retry 2]
+  card: 2
+  captions:
+    0: A client that misses an answer sends its transfer again, under the same id. Meanwhile, the accounts may have moved.
+    1: A commits, and n1 stores that outcome under A’s id. Suppose that the client overlooks the answer.
+    2: Accounts 1 and 2 begin to move, and n1 sends their copy.
+    6: The move is over, and n2 has never run A. Now we tell the client of the new owner, and it sends A again.
+    7: The copy has brought along the stored outcomes of these payers. n2 finds A’s id there, and answers. Account 1 keeps its 5.
+    8: A move takes along more than balances. Whoever owns a payer must also know which of its transfers have run.
+  questions:
+    6:
+      ask: What must n2 do?
+      choices: ["Run A", "Answer “committed”", "Answer “aborted”"]
+      answer: 1
+      why:
+        - Account 1 has 5 left, so it would pay a second time.
+        - A has run, and a retry gets the first outcome. So that outcome must have moved with the payer.
+        - The money has been paid. A client that believed this answer might pay again with a new transfer.
+
+- name: crash-before-the-flip
+  title: A crash before the flip
+  about: The move is rolled back.
+  bank: 2x1
+  moves: [move 1 2, "1", drop 2-1 MoveReply 2, kill 2, "2", restart 2]
+  card: 6
+  captions:
+    0: Account 1 is about to move, and the destination is about to fail.
+    3: The confirmation is lost.
+    4: And n2 crashes, with the copy on its disk.
+    5: n1 sends the copy again, in vain. Account 1 is still frozen.
+    6: n1 has waited long enough, and logs a rollback. It keeps account 1, which takes transfers again.
+    7: n2 is back, and finds the copy. It knows of no flip, so it does not serve the account.
+    9: n2 hears of the rollback, and drops its copy.
+    10: The move has failed, and nothing is lost. Account 1 is where it was, with its balance.
+  questions:
+    5:
+      ask: May n1 call the move off alone?
+      choices: ["Yes", "No, n2 may have the copy"]
+      answer: 0
+      why:
+        - n2 serves the account only after a flip, and n1 has logged none. So n1’s log alone decides.
+        - It has, but a copy gives it no right to the account. Only n1’s flip would.
+
+- name: crash-after-the-flip
+  title: A crash after the flip
+  about: Nobody serves the account.
+  bank: 2x1
+  moves: [move 1 2, "2", drop 1-2 MoveFlip, kill 1, "1", restart 1]
+  card: 5
+  captions:
+    0: Account 1 is about to move. This time the source will crash, just after the commit point.
+    5: n1 crashes. n2 has the copy, and hears nothing more.
+    6: n2 must wait, like a participant in doubt. Nobody serves account 1.
+    7: n1 finds the flip on its disk, and sends the news again.
+    9: After the flip, a move can only go forward. The crash has made the gap longer, and has lost nothing.
+  questions:
+    5:
+      ask: May it take over after a timeout?
+      choices: ["Yes", "No"]
+      answer: 1
+      why:
+        - You can see the flip, but n2 cannot. n1 might have rolled back, and be serving account 1 behind a broken link.
+        - To n2, a flip and a rollback look the same until it hears from n1. After a rollback there would be two owners.
+    6:
+      ask: May n1 take it back after a restart?
+      choices: ["Yes, n2 has not taken over", "No"]
+      answer: 1
+      why:
+        - n1 cannot know that. Its news might have arrived, and n2 might have paid from account 1 since.
+        - The flip is on its disk, and is final. For all n1 knows, n2 serves the account already.
+
+- name: batch-moves
+  title: A move on top of Paxos
+  about: Each record takes a round.
   bank: 2x3
   moves: [move 1 2, "2", pay 1 1-6 3]
   card: 7
   scenario: learn-and-move
   captions:
-    0: Account 1 often pays account 6. In one cluster, they would need no two-phase commit.
+    0: One dead node can leave an account unserved. So now source and destination are three nodes each, and Paxos chooses every record of the move.
     9: A majority has accepted the flip, so it is chosen. This is the commit point, and the move can no longer be rolled back.
     10: n1 learns that, and cluster 1 gives the account up.
+    11: n4 hears of the flip. Cluster 2 needs a round too before it serves the account, so n4 proposes “activate”.
     15: The client sends A to the new owner. Both accounts are here now, so one log entry is enough.
     18: At no time did the account have two owners, and the transfer that met the move ran once.
   questions:
@@ -476,6 +630,9 @@
   captions:
     0: An account is about to move, and the network is about to fail halfway.
     7: The link between the clusters is cut, and the confirmation is lost. Both clusters now have the account’s data.
+    11: n1 learns that the rollback is chosen. Cluster 1 keeps account 1, which takes transfers again.
+    14: n4 hears of the rollback, and proposes to drop the copy.
+    16: n4 learns that “drop” is chosen, and forgets the copy. Cluster 2 has never been the owner.
     17: Account 1 is where it was, with its balance.
   questions:
     7:

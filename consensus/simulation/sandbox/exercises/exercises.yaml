@@ -273,17 +273,18 @@
   task: Let cluster 2 log its copy of account 1, and get the move rolled back all the same. Then move the account after all.
   bank: 2x1
   start: [move 1 2]
-  allowed: [deliver, hold, drop, cut, mend, move]
+  allowed: [deliver, hold, drop, cut, mend, wait, move]
   goal: [account 1’s move has rolled back while account 1 is copied, account 1’s move has finished]
   hints:
     - The source flips only when it hears that the copy is logged, and it does not wait for ever.
-    - Cut the link after the copy. Mend it after the rollback, and click account 1.
-  solution: [until 2 copy chosen, cut 1-2, until 1 rollback chosen, mend 1-2, move 1 2]
+    - Let ten seconds pass at n1 before the confirmation arrives. After the rollback, click account 1.
+  solution: [until 2 copy chosen, wait 1, until 2 drop chosen, move 1 2]
   must_pass:
     - [1, drop 2-1 MoveReply 2, cut 1-2, 4, mend 1-2, until 2 drop chosen, move 1 2]
   must_fail:
     - [cut 1-2, until 1 rollback chosen, mend 1-2, move 1 2]
     - [1, drop 2-1 MoveReply 2]
+    - [wait 1, 9, move 1 2]
     - [1, cut 1-2, until 1 rollback chosen, mend 1-2]
 
 - name: unknown-flip
