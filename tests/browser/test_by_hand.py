@@ -26,6 +26,14 @@ NETS = [
     ([LETTERS[int(pin) - 1] for pin in word.partition("x")[0].split("-")], int(word.partition("x")[2] or 1))
     for word in EXAMPLE["nets"].split(",")
 ]
+# What the sentences rely on, beat by beat. A question about the cut hides it.
+CUTS_OF_STORIES = {
+    "fm-net": ",,2,,4 → 3,2 → 3,2",
+    "fm-gain": "5,,5 → 3,5,3,3",
+    "fm-moves-that-lose": "4,5,1,4,1",
+    "fm-balance": "6,0,6,5,3",
+    "fm-coarsening": "13,6,,,2,2",
+}
 SHOWN = """() => Object.fromEntries([...document.querySelectorAll(".account")].map((account) => {
   const border = document.querySelector(".ground").getBoundingClientRect().right;
   const gain = account.querySelector("title").textContent.match(/gain (.*)/)?.[1].replace("−", "-");
@@ -244,14 +252,15 @@ def test_homework_shows_no_verdict_and_its_marked_link_shows_the_mistake(
 def test_the_chapter_plays_asks_and_is_remembered(visit: Visit) -> None:
     page = visit().page
     page.goto("/lab/")
-    page.locator("[data-story=net]").click()
+    page.locator("[data-story=fm-net]").click()
     settled(page)
-    page.goto(f"{PATH}#story=net&at=0")
+    page.goto(f"{PATH}#story=fm-net&at=0")
     for story in graph_stories():
         expect(page).to_have_title(re.compile(f"^{story.title}"))
         page.get_by_role("button", name=story.title).click()
-        for beat in story.beats:
+        for beat, cut in zip(story.beats, CUTS_OF_STORIES[story.name].split(","), strict=True):
             expect(page.locator("[data-caption]")).to_contain_text(beat.say)
+            assert "".join(page.locator(".cut-sign text").all_text_contents()).removeprefix("cut ") == cut
             if beat.question:
                 page.locator("[data-choice]").nth(beat.question.answer).click()
                 page.get_by_role("button", name="Continue").click()

@@ -105,7 +105,7 @@ class ByHand {
     this.parts.graph.addEventListener("submit", (event) => {
       event.preventDefault();
       go(Object.fromEntries(new FormData(event.target)));
-      scrollTo({ top: 0 });
+      this.root.scrollIntoView({ block: "end" });
     });
     addEventListener("hashchange", ({ newURL }) => {
       // An anchor in the page is no other link.

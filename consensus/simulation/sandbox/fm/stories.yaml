@@ -1,5 +1,5 @@
 # Learn's chapter on the partitioner. stories.py has the format. `at` is a step of the page for that graph.
-- name: net
+- name: fm-net
   title: A net, not a triangle
   about: A transaction of three accounts crosses clusters only once.
   graphs:
@@ -41,7 +41,7 @@
     - say: Halving the edges’ weights would mend this triangle. But for a transaction of four accounts, no weights count every split as one. A net does.
       show: cut
 
-- name: gain
+- name: fm-gain
   title: The gain
   about: What the move of one account would save.
   graphs:
@@ -80,7 +80,7 @@
       at: 3
       show: table
 
-- name: moves-that-lose
+- name: fm-moves-that-lose
   title: Moves that lose
   about: A pass climbs out of a local minimum.
   graphs:
@@ -125,7 +125,7 @@
       at: 10
       show: table
 
-- name: balance
+- name: fm-balance
   title: Why balance
   about: The lowest cut leaves one cluster empty.
   graphs:
@@ -166,7 +166,7 @@
       at: 10
       show: table
 
-- name: coarsening
+- name: fm-coarsening
   title: Coarsening
   about: Dividing groups finds what single moves miss.
   graphs:
