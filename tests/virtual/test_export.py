@@ -79,11 +79,18 @@ async def test_a_cluster_that_is_down_fails_the_export_unless_a_part_will_do(ban
     assert gap.after == (datetime.fromisoformat(rows[-1]["time"]) if has_node else None)
 
 
+@pytest.mark.parametrize("returns_empty", [False, True])
 @on_virtual_bank(TWO)
-async def test_a_cluster_that_dies_during_the_export_fails_it(bank):
+async def test_a_cluster_that_dies_during_the_export_fails_it(bank, returns_empty):
+    def die():
+        kill(bank, 4, 5, 6)
+        for node in (4, 5, 6) if returns_empty else ():
+            bank.wipe(node)
+            bank.start(node)
+
     await pay(bank)
     with pytest.raises(OperatorError, match=r"cluster 2: .*cannot be reached"):
-        await export(bank, midway=lambda: kill(bank, 4, 5, 6))
+        await export(bank, midway=die)
 
 
 @on_virtual_bank(TWO)
