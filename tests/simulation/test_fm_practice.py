@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from consensus.course.mark.links import links_in
 from consensus.redistribution.partitioner.small import step
 from consensus.simulation.sandbox.exercises.exercise import fragment_of
 from consensus.simulation.sandbox.exercises.files import exercises_in
@@ -162,3 +163,8 @@ def test_an_answer_earns_the_conditions_before_its_first_mistake(tmp_path, field
     assert mangled.points == points
     assert "homework" not in mark.link, "the teacher sees the gains and the verdicts"
     assert mark.link.startswith("https://example.org/paxos/lab/step/#")
+
+
+def test_a_word_after_a_link_is_not_taken_for_a_vertex():
+    (link,) = links_in("#bank=1x3&moves=heal Thanks")
+    assert link.listed("moves") == ("heal",)

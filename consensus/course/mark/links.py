@@ -22,7 +22,7 @@ _REDIRECTION: Final = re.compile(
 )
 _FRAGMENT: Final = re.compile(
     rf"""(?:\#|%23|^)((?:{_FIELDS})(?:=|%(?:25)*3D)(?:
-        moves=[a-z]+\ [0-9A-Z][\w\ .,-]*  # its pluses have become spaces
+        moves=(?:[a-z]+\ [0-9]|move\ [A-Za-e])[\w\ .,-]*  # its pluses have become spaces
         | [^\s<>"\]]
         | \n(?=[\w.,%-]{{0,40}}[+&=])     # a mail program has broken the line
     )*)""",
