@@ -472,7 +472,7 @@
   about: Its payer is frozen.
   bank: 2x1
   moves: [move 1 2, pay 1 1-6 5, "1", read 1 1]
-  card: 2
+  card: 3
   captions:
     0: Account 1 is about to move. A client will want to pay from it meanwhile.
     1: n1 freezes account 1, and sends a copy with a balance of 10. Next, a client will ask it to pay 5.
@@ -504,7 +504,7 @@
   about: It asks the former owner.
   bank: 2x1
   moves: [move 1 2, "4", pay 1 1-6 5, "1", pay 2 1-6 3]
-  card: 6
+  card: 3
   captions:
     0: A client has a map that says which cluster owns each account. Account 1 is about to move, and nobody will tell the client.
     3: With the flip, n1 gives account 1 up, and notes where it has gone.
@@ -527,13 +527,13 @@
   about: The transfer has run already.
   bank: 2x1
   moves: [pay 1 1-2 5, move 1.2 2, "4", retry 2]
-  card: 2
+  card: 5
   captions:
     0: A client that misses an answer sends its transfer again, under the same id. Meanwhile, the accounts may have moved.
     1: A commits, and n1 stores that outcome under A’s id. Suppose that the client overlooks the answer.
     2: Accounts 1 and 2 begin to move, and n1 sends their copy.
-    6: The move is over, and n2 has never run A. Now we tell the client of the new owner, and it sends A again.
-    7: The copy has brought along the stored outcomes of these payers. n2 finds A’s id there, and answers. Account 1 keeps its 5.
+    6: n2 has never run A. Now we tell the client of the new owner, and it sends A again.
+    7: The copy has brought the stored outcomes of account 1’s transfers. n2 finds A among them, and only answers.
     8: A move takes along more than balances. Whoever owns a payer must also know which of its transfers have run.
   questions:
     6:
@@ -547,10 +547,10 @@
 
 - name: crash-before-the-flip
   title: A crash before the flip
-  about: The move is rolled back.
+  about: The destination falls silent.
   bank: 2x1
   moves: [move 1 2, "1", drop 2-1 MoveReply 2, kill 2, "2", restart 2]
-  card: 6
+  card: 4
   captions:
     0: Account 1 is about to move, and the destination is about to fail.
     3: The confirmation is lost.
@@ -577,6 +577,7 @@
   card: 5
   captions:
     0: Account 1 is about to move. This time the source will crash, just after the commit point.
+    4: The news of the flip is lost.
     5: n1 crashes. n2 has the copy, and hears nothing more.
     6: n2 must wait, like a participant in doubt. Nobody serves account 1.
     7: n1 finds the flip on its disk, and sends the news again.
@@ -606,9 +607,11 @@
   scenario: learn-and-move
   captions:
     0: One dead node can leave an account unserved. So now source and destination are three nodes each, and Paxos chooses every record of the move.
+    3: n1 learns that the freeze is chosen. Account 1 takes no transfers now, and its copy leaves.
     9: A majority has accepted the flip, so it is chosen. This is the commit point, and the move can no longer be rolled back.
     10: n1 learns that, and cluster 1 gives the account up.
     11: n4 hears of the flip. Cluster 2 needs a round too before it serves the account, so n4 proposes “activate”.
+    14: Cluster 1 has closed the move with an end record. The client asks n1 again, and is referred to cluster 2.
     15: The client sends A to the new owner. Both accounts are here now, so one log entry is enough.
     18: At no time did the account have two owners, and the transfer that met the move ran once.
   questions:

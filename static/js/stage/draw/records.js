@@ -45,9 +45,10 @@ function accountText({ id, balance, was, locked, tag, text }) {
 
 /** One that moves, and one of the others. */
 function accountsOn({ accounts, moving }) {
+  const moved = accounts.filter(({ id }) => moving.includes(id));
   const staying = accounts.filter(({ id }) => !moving.includes(id));
   return [
-    accounts.find(({ tag }) => tag) ?? accounts.find(({ id }) => moving.includes(id)),
+    moved.find(({ tag }) => tag) ?? moved.find(({ isAbsent }) => !isAbsent) ?? moved[0],
     staying.find(({ locked }) => locked) ?? staying.find(({ isAbsent }) => !isAbsent),
   ].filter(Boolean);
 }
