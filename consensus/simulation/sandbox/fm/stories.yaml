@@ -38,7 +38,7 @@
     - say: The net tells the truth. If C moves, three transactions cross instead of two.
       at: 1
       pick: C
-    - say: Halving the edges’ weights would mend this triangle. But for a transaction of four accounts, no weights count every split as one. A net does.
+    - say: Halving the triangle’s weights would mend that. But for a transaction of four accounts, no edge weights count every split once. A net does.
       show: cut
 
 - name: fm-gain
@@ -49,7 +49,7 @@
   beats:
     - say: The method of Fiduccia and Mattheyses (FM) lowers the cut by moving one vertex at a time to the other cluster.
       show: cut
-    - say: The gain of a vertex is how far the cut would fall if it moved.
+    - say: The gain of a vertex is how far the cut would fall if that vertex moved.
       show: nets
       question:
         ask: What is the gain of C?
@@ -62,7 +62,7 @@
     - say: A net leaves the cut if C is its only vertex in cluster 1. It becomes cut if all its vertices are in cluster 1. Any other net of C stays cut.
       at: 1
       pick: C
-    - say: FM computes the gain of every vertex. A negative gain means that the cut would rise. C has the highest, so C moves.
+    - say: FM computes the gain of every vertex. If it is negative, the cut would rise. C has the highest gain, so C moves next.
       at: 1
       show: table
     - say: C has moved. Only the vertices that share a net with it can have a new gain.
@@ -157,7 +157,7 @@
           - Cluster 1 would hold five accounts.
           - D has the highest gain among the moves that the balance allows.
           - Cluster 2 has room, so A, B, C and D may move.
-    - say: D has made room in cluster 1, so E may move now. A forbidden move is not locked; it only waits.
+    - say: D has made room in cluster 1, so E may move now. A vertex that does not fit is not locked, but stays free for later.
       graph: 1
       at: 3
       show: table
@@ -173,7 +173,7 @@
     - nets: 1-4-8x3,1-4x2,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6
       sides: "000000111111"
   beats:
-    - say: These twelve accounts form four groups of three, which mostly trade among themselves. The cut is 13.
+    - say: "These twelve accounts form four groups that mostly trade within themselves: ADH, BFJ, CEI and GKL. The cut is 13."
       show: cut
     - say: FM has brought each group together, and a further pass finds nothing below 6.
       at: 17
