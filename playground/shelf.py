@@ -22,9 +22,8 @@ EMPTY_BANK: Final = Request().bank
 OWN_CHAPTER: Final = "own"
 COURSE_CHAPTER: Final = "course"
 _YAML_START: Final = re.compile(rb"^(?:\xef\xbb\xbf)?[-\s\[{]{0,20}(?:name|title): ", re.MULTILINE)
-_SETUP: Final = ("bank", "one", "rule")
-_STORY_SETUP: Final = (*_SETUP, "variant")
-_LINKED: Final = (*_STORY_SETUP, "title", "about", "moves", "captions", "questions")
+_SETUP: Final = ("bank", "one", "rule", "variant")
+_LINKED: Final = (*_SETUP, "title", "about", "moves", "captions", "questions")
 
 
 def own_stories(file: Path) -> list[dict[str, Any]]:
@@ -121,7 +120,7 @@ def _check(story: Story) -> None:
 
 
 def _request_of(story: dict[str, Any]) -> dict[str, Any]:
-    return {name: story[name] for name in _STORY_SETUP if story[name]} | {"moves": story["moves"]}
+    return {name: story[name] for name in _SETUP if story[name]} | {"moves": story["moves"]}
 
 
 def _of_the_sandbox(entries: list[dict[str, Any]]) -> list[dict[str, Any]]:

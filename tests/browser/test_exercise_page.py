@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import expect
 
+from consensus.simulation.sandbox.exercises.exercise import fragment_of
 from consensus.simulation.sandbox.exercises.files import built_in, exercises
 from tests.browser.stage import choose, play_to_the_end, settled
 from tests.browser.test_sandbox import assert_is_accessible, node, opened
-from tests.course.mark.test_marking import marks_of
+from tests.course.mark.test_marking import ALONE, marks_of
 
 
 def copied_answer(page):
@@ -53,6 +54,19 @@ def test_a_dead_end_is_named_and_the_second_attempt_is_marked_as_solved(visit, a
     expect(page.locator("[data-exercise][data-seen]")).to_contain_text(exercise.title)
     page.goto(marks[2].link)
     expect(page.locator("[data-exercise-banner=solved]")).to_contain_text(exercise.task)
+
+
+def test_an_exercise_without_replicas_opens_in_messages_and_keeps_its_variant(visit):
+    page = opened(visit, fragment_of(ALONE.link_fields()))
+    expect(page.locator(".disk")).to_have_count(3)
+    expect(page.locator(".exercise-rule")).to_contain_text("Cooperative termination")
+    page.locator("[data-node='1']").click()
+    page.get_by_role("menuitem", name="Cut its link to n3").click()
+    settled(page)
+    node(page, 1, "Kill")
+    play_to_the_end(page)
+    expect(page.locator("[data-exercise-banner=solved]")).to_be_visible()
+    assert marks_of(copied_answer(page), exercise=ALONE)[0].solved
 
 
 @pytest.mark.controls

@@ -74,8 +74,14 @@ class Arrows:
         for entry in () if takes_over else decode_batch(record.value).entries:
             if type(entry) in CAUSES:
                 yield from ((CAUSES[type(entry)], subject) for subject in _subjects(entry))
+            if type(entry) is entries.PartDecide:
+                yield from ((txn.TxResolve, number) for number in self._aborted_alone(node, entry))
             elif type(entry) in (entries.Transact, entries.CrossPrepare):
                 yield from (("request", letter_of(entry.session, item.number)) for item in entry.items)
+
+    def _aborted_alone(self, node, entry):
+        """With the variant cooperative, it is a peer's question that causes an abort record."""
+        return [number for number in _subjects(entry) if (node, txn.TxDecision, number) not in self.heard]
 
 
 def _subjects(message):

@@ -204,3 +204,16 @@ def test_homework_publishes_no_answer():
 def test_a_solution_may_be_pasted_from_a_link(tmp_path):
     (tmp_path / "mine.yaml").write_text(yaml.safe_dump(MINE | {"solution": "prepare+1+X,2"}), "utf-16")
     assert [each.solution for each in exercises_in(tmp_path / "mine.yaml")] == [("prepare 1 X", "2")]
+
+
+def test_an_exercise_in_a_file_may_have_variants(tmp_path):
+    """Only with abort-on-restart does A abort in the start."""
+    entry = {"name": "mine", "title": "Mine", "task": "Kill n2.", "bank": "2x1", "solution": ["kill 2"]}
+    entry |= {"start": ["pay 1 1-6 5", "restart 1", "until 2 abort chosen"], "goal": ["n2 is down"]}
+    file = tmp_path / "mine.yaml"
+    file.write_text(yaml.safe_dump([entry | {"variant": ["abort-on-restart", "cooperative"]}]))
+    assert exercises_in(file)[0].variant == "abort-on-restart,cooperative"
+    for changes, key in (({}, "start"), ({"variant": "three-phase"}, "variant")):
+        file.write_text(yaml.safe_dump([entry | changes]))
+        with pytest.raises(RefusedError, match=f": {key}: "):
+            exercises_in(file)

@@ -1,6 +1,6 @@
 """Questions of public exams and lectures, each as a link that shows its answer.
 
-Left out are changes of membership, durations, a no voter that aborts alone, and a choice of presumed abort.
+Left out are changes of membership, durations, a no voter that aborts unasked, and a choice of presumed abort.
 """
 
 from __future__ import annotations
@@ -60,14 +60,25 @@ OF_TWO_PHASE_COMMIT = {
     "Berkeley 4: the bank asks again instead, and says so": (
         f"{PAY},kill+1,9,restart+1", "stays_locked c2 c3 A; takes_up n1 c2 c3; could_abort n1", COMMITTED),
     "Helsinki 2003, 3.3: another participant has the decision": (
-        f"{PAY},3,drop+1-3+TxDecision,kill+1&variant=ask-peers",
+        f"{PAY},3,drop+1-3+TxDecision,kill+1&variant=cooperative",
         "asks_peers n3 c2; passes_on n2 c3; commits_part n3", ["prepare commit"] * 3),
     "Helsinki 2003, 3.3: the bank blocks instead, and says so": (
         f"{PAY},3,drop+1-3+TxDecision,kill+1",
         "stays_locked c3; peer_knows c2", ["prepare commit", "prepare commit", "prepare"]),
     "Helsinki 2003, 3.3: asking does not help if all are in doubt": (
-        f"{PAY},2,kill+1&variant=ask-peers",
+        f"{PAY},2,kill+1&variant=cooperative",
         "does_not_know n3; does_not_know n2; stays_locked c2 c3; no_peer_knows", ["prepare"] * 3),
+    "Tanenbaum's table for a participant in doubt: the peer has not voted, so both abort": (
+        "#bank=3x1&moves=pay+1+1-6.11+4,drop+1-3+TxPrepare,1,kill+1&variant=cooperative",
+        "asks_peers n2 c3; may_abort n3; logs n3 A’s abort record; passes_on n3 c2; aborts_part n2; no_doubt",
+        ["prepare", "prepare abort", "abort"]),
+    "Tanenbaum's table: the peer has voted no, so both abort": (
+        "#bank=1:1:1-10_2:2:6-2_3:3:11-10&moves=pay+1+1.6-11+5,2,kill+1&variant=cooperative",
+        "votes_no n2; asks_peers n3 c2; may_abort n2; passes_on n2 c3; aborts_part n3; no_doubt",
+        ["prepare", "prepare abort", "prepare abort"]),
+    "Tanenbaum's table: ask-peers blocks instead, and says so": (
+        "#bank=3x1&moves=pay+1+1-6.11+4,drop+1-3+TxPrepare,1,kill+1&variant=ask-peers",
+        "does_not_know n3; stays_locked c2; peer_could_abort c3", ["prepare", "prepare", ""]),
 }  # fmt: skip
 
 
@@ -107,6 +118,21 @@ def test_two_phase_commit(link, wanted, disks):
     told, last = played(link)
     assert_in_order(wanted, told)
     assert disks_of(last) == disks
+
+
+def test_cmu_a_silent_participant_aborts_all_and_a_restarted_one_is_told():
+    link = "#bank=4x1&moves=pay+1+1-6.11.16+2,drop+1-2+TxPrepare,cut+1-3,4,kill+2,2,restart+2"
+    told, _ = played(link)
+    assert_in_order(
+        "asks_again n1; votes_yes n2; aborts n1; informs n1 c2 c3 c4; dies n2; finds_doubt n2; arrives n1; "
+        "aborts_part n2",
+        told,
+    )
+    beat = play(request_of(link)).beats[13]
+    assert disks_of(beat) == ["prepare abort", "prepare abort", "", "prepare abort"]
+    assert beat.scene["requests"][0]["outcome"] == "aborted"
+    arrivals = [(each["from"], each["to"], each["type"]) for each in beat.scene["passed"] if each["end"] == 1]
+    assert arrivals == [(1, 2, "tx.decision")]
 
 
 @pytest.mark.parametrize(

@@ -189,6 +189,15 @@ def test_account_that_moves_in_takes_no_other_accounts_place():
     assert shown == {(6,), (6, 1)}
 
 
+@pytest.mark.parametrize("bank", ["2x1", "2x3"])
+@pytest.mark.parametrize(("before", "kind"), [("pay 1 1-6 5", "left_out"), ("move 1 2", "taken_before")])
+def test_an_account_that_is_left_out_of_a_move_is_named_with_the_reason(bank, before, kind):
+    run = Run(Request(bank, (before, "move 1.2 2")))
+    told = [(each.kind, each.accounts) for _ in witnessed(run) for each in run.facts]
+    assert [each for each in told if each[0] in ("left_out", "taken_before")] == [(kind, (1,))]
+    assert ("batch frozen", (2,)) in told
+
+
 def remarks_on(account, beats):
     remarks = (cards_of(beat)[account].get("remark") for beat in beats)
     return list(dict.fromkeys(remark["text"] for remark in remarks if remark))

@@ -37,6 +37,8 @@ class Witness:
         """Each as (cluster, slot, value)."""
         self.ever_sent, self.ever_got, self.ever_replied, self.ever_events = [], [], [], []
         self.outcomes_claimed = {}
+        self.first_words = {}
+        """By participant and attempt: whether it has first voted yes, or has first told a peer to abort."""
         for node in bank.nodes.values():
             for slot, entry in self.log(node.id).items():  # the opening of the bank
                 self._accept(node.id, slot, entry.ballot, entry.value)
@@ -735,8 +737,11 @@ class Claims:
             self._logged(self.node, entries.PartPrepare, tx) for tx in self.f.txs
         )
 
+    def _peers_ask(self):
+        return self._has_variant("ask-peers") or self._has_variant("cooperative")
+
     def _reaches_peers(self, kind):
-        return self._has_variant("ask-peers") and all(
+        return self._peers_ask() and all(
             set(self.f.clusters) <= {to for to, _ in self.w.rows(self.node, kind, tx)}
             and set(self.f.clusters) <= {to for _, to, _ in self._ever(self.w.ever_sent, txn.TxPrepare, tx)}
             for tx in self.f.txs
@@ -754,6 +759,27 @@ class Claims:
 
     def does_not_know(self):
         return self._reaches_peers(txn.TxPending)
+
+    def _has_voted_yes(self, cluster, attempt):
+        votes = self._ever(self.w.ever_sent, txn.TxVote, self.tx)
+        return any((by, row.attempt_slot, row.status) == (cluster, attempt, 0) for by, _, row in votes)
+
+    def may_abort(self):
+        (entry,) = _entries(self._fact("logs") if self.f.kind == "may_abort" else self.f, entries.PartDecide)
+        (row,) = entry.rows
+        is_free = not row.commit and not self._has_voted_yes(self.cluster, row.attempt_slot)
+        return self._has_variant("cooperative") and is_free
+
+    def proposes_own_abort(self):
+        return self.proposes() and self.may_abort()
+
+    def peer_could_abort(self):
+        doubts = [state.cross.prepared.get(_tx(self.tx)) for state in self.w.bank.ahead.values()]
+        return not self._has_variant("cooperative") and any(
+            not any(self._has_voted_yes(cluster, each.attempt_slot) for cluster in self.f.clusters)
+            for each in doubts
+            if each and not each.coordinates
+        )
 
     def waited_too_long(self):
         return self.proposes() and _entries(self.f, entries.Abort)[0].reason == client.Status.LOCK_TIMEOUT
@@ -858,6 +884,27 @@ class Claims:
         return any(self.w.says(self.node, kind) for kind in kinds if MESSAGES[kind].noun == self.f.word)
 
     carries_on = resends
+
+    def _is_left_out(self):
+        """A freeze that was applied in this beat names the accounts, and has not taken them."""
+        applied = [fields["batch"] for _, kind, fields in self.w.events if kind == "paxos.applied"]
+        freezes = [each for batch in applied for each in batch.entries if type(each) is entries.MovePrepare]
+        parts = self.w.state(self.cluster).moves.parts
+        accounts = set(map(self.w.bank.shape.account_named, self.f.accounts))
+        return any(
+            accounts <= set(each.accounts) - set(parts[each.plan, each.part].taken)
+            for each in freezes
+            if (each.plan, each.part) in parts
+        )
+
+    def left_out(self):
+        holders = (self._holders(), self._holders(self.w.locks_before[self.cluster]))
+        return self._is_left_out() and {self.tx} in holders
+
+    def taken_before(self):
+        parts = self.w.state(self.cluster).moves.parts.values()
+        taken = {self.w.bank.shape.names[account] for part in parts for account in part.taken}
+        return self._is_left_out() and set(self.f.accounts) <= taken
 
     def move_proposes(self, word):
         kinds = [type(entry) for entry in decode_batch(self.f.values[0]).entries]
@@ -1017,15 +1064,18 @@ class Claims:
         return clusters == {each[:2] for each in locked} and accounts == {each[::2] for each in locked}
 
     def peer_knows(self):
-        return not self._has_variant("ask-peers") and all(
+        return not self._peers_ask() and all(
             self._logged(self.w.up(cluster)[0], entries.PartDecide, self.tx) for cluster in self.f.clusters
         )
 
     def no_peer_knows(self):
         asked = self._ever(self.w.ever_sent, txn.TxPrepare, self.tx)
         last = [to for _, to, row in asked if row.attempt_slot == asked[-1][2].attempt_slot]
-        return self._has_variant("ask-peers") and all(
-            _tx(self.tx) in self.w.state(each).cross.prepared for each in last
+        return self._peers_ask() and all(_tx(self.tx) in self.w.state(each).cross.prepared for each in last)
+
+    def no_doubt(self):
+        return all(
+            each.coordinates for state in self.w.bank.ahead.values() for each in state.cross.prepared.values()
         )
 
     def unanswered(self):
@@ -1177,4 +1227,23 @@ def check_beat(witness, beat, facts):
         is_known = any(witness.knows(node, slot, value) for node in witness.up(cluster))
         is_secret = is_worth_naming(value) and not is_known and len(witness.members(cluster)) > 1
         assert (slot, value) in named or not is_secret, f"Slot {slot} is chosen without a word."
+    _check_that_aborts_hold(witness)
     witness.next_beat()
+
+
+def _check_that_aborts_hold(witness):
+    """A peer that has answered "abort" without having voted yes on the attempt never votes yes on it."""
+    for source, target, message in witness.sent:
+        own, other = witness.home(source), witness.home(target)
+        if type(message) is txn.TxVote and own == message.participant != other:
+            for attempt in [
+                (own, other, row.number, row.attempt_slot) for row in message.rows if not row.status
+            ]:
+                assert witness.first_words.setdefault(attempt, "yes") == "yes", (
+                    "It votes yes after its abort."
+                )
+        elif type(message) is txn.TxDecision and other != own != message.coordinator:
+            for row in message.rows:
+                witness.first_words.setdefault(
+                    (own, message.coordinator, row.number, row.attempt_slot), "abort"
+                )

@@ -126,7 +126,7 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
         return row(f"The link is for another exercise, “{name[:60]}”.", {"exercise": name} | theirs)
     # Without the exercise around them, the moves show what the student did instead.
     if not link.fields.keys() & {"story", "one", "bank", "nets"} and "exercise" in link.fields:
-        theirs = {key: getattr(exercise, key) for key in ("one", "bank", "rule", *GRAPH)} | theirs
+        theirs = {key: getattr(exercise, key) for key in ("one", "bank", "rule", "variant", *GRAPH)} | theirs
     if difference := _difference(exercise, link):
         return row(difference, theirs)
     moves, at = link.listed("moves") or exercise.start, link.fields.get("at", "")
@@ -157,14 +157,24 @@ def _difference(exercise: Exercise, link: Link) -> str:
         return "The link is that of a story."
     if others := sorted(set(link.listed("rule")) - set(exercise.rule.split(","))):
         return f"The link switches off the rule “{others[0][:40]}”."
-    if variant := fields.get("variant"):
-        return f"The link switches on the variant “{variant[:40]}”."
+    if difference := _difference_of_variants(exercise, link):
+        return difference
     if exercise.nets or "nets" in fields:
         return _difference_of_graphs(exercise, link)
     wanted = f"one={exercise.one}" if exercise.one else f"bank={exercise.bank}"
     implied = wanted if fields.keys() & {"exercise", "rule"} else f"bank={Request().bank}"
     given = next((f"{name}={fields[name]}" for name in ("one", "bank") if name in fields), implied)
     return "" if given == wanted else f"The link changes the start: it has {given[:40]} instead of {wanted}."
+
+
+def _difference_of_variants(exercise: Exercise, link: Link) -> str:
+    """A link that only names the exercise gets its variants from there."""
+    wanted, given = set(exercise.variant.split(",")) - {""}, set(link.listed("variant"))
+    if others := sorted(given - wanted):
+        return f"The link switches on the variant “{others[0][:40]}”."
+    is_implied = "exercise" in link.fields and "goal" not in link.fields
+    missing = [] if is_implied else sorted(wanted - given)
+    return f"The link lacks the variant “{missing[0]}”." if missing else ""
 
 
 def _difference_of_graphs(exercise: Exercise, link: Link) -> str:

@@ -61,7 +61,7 @@ class Bank(ManualCluster):
         self.arrivals: dict[Trip, int] = {}
         """The messages that have arrived since the caller last cleared this, each with its time."""
         self.taken: dict[tuple[NodeId, Request], int] = {}
-        """Likewise the requests that a leader has queued, to propose them later."""
+        """Likewise the transfers that a node has taken, and has not run yet."""
         self.ahead: dict[ClusterId, BankState] = {}
         """The state of the replica that has applied the most, even if its process has died since."""
         self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
@@ -341,7 +341,11 @@ class Bank(ManualCluster):
         self.request(node, self.client.send(self.now_us, request, node))
         self.settle(node)
         replica, tx = self.nodes[node].replica, TxId(SESSION, request.number)
-        if replica is not None and (replica.queue.pending or tx in replica.scheduler.waiters):
+        is_running = (
+            replica is not None and replica.established and tx in replica.machine.state.cross.prepared
+        )
+        is_kept = replica is not None and request.is_open and request.refusal is None
+        if request.item and is_kept and not is_running:
             self.taken[node, request] = self.now_us
 
     # --- faults ------------------------------------------------------------------------------

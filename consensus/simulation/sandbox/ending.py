@@ -13,7 +13,7 @@ from consensus.protocol.types import ClusterId, majority
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact
 from consensus.simulation.sandbox.news.migrations import whereabouts
-from consensus.simulation.sandbox.variants import ASK_PEERS, PeerRow
+from consensus.simulation.sandbox.variants import COOPERATIVE, PeerRow
 from consensus.simulation.sandbox.words import listed
 from consensus.simulation.scene import letter_of
 
@@ -79,6 +79,8 @@ def _ending_of_requests(bank: Bank) -> Ending:
         return Ending(
             "blocked", [fact("blocked"), cause, *_who_is_blocked(bank, doubts), *_peers(bank, doubts)]
         )
+    if waiting and bank.variants.aborted_alone:  # to call this blocked would deny what they have achieved
+        return Ending("no answer", [fact("no_doubt"), cause, fact("unanswered", txs=waiting)])
     if waiting:
         return Ending("blocked", [fact("blocked"), cause, fact("unanswered", txs=waiting)])
     word, outcomes = _outcomes(bank)
@@ -110,17 +112,21 @@ def _who_is_blocked(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
 
 
 def _peers(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
-    """What the variant ask-peers has to do with the last of the blocked transactions."""
+    """What asking the other participants has to do with the last of the blocked transactions."""
     attempt, parts = [*doubts.items()][-1]
     variants, txs = bank.variants, (letter_of(attempt.session, attempt.number),)
     knowing = [each for each, state in bank.ahead.items() if variants.decision_at(each, state, attempt)]
     up = {cluster.id for cluster in bank.topology.clusters if _can_choose(bank, cluster)}
     if up.isdisjoint(parts):
         return
-    if ASK_PEERS not in variants.on and (able := up.intersection(knowing)):
+    if not variants.asks_peers and (able := up.intersection(knowing)):
         yield fact("peer_knows", clusters=tuple(sorted(able)), txs=txs)
-    elif ASK_PEERS in variants.on and len(variants.participants[attempt]) == len(parts) > 1:
+    elif variants.asks_peers and len(variants.participants[attempt]) == len(parts) > 1:
         yield fact("no_peer_knows", txs=txs)
+    elif COOPERATIVE not in variants.on:
+        peers = sorted(up & variants.participants[attempt])
+        if free := [each for each in peers if variants.has_not_voted_yes(each, bank.ahead[each], attempt)]:
+            yield fact("peer_could_abort", clusters=tuple(free), txs=txs)
 
 
 def _can_choose(bank: Bank, cluster: Cluster) -> bool:

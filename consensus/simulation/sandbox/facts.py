@@ -137,8 +137,10 @@ _TRANSACTIONS: Final = {
     "cannot_prepare": "{nodes} cannot prepare {txs}.",
     "acknowledges": "{nodes} sends its acknowledgement.",
     "ends": "With every acknowledgement in, {clusters} has logged the end record of {txs}.",
-    "asks_peers": "With ask-peers, {nodes} also asks {clusters}.",
-    "passes_on": "{nodes} has logged the decision on {txs}, and with ask-peers tells {clusters}: {word}.",
+    "asks_peers": "In this variant, {nodes} also asks {clusters}.",
+    "passes_on": "{nodes} tells {clusters} what its log says about {txs}: {word}.",
+    "may_abort": "{clusters} has not voted yes on {txs}, so it may abort on its own.",
+    "proposes_own_abort": f"{{clusters}} has not voted yes, so it may abort on its own: {_PROPOSES}.",
     "does_not_know": "{nodes} answers {clusters} that it does not know how {txs} ends.",
     "asks_too": "{nodes} asks {clusters} to vote.",
     "informs": "{nodes} tells {clusters}.",
@@ -164,6 +166,12 @@ _TRANSACTIONS: Final = {
     "undecided": "{nodes} answers that it knows of no decision on {txs}.",
     "late_vote": "{clusters}’s vote on {txs} comes after the abort, and changes nothing.",
     "resends": "{nodes} has no answer, and sends the {word} again.",
+    "left_out": (
+        "{accounts} {accounts:is/are} left out of the move, because {txs} has locked {accounts:it/them}."
+    ),
+    "taken_before": (
+        "{accounts} {accounts:is/are} left out, because an earlier move has taken {accounts:it/them}."
+    ),
     "carries_on": "It finds a move unfinished, and sends the {word}.",
     **{
         f"proposes {word}": step.proposal.replace("n{node}", "{nodes}").replace("slot {slot}", "{slots}")
@@ -202,12 +210,14 @@ _ENDINGS: Final = {
         "{clusters} {clusters:is/are} in doubt about {txs}, so {accounts} {accounts:stays/stay} locked."
     ),
     "peer_knows": (
-        "{clusters} {clusters:has/have} the decision, but participants ask each other only with ask-peers."
+        "{clusters} {clusters:has/have} the decision, but participants ask each other only in a variant."
     ),
-    "no_peer_knows": "Even ask-peers does not help: no participant knows the decision.",
+    "no_peer_knows": "Asking each other does not help: no participant knows the decision.",
+    "peer_could_abort": "{clusters} {clusters:has/have} not voted yes, and with cooperative would abort.",
     "stays_frozen": "{accounts} {accounts:stays/stay} frozen.",
     "unserved": "No cluster serves {accounts}.",
     "owns": "{clusters} {clusters:owns/own} {accounts}.",
+    "no_doubt": "No participant is in doubt.",
     "unanswered": "The client has no answer to {txs}.",
     "committed": "{txs} {txs:is/are} committed.",
     "aborted": "{txs} {txs:is/are} aborted.",

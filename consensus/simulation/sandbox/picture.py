@@ -294,17 +294,24 @@ def _passed_trips(moment: Moment, first_trip: int) -> Iterator[Mark]:
     """Of equal messages the last one. Of those who keep asking in vain, only what this beat is about."""
     bank, last = moment.bank, {}
     for trip, at_us in bank.arrivals.items():
-        is_in_vain = isinstance(trip.message, txn.TxResolve | txn.TxPending) and not moment.has_brought(trip)
+        is_in_vain = _is_in_vain(bank, trip) and not moment.has_brought(trip)
         if trip.id >= first_trip and not is_in_vain and not _is_quiet(bank, trip, [], first_trip):
             mark, left_us = _trip(bank, trip), at_us - bank.network.delay_us(trip.source, trip.target)
             last[repr(mark | {"id": ""})] = mark | {"start": left_us, "end": at_us}
     yield from last.values()
 
 
+def _is_in_vain(bank: Bank, trip: Trip) -> bool:
+    if isinstance(trip.message, txn.TxResolve):
+        asked = bank.topology.cluster_by_node[trip.target].id
+        return (asked, trip.message.rows[0]) not in bank.variants.aborted_alone
+    return isinstance(trip.message, txn.TxPending)
+
+
 def _passed_requests(moment: Moment) -> Iterator[Mark]:
-    """A leader may take a request in silence, and propose it a moment later."""
+    """A node may take a request in silence, and propose it a moment later, or once it leads."""
     for (node, request), at_us in moment.bank.taken.items():
-        if moment.leads(node) and (node, request) not in moment.noted("asked"):
+        if (node, request) not in moment.noted("asked"):
             mark = {"from": "client", "to": node, "type": "request", "label": "again", "tx": request.letter}
             yield mark | {"id": f"{request.letter} to {node} {at_us}", "start": at_us - 1, "end": at_us}
 

@@ -194,8 +194,8 @@ def shape_for(request: Request) -> Shape:
 def _check_limits(request: Request) -> None:
     if request.rule and request.rule not in rules.RULES and not request.one:
         raise RefusedError(f"There is no rule “{request.rule[:40]}”. A bank has {', '.join(rules.RULES)}.")
-    if request.variant and (request.one or request.goal):
-        raise RefusedError("One value and exercises have no variants of two-phase commit.")
+    if request.variant and (request.one or request.nets):
+        raise RefusedError("One value and the partitioner have no variants of two-phase commit.")
     for listed in (request.moves, request.start + request.solution):
         if len(listed) > 2 * MOVES_MAX or sum(map(_is_by_hand, listed)) > MOVES_MAX:
             raise RefusedError(f"A sandbox takes {MOVES_MAX} moves. Go back, or start again.")
@@ -227,7 +227,8 @@ def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
 def _referee_of(request: Request) -> Referee:
     if request.nets:
         return Referee(request.start, (), [condition_of_a_pass(text) for text in request.goal])
-    start = _path_of(Request(request.bank, request.start, request.rule, _UNDRAWN, ahead=0, one=request.one))
+    opening = Request(request.bank, request.start, request.rule, _UNDRAWN, ahead=0, one=request.one)
+    start = _path_of(msgspec.structs.replace(opening, variant=request.variant))
     goal = [condition_of(text, shape_for(request), bool(request.one)) for text in request.goal]
     return Referee(start, request.allowed, goal)
 
@@ -366,7 +367,8 @@ class Run:
             fact("arrives", trip.source, other=trip.target, word=MESSAGES[type(trip.message)].noun)
             for trip in self.bank.arrivals
             if trip.id >= self._first_trip and isinstance(trip.message, TxPrepare | TxDecision)
-            if self._moment.has_brought(trip) and any(each.node == trip.target for each in news)
+            if self._moment.has_brought(trip) and self._moment.leads(trip.target)
+            if any(each.node == trip.target for each in news)
         ]
         return list(dict.fromkeys(causes))
 

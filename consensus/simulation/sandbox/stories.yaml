@@ -294,7 +294,7 @@
     0: Again, only one participant will hear the decision. But with the variant ask-peers, one that stays in doubt also asks the others.
     8: n3 has waited too long. It asks the coordinator, which is down, and n2.
     9: n2 has a commit record, and passes that decision on.
-    11: Thanks to ask-peers, A has committed everywhere while the coordinator is down. Textbooks call this cooperative termination.
+    11: A has committed everywhere while the coordinator is down. That took only one participant that had heard the decision.
   questions:
     8:
       ask: May it act on n2’s answer?
@@ -314,7 +314,7 @@
   captions:
     0: The participants still ask each other. This time, the decision will reach neither of them.
     11: n2 does not know either. Both have voted yes, and neither has the decision.
-    12: n2 and n3 are blocked, even with ask-peers. They would have seen just the same if n1 had logged an abort. No node that is up knows.
+    12: n2 and n3 are blocked, although they ask each other. They would have seen just the same if n1 had logged an abort. No node that is up knows.
   questions:
     11:
       ask: What can they do together?
@@ -324,6 +324,59 @@
         - You can see n1’s commit record, but they cannot. n1 might have missed a vote, and aborted.
         - n1 has committed, and has told the client. Account 1 would have paid 8 that never arrive.
         - Either decision may be on n1’s disk, so they keep their locks until n1 is back.
+
+- name: not-yet-voted
+  title: Cooperative termination
+  about: One participant has not voted.
+  bank: 3x1
+  variant: cooperative
+  moves: [pay 1 1-6.11 4, hold 1-3 TxPrepare, "1", kill 1, "3", deliver 1-3 TxPrepare]
+  card: 6
+  captions:
+    0: A peer can help even if nobody has a decision. The variant cooperative has all the rules of a textbook’s cooperative termination.
+    2: The request for n3’s vote is held up.
+    4: The coordinator dies before it has decided. n2 is in doubt, and n3 has not heard of A.
+    5: n2 has waited too long. It asks the coordinator, which is down, and n3.
+    6: n3 has not voted yes, so it may still abort on its own. First it logs an abort record, and then it tells n2.
+    7: Without n3’s yes, A can never commit. So n2 aborts too, and releases its lock.
+    8: The request reaches n3 after all. n3 finds its abort record, and must vote no. That is why it logged the record before it answered.
+    9: Both participants have ended A without the coordinator. Only n1’s own account and the client wait until n1 is back.
+  questions:
+    5:
+      ask: What does n3 answer?
+      choices: ["Commit", "Abort", "Don’t know"]
+      answer: 1
+      why:
+        - A commit needs every participant’s yes, and n3 has not given its own.
+        - Nobody can have committed without n3’s yes. By never giving it, n3 makes sure that nobody will.
+        - That would be safe, but n2 would stay blocked for no reason. Only a peer that is in doubt itself has to say so.
+
+- name: no-voter-returns
+  title: The one that knows is down
+  about: Cooperative termination can block.
+  bank: "1:1:1-10_2:2:6-2_3:3:11-10"
+  variant: cooperative
+  moves: [pay 1 1.6-11 5, "2", kill 1, kill 2, "2", restart 2]
+  card: 7
+  captions:
+    0: Accounts 1 and 6 are about to pay 5 each to account 11, but account 6 has only 2. The participants use cooperative termination.
+    2: n2 votes no. From now on A cannot commit, but only n2 knows that.
+    4: The coordinator dies before the votes arrive.
+    5: So does n2.
+    6: n3 has waited too long. It asks the coordinator and n2, and neither answers.
+    7: n3 is blocked. It would have seen just the same if n2 had voted yes, and n1 had committed.
+    8: n2 is back. Its disk shows that it has not voted yes.
+    9: n3 keeps asking.
+    10: So n2 logs an abort record, and tells n3.
+    12: A participant in doubt is blocked until it reaches somebody who has the decision, or who has not voted yes.
+  questions:
+    6:
+      ask: May n3 abort now?
+      choices: ["Yes", "No"]
+      answer: 1
+      why:
+        - You have seen n2’s no, but n3 has not. Silence does not tell it how n2 has voted.
+        - For all it knows, n2 has voted yes, and both have committed before they crashed.
 
 - name: across-clusters
   title: Paxos underneath
@@ -394,21 +447,21 @@
         - A timeout does not tell it whether cluster 1 fell silent before or after committing.
 
 - name: overdraft
-  title: An overdraft
-  about: The payer has too little money.
+  title: The coordinator has a vote too
+  about: Its own part cannot commit.
   bank: 2x3
   moves: [pay 1 1-6 15]
   card: 6
   captions:
-    0: Account 1 has 10, and is about to pay 15 to another cluster.
-    1: To save time, the coordinator asks for the vote at once. Its own funds are checked when the slot is applied.
-    3: Too little money, so the record has no effect. A aborts, and locks nothing in cluster 1. The abort sets out, behind the request for a vote.
-    4: The request arrives first. Cluster 2 knows of no abort, and its leader proposes a prepare record.
-    6: Account 6 is credited, but under a lock, so nobody can spend that. The vote and the abort cross.
-    7: The abort arrives, and needs a slot of its own.
-    9: Account 6 goes back to 10, the balance that was kept at the prepare.
-    10: Cluster 2’s yes has reached the coordinator after the abort, and changes nothing. Its acknowledgement is on its way.
-    11: Both accounts are as they were.
+    0: Account 1 has 10, and is about to pay 15 to account 6. Cluster 1 coordinates, but it also has a part of its own in the transfer.
+    1: All parts prepare at the same time. Cluster 1 proposes its own prepare record, and asks cluster 2 for its vote.
+    3: Account 1 has too little money, so cluster 1’s own vote is no. One no is enough, so it aborts A without waiting for the other vote.
+    4: Cluster 2 gets the request for its vote. It does not know yet that A has aborted.
+    6: Cluster 2 can do its part. It locks account 6, and votes yes. The 15 are only provisional, and nobody can spend them.
+    7: The abort arrives. Like a commit, it must survive a crash, so Paxos chooses its record.
+    9: Cluster 2 undoes its part. Account 6 goes back to 10, and is unlocked.
+    10: The yes has reached the coordinator, but a decision never changes.
+    11: Both accounts are as they were. A yes is a promise to commit if told to, and no commit.
   questions:
     4:
       ask: How will cluster 2 vote?
@@ -416,7 +469,7 @@
       answer: 0
       why:
         - A participant judges only its own part, and account 6 can take the money. A yes alone commits nothing.
-        - Cluster 2 does not know the balance of account 1, and has not logged the abort yet.
+        - Cluster 2 does not know the balance of account 1. Only the coordinator sees all the votes.
 
 - name: lock-conflict
   title: Two transfers cross
@@ -429,12 +482,12 @@
     0: Two transfers are about to cross. Here each cluster is one node, so that only the locks matter.
     1: A locks its payer, account 1, and asks cluster 2 for account 6.
     2: B locks account 6, and asks for account 1. If each waited for the other, that would be a deadlock.
-    3: A is the older one, so it may wait.
+    3: A holds a lock, and needs another. It is older than the holder, B, so it may wait.
     4: "B is younger, so it gives way: cluster 1, its participant, votes no. This rule is called wait-die."
     5: B aborts, and its debit is undone. A gets the lock on account 6, and cluster 2 votes yes.
     6: A commits in cluster 1.
     7: And in cluster 2.
-    8: No deadlock. B has changed nothing, and its client may try again with a new transfer.
+    8: No deadlock, and B’s client may try again. At its own coordinator a younger transfer does wait, since it holds no lock yet.
   questions:
     2:
       ask: Who gives way?
@@ -442,7 +495,7 @@
       answer: 1
       why:
         - If newcomers could push older transfers aside, a slow transfer might never finish.
-        - Only an older transfer may wait for a younger one. So no two transfers can wait for each other.
+        - Each holds a lock that the other needs. If only the older one may then wait, they cannot wait for each other.
 
 - name: plain-move
   title: An account moves

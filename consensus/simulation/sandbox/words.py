@@ -15,6 +15,7 @@ REASONS: Final = {
     "lock_conflict": "it gave way",
     "participant_unavailable": "a vote did not come in time",
     "coordinator_timeout": "it was interrupted",
+    "condition_failed": "a participant has aborted it",
     "moved": "an account is moving, or has moved",
 }
 

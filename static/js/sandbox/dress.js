@@ -5,10 +5,10 @@ import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/not
 const CARGO_MAX = 2;
 /** In a lone cluster, the ballots of each node have a colour. */
 const BALLOT_HUES = [1, 2, 3, 5, 7];
-/** In the variant ask-peers. */
+/** In the variants in which participants ask each other. */
 const BETWEEN_PEERS = {
   "tx.pending": { label: "don’t know", short: "don’t know", meaning: "This participant has no decision to pass on." },
-  "tx.decision": { meaning: "The coordinator’s decision, passed on by a participant that has logged it." },
+  "tx.decision": { meaning: "The outcome, from a participant that has logged it." },
 };
 
 /** The scenes of a branch's beats. All keep room for the most accounts that any shows, so that nothing jumps. */

@@ -7,14 +7,14 @@ import { attribute, find, make, show, text } from "../base/dom.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 
 /** What a link needs to open the same exercise. */
-const LINKED = ["exercise", "one", "bank", "rule", "title", "task", "start", "allowed", "goal"];
+const LINKED = ["exercise", "one", "bank", "rule", "variant", "title", "task", "start", "allowed", "goal"];
 
 /** The exercise that a link holds, or names. A puzzle is named by its rule. */
 export function exerciseOf(link, { exercises, puzzles, board }) {
   if (board) return puzzles.find(({ name }) => name === board.rule);
   if (link.exercise && link.goal) {
-    const { exercise: name, one, bank, rule, title = "", task = "", start = [], allowed = [], goal } = link;
-    return { name, one, bank, rule, title, task, start, allowed, goal, hints: [], solution: [] };
+    const { exercise: name, one, bank, rule, variant, title = "", task = "", start = [], allowed = [], goal } = link;
+    return { name, one, bank, rule, variant, title, task, start, allowed, goal, hints: [], solution: [] };
   }
   if (link.exercise) return [...exercises, ...puzzles].find(({ name }) => name === link.exercise);
   return link.one || link.story ? undefined : puzzleOf(link, puzzles);
@@ -55,7 +55,7 @@ export class ExerciseBanner {
     if (!exercise) return;
     text(parts.title, [this.#kind(), exercise.title].filter(Boolean).join(" · "));
     text(parts.task, exercise.task);
-    text(parts.rule, this.#rulesOff());
+    text(parts.rule, [this.#rulesOff(), this.#variantsOn()].filter(Boolean).join(" "));
     parts.goal.replaceChildren(...exercise.goal.map((words) => make("li", {}, make("span", { role: "img" }), words)));
     show(this.button, exercise.solution.length > 0 && !shelf.board);
   }
@@ -68,6 +68,11 @@ export class ExerciseBanner {
     if (off.length <= (exercise.one ? 1 : 0)) return "";
     const instead = off.join(" ").replace(/^./, (first) => first.toLowerCase());
     return `${off.length > 1 ? "Rules are" : "A rule is"} off. Instead, ${instead}`;
+  }
+
+  #variantsOn() {
+    const on = this.exercise.variant ? this.exercise.variant.split(",") : [];
+    return on.map((name) => `Variant: ${this.shelf.variants[name]}.`).join(" ");
   }
 
   #kind() {

@@ -42,8 +42,29 @@ function nodeOffers(scene, id, isPuzzle) {
   const [transfer, ...reads] = requestOffers(scene, cluster, id);
   const timer = node.role === "follower" && { label: "Fire its timer", move: `stand ${id}` };
   const finer = finerOffers(scene, cluster, node);
-  if (isPuzzle) return [timer, ...finer, kill, ...rarely([cut, transfer, disk, ...reads, wipe])];
-  return [kill, cut, transfer, timer, disk, ...rarely([...reads, ...finer, wipe])];
+  const links = linksOffers(scene, id);
+  if (isPuzzle) return [timer, ...finer, kill, ...rarely([cut, transfer, disk, ...reads, wipe]), ...links];
+  return [kill, cut, transfer, timer, disk, ...links, ...rarely([...reads, ...finer, wipe])];
+}
+
+/** Several clusters of one node each, whose diagram is that of a lecture. */
+export const isUnreplicated = ({ clusters = [] }) =>
+  clusters.length > 1 && clusters.every(({ nodes }) => nodes.length === 1);
+
+/** That diagram has no links to click. */
+function linksOffers(scene, id) {
+  const others = isUnreplicated(scene) ? scene.clusters.map(({ nodes }) => nodes[0].id).filter((to) => to !== id) : [];
+  return others.flatMap((other) => {
+    const arc = scene.arcs.find(({ from, to }) => [from, to].includes(id) && [from, to].includes(other));
+    return linkOffers(`${Math.min(id, other)}-${Math.max(id, other)}`, arc?.fault)
+      .filter(Boolean)
+      .map(({ move, ...offer }) => ({
+        ...offer,
+        move,
+        label: `${offer.label.split(" ")[0]} its link to n${other}`,
+        isRare: !move.startsWith("mend"),
+      }));
+  });
 }
 
 function requestOffers(scene, { owns }, id) {

@@ -15,6 +15,7 @@ import { isAllowed } from "./allowed.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { ExerciseBanner, exerciseFieldsOf, exerciseOf, firstTurnIn } from "./exercise.js";
 import { linkText, parseLink } from "./link.js";
+import { isUnreplicated } from "./offers.js";
 import { oneValueOf } from "./onevalue/blackboard.js";
 import { noteAnswer, noteSeen, unanswered } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
@@ -44,7 +45,8 @@ export class SandboxPage {
     this.#listen();
     const { picture, player } = this.sandbox.stage;
     const drawWith = (drawing) => this.sandbox.drawBankWith(drawing);
-    offerMessagesView({ picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player }, this.parts.messages);
+    const stage = { picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player };
+    this.chooseMessages = offerMessagesView(stage, this.parts.messages);
     this.forms = new SetupForms(this.parts, async () => {
       await this.sandbox.making;
       return movesOf(this.sandbox.path, true);
@@ -107,6 +109,7 @@ export class SandboxPage {
       if (link.exercise && !exercise) throw new Error(`There is no exercise “${link.exercise}” here.`);
       const branches = await this.#load(story, setup, lists);
       if (!branches) return;
+      this.#chooseViewFor(exercise, link, branches[0].beats[0].scene);
       Object.assign(this, { link, story, exercise, given });
       this.#begin(branches, branches[lists.findIndex((moves) => String(moves) === String(shown))], Boolean(told));
     } catch (error) {
@@ -114,6 +117,12 @@ export class SandboxPage {
       this.banner.begin();
       this.sandbox.refuse(`This link cannot be played. ${error.message}`);
     }
+  }
+
+  /** An attempt that is reloaded or begun again keeps the view that the student has chosen. */
+  #chooseViewFor(exercise, link, scene) {
+    const isNew = exercise && exercise.name !== this.exercise?.name && !link.moves;
+    if (isNew && isUnreplicated(scene)) this.chooseMessages(true);
   }
 
   /** A playground keeps a story's words apart from the shelf. Returns nothing if another link was opened meanwhile. */
@@ -155,7 +164,7 @@ export class SandboxPage {
     const turn = firstTurnIn(branch);
     const how = exercise.one
       ? "a node to let it propose, or a + to deliver a message"
-      : "a node, a link or a message, or go forward";
+      : `a node${isUnreplicated(branch.beats[0].scene) ? "" : ", a link"} or a message, or go forward`;
     const captions = { 0: "The exercise’s start follows.", [turn]: `Your turn. Click ${how}.` };
     return [{ captions: this.banner.exercise ? captions : {} }, pathOf(branch.beats).slice(0, turn)];
   }
@@ -265,7 +274,10 @@ export class SandboxPage {
     if (end === "kept") return ["Next puzzle", go({ rule: puzzles[(puzzle + 1) % puzzles.length].name })];
     if (!this.banner.isSolved || board || exercise.homework) return [];
     if (puzzle >= 0)
-      return ["With the rule", go({ rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true) })];
+      return [
+        "With the rule",
+        go({ rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true) }, { query: currentAddress().search }),
+      ];
     const following = exercises.includes(exercise) && exercises[exercises.indexOf(exercise) + 1];
     return following ? ["Next exercise", go({ exercise: following.name })] : [];
   }
@@ -349,8 +361,8 @@ function subjectOf(link, shelf) {
   const exercise = exerciseOf(link, shelf);
   if (shelf.board) return { exercise, given: shelf.board, setup: {} };
   if (exercise) {
-    const { one, bank, rule, start, allowed, goal, opening = start } = exercise;
-    const setup = { one, bank, rule, ...(link.kept ? { kept: true } : { start, allowed, goal }) };
+    const { one, bank, rule, variant, start, allowed, goal, opening = start } = exercise;
+    const setup = { one, bank, rule, variant, ...(link.kept ? { kept: true } : { start, allowed, goal }) };
     return { exercise, given: { moves: opening }, setup };
   }
   const story = shelf.stories.find(({ name }) => name === link.story);

@@ -11,9 +11,7 @@ export function exchangeWithRecords(beats, index) {
   if (!beats[0].scene.clusters[0]?.nodes[0]?.records) return exchangeOfBeats(beats, index);
   const scenes = beats.map(({ scene }) => scene);
   const run = { messages: scenes.flatMap(({ messages }) => messages), moving: movingIn(scenes) };
-  const plain = beats.map((beat, column) =>
-    recast(withoutRepetitions(beat, beats[column + 1]), scenes[Math.max(0, column - 1)], run),
-  );
+  const plain = withoutRepetitions(beats).map((beat, column) => recast(beat, scenes[Math.max(0, column - 1)], run));
   const bars = barsOf(scenes);
   const [now, whole] = [index, plain.length - 1].map((last) => withOwners(upTo(plain, last), bars));
   return { ...now, whole };
@@ -54,10 +52,14 @@ function recast({ scene, ...beat }, before, { messages, moving }) {
 }
 
 /** At a blocked end, only repetitions have set out. They matter only if the run goes on, and they can arrive. */
-function withoutRepetitions(beat, next) {
-  if (beat.end !== "blocked") return beat;
-  const messages = beat.scene.messages.filter(({ isOld, lost }) => isOld !== false || (next && !lost));
-  return { ...beat, scene: { ...beat.scene, messages } };
+function withoutRepetitions(beats) {
+  const repetitionsIn = ({ end, scene }, column) =>
+    scene.messages.filter(({ isOld, lost }) => end === "blocked" && isOld === false && (lost || !beats[column + 1]));
+  const ids = new Set(beats.flatMap(repetitionsIn).map(({ id }) => id));
+  return beats.map(({ scene, ...beat }) => {
+    const messages = scene.messages.filter(({ id, isHeld }) => !ids.has(id) || isHeld);
+    return { ...beat, scene: { ...scene, messages } };
+  });
 }
 
 function upTo(beats, index) {

@@ -6,7 +6,11 @@ import { toast } from "../shell/toasts.js";
 
 const VIEW = "messages";
 
-/** @param {import("./stage.js").Stage} stage */
+/**
+ * Returns a function that switches the view on or off.
+ *
+ * @param {import("./stage.js").Stage} stage
+ */
 export function offerMessagesView({ picture, player }, button) {
   picture.onPick.beat = (index) => player.step(Number(index), 0);
   picture.onPick.arrow = (_, element) => picture.tip.show(element);
@@ -22,4 +26,5 @@ export function offerMessagesView({ picture, player }, button) {
   };
   button.addEventListener("click", () => choose(!isWanted()));
   if (queryParameter("view") === VIEW) choose(true);
+  return choose;
 }

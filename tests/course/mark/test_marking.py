@@ -16,6 +16,7 @@ import pytest
 from consensus.cli import mark_command
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import mark
+from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
 from consensus.simulation.sandbox.exercises.files import built_in
 from consensus.simulation.sandbox.one_value.world import World
 from consensus.simulation.sandbox.play import play
@@ -28,6 +29,17 @@ MOVES = ",".join(EXERCISE.solution).replace(" ", "+")
 TASK = f"{SANDBOX}#exercise={NAME}"
 RIGHT = f"{TASK}&moves={MOVES}"
 WRONG = RIGHT.rpartition(",")[0]
+ALONE = Exercise(
+    name="alone",
+    title="Without the coordinator",
+    task="Let cluster 2 lock account 6, and release it although n1 is down.",
+    bank="3x1",
+    variant="cooperative",
+    start=("pay 1 1-6.11 2",),
+    allowed=("kill", "cut"),
+    goal=("account 6 is locked while n1 is down", "account 6 is not locked while n1 is down"),
+    solution=("cut 1-3", "kill 1"),
+)
 
 
 def table_of(*rows, separator=","):
@@ -61,6 +73,16 @@ def test_a_thousand_answers_get_the_verdict_of_lamports_definition():
     for moves, marked in zip(answers, marks, strict=True):
         reached = synod.conditions_reached(moves.split(","))
         assert (marked.solved, marked.reached) == (reached == 2, reached), moves
+
+
+def test_an_exercise_is_marked_with_its_own_variants_and_no_others():
+    moves = {"moves": ",".join(ALONE.start + ALONE.solution)}
+    named, whole = {"exercise": ALONE.name} | moves, ALONE.link_fields() | moves
+    links = [named, whole, whole | {"variant": ""}, named | {"variant": "cooperative,abort-on-restart"}]
+    marks = marks_of(*(SANDBOX + fragment_of(each) for each in links), exercise=ALONE)
+    assert [each.solved for each in marks] == [True, True, False, False]
+    assert ["cooperative" in marks[2].reason, "abort-on-restart" in marks[3].reason] == [True, True]
+    assert "variant=cooperative" in marks[0].link
 
 
 def test_no_right_answer_is_ever_told_that_it_cannot_succeed():

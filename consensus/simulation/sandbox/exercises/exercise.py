@@ -36,6 +36,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     sides: str = ""
     limit: str = ""
     rule: str = ""
+    variant: str = ""
     start: tuple[str, ...] = ()
     allowed: tuple[str, ...] = ()
     goal: tuple[str, ...]
@@ -57,6 +58,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             start=self.start,
             allowed=self.allowed,
             goal=self.goal,
+            variant=self.variant,
             nets=self.nets,
             sides=self.sides,
             limit=self.limit,
@@ -69,7 +71,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
     def link_fields(self) -> dict[str, str]:
         """All but the hints and the solution. Such a link opens in any playground."""
-        words = {name: getattr(self, name) for name in ("one", "bank", "rule", "title", "task")}
+        words = {name: getattr(self, name) for name in ("one", "bank", "rule", "variant", "title", "task")}
         lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
         graph = {name: getattr(self, name) for name in GRAPH} | {"homework": "1" * self.homework}
         return {"exercise": self.name} | (graph if self.nets else {}) | words | lists
@@ -90,6 +92,8 @@ def check(exercise: Exercise) -> None:
     _check_plays(next(key for key in ("one", "bank", "nets") if getattr(exercise, key)), request)
     request = msgspec.structs.replace(request, rule=exercise.rule)
     _check_plays("rule", request)
+    request = msgspec.structs.replace(request, variant=exercise.variant)
+    _check_plays("variant", request)
     _check_plays("goal", msgspec.structs.replace(request, goal=exercise.goal))
     _check_allowed(exercise)
     _check_moves("start", request, exercise.start)

@@ -120,10 +120,10 @@ def _value_of(key: str, value: object) -> Any:
         return tuple(_parts_of(key, answer) for answer in value)
     if key == "sides" and not isinstance(value, str):
         raise RefusedError('sides: Put them in quotes, such as "0011". YAML would drop the first zeros.')
-    if key not in (*_LISTS, "rule", "nets"):
+    if key not in (*_LISTS, "rule", "variant", "nets"):
         return _text_of(key, value)
     parts = _parts_of(key, value)
-    return ",".join(parts) if key in ("rule", "nets") else parts
+    return ",".join(parts) if key in ("rule", "variant", "nets") else parts
 
 
 def _parts_of(key: str, value: object) -> tuple[str, ...]:

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from consensus.protocol.types import ClusterId
+from consensus.protocol.messages import entries
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact
 from consensus.simulation.sandbox.migrations import is_frozen, stage_of
+from consensus.simulation.sandbox.moment import Fields, Moment
+from consensus.simulation.scene import letter_of
 
 _AGAINST_THE_RULE: Final = {
     ("frozen", "frozen"): "ignores_freeze",
@@ -26,6 +29,34 @@ def results(bank: Bank, cluster: ClusterId, batches: Mapping[str, str]) -> Itera
         if state != "reserved":
             kind = _AGAINST_THE_RULE.get((rule, state), f"batch {state}")
             yield fact(kind, clusters=(cluster,), accounts=tuple(map(bank.shape.names.get, answer.taken)))
+
+
+def left_out(moment: Moment, node: NodeId, applied: Fields) -> Iterator[Fact]:
+    """A freeze does not wait for an account that is not free."""
+    bank, cluster = moment.bank, moment.cluster(node)
+    for entry in applied["batch"].entries:
+        if isinstance(entry, entries.MovePrepare):
+            taken = bank.ahead[cluster].moves.parts[entry.plan, entry.part].taken
+            locks, alike = _locks_after(moment, node, applied["s"]), dict[TxId | None, list[int]]()
+            for account in sorted(set(entry.accounts) - set(taken)):
+                alike.setdefault(locks.get(account), []).append(bank.shape.names[account])
+            for holder, names in alike.items():
+                kind, txs = ("left_out", (letter_of(*holder),)) if holder else ("taken_before", ())
+                yield fact(kind, clusters=(cluster,), txs=txs, accounts=tuple(names))
+
+
+def _locks_after(moment: Moment, node: NodeId, slot: Slot) -> dict[AccountId, TxId]:
+    """The node may have applied later slots in the same step."""
+    cluster = moment.cluster(node)
+    locks = dict(moment.before.locks[cluster])
+    for reporter, event in moment.noted("event"):
+        if reporter != node or not moment.before.applied[cluster] < event.fields.get("s", 0) <= slot:
+            continue
+        if event.kind == "tx.lock":
+            locks |= dict.fromkeys(event.fields["accounts"], parse_tx_id(event.fields["tx"]))
+        elif event.kind == "tx.apply":
+            locks = {account: tx for account, tx in locks.items() if str(tx) != event.fields["tx"]}
+    return locks
 
 
 def whereabouts(bank: Bank) -> list[Fact]:

@@ -17,7 +17,7 @@ from consensus.simulation.sandbox.locks import waits_in
 from consensus.simulation.sandbox.moment import Fields, Moment, News
 from consensus.simulation.sandbox.news import migrations
 from consensus.simulation.sandbox.records import END, records_in
-from consensus.simulation.sandbox.variants import INTERRUPTED, is_between_peers
+from consensus.simulation.sandbox.variants import INTERRUPTED, PeerRow, is_between_peers
 from consensus.simulation.scene import deeds_of, letter_of
 from consensus.simulation.stepping.unwritten_votes import unwritten_votes
 
@@ -54,9 +54,19 @@ def proposal(moment: Moment, node: NodeId, slot: Slot, value: bytes) -> Fact:
             return plain._replace(kind="asks_votes", clusters=asked) if asked else plain
         if isinstance(entry, entries.PartPrepare) and unwritten_votes(moment.bank.replica(node).participant):
             return plain  # it has voted already
+        if _is_own_abort(moment, node, entry):
+            return plain._replace(kind="proposes_own_abort")
         if kind := _purpose(entry):
             return plain._replace(kind=kind)
     return plain
+
+
+def _is_own_abort(moment: Moment, node: NodeId, entry: entries.Entry) -> bool:
+    return isinstance(entry, entries.PartDecide) and any(
+        (moment.cluster(node), PeerRow(row.session, row.number, row.attempt_slot, entry.coordinator))
+        in moment.bank.variants.aborted_alone
+        for row in entry.rows
+    )
 
 
 def _purpose(entry: entries.Entry) -> str:
@@ -90,6 +100,8 @@ def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
         return [fact("cannot_prepare", node, txs=txs)]
     if "all_ready" in map(_purpose, decode_batch(applied.values[0]).entries):
         return [fact("all_yes", node, txs=txs), applied]
+    if any(_is_own_abort(moment, node, each) for each in decode_batch(applied.values[0]).entries):
+        return [fact("may_abort", node, clusters=(moment.cluster(node),), txs=txs), applied]
     return [applied]
 
 
@@ -120,6 +132,7 @@ def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
             yield from _outcome(moment, node, fields)
         elif event.kind == "paxos.applied":
             yield from migrations.results(moment.bank, cluster, fields.get("batches") or {})
+            yield from migrations.left_out(moment, node, fields)
 
 
 def _asking_alone(moment: Moment, node: NodeId, letter: str) -> Iterator[Fact]:
@@ -257,7 +270,7 @@ def _between_peers(moment: Moment, kind: type[Message]) -> list[Any]:
 
 
 def peers(moment: Moment) -> Iterator[News]:
-    """The questions and answers of the variant ask-peers."""
+    """The questions and answers between participants, in the variants that have them."""
     kinds: dict[type[Message], str] = {
         txn.TxResolve: "asks_peers",
         txn.TxDecision: "passes_on",

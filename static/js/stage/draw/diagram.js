@@ -16,8 +16,8 @@ const STEP = { arrow: 104, label: 76, plain: 56 };
 const RECORDED_STEP = 148;
 /** On a phone they get their short names, and the last round is squeezed, at most to this. */
 const SQUEEZED_STEP = 48;
-/** The room for each instant between two columns, at which a message leaves or arrives. */
-const BETWEEN_STEP = 44;
+/** The room for each instant between two columns, at which a message leaves or arrives; and what fits on a phone. */
+const BETWEEN = { step: 44, most: 150 };
 const PAUSE_WIDTH = 16;
 const STRETCH_MAX = 1.8;
 const HEAD = 44;
@@ -145,7 +145,8 @@ function offsetsOf({ columns, arrows }, arrowStep) {
   const offsets = [0];
   for (const [column, step] of columns.map(stepAfter).entries()) {
     const between = instants.filter((instant) => instant > column && instant < column + 1);
-    offsets.push(offsets.at(-1) + Math.max(step, between.length && (between.length + 1) * BETWEEN_STEP));
+    const room = between.length && Math.min(BETWEEN.most, (between.length + 1) * BETWEEN.step);
+    offsets.push(offsets.at(-1) + Math.max(step, room));
   }
   return offsets;
 }
