@@ -171,6 +171,13 @@ class BoundedRequest(http_protocol.WebRequest):
             self.registerProducer(self._outflow, streaming=True)
         super().handle_reply(message)
 
+    def handle_exception(self, exception: BaseException) -> None:
+        """A response that has begun cannot become a 500. It is cut off, so the client sees it fail."""
+        if self.startedWriting and not self.finished:
+            self.transport.loseConnection()
+        else:
+            super().handle_exception(exception)
+
     def finish(self) -> None:
         if self.producer is not None:
             self.unregisterProducer()

@@ -1,8 +1,9 @@
 """Serves the site with a real Daphne: ``python -m tests.site.daphne_site FD``.
 
-``FD`` is the file descriptor of a listening socket. Three URLs are added for the tests:
+``FD`` is the file descriptor of a listening socket. Four URLs are added for the tests:
 
 * ``/test/stream?pieces=N`` streams N chunks of 64 KiB.
+* ``/test/failing`` raises an exception after its first chunk.
 * ``/test/sent`` returns the total number of chunks sent so far.
 * ``/test/patience?s=N`` sets how many seconds a client may leave a response unread.
 """
@@ -31,6 +32,9 @@ async def application(scope: Any, receive: Any, send: Any) -> None:
         for _ in range(int(query_value)):
             await send({"type": "http.response.body", "body": CHUNK, "more_body": True})
             counters["chunks_sent"] += 1
+    elif scope["path"] == "/test/failing":
+        await send({"type": "http.response.body", "body": CHUNK, "more_body": True})
+        raise OSError("the rest cannot be read")
     elif scope["path"] == "/test/patience":
         server.STALLED_S = query_value
     else:

@@ -1,10 +1,6 @@
 """Request and response bodies under a real Daphne server: no client can fill the site's disk or memory.
 
-The server is :mod:`tests.site.daphne_site`, which adds three URLs to the site:
-
-* ``/test/stream?pieces=N`` streams N pieces of 64 KiB.
-* ``/test/sent`` returns the number of pieces that have been sent so far.
-* ``/test/patience?s=N`` sets the stall timeout: how many seconds a client may leave a response unread.
+The server is :mod:`tests.site.daphne_site`, which adds some URLs under ``/test/`` to the site.
 """
 
 from __future__ import annotations
@@ -162,6 +158,12 @@ def test_a_stream_waits_for_a_client_that_does_not_read(address: Address) -> Non
         while not tail.endswith(LAST_CHUNK):
             tail = tail[-8:] + idle_client.recv(MIB)
     assert int(get(address, "/test/sent").read()) == 2 * piece_count
+
+
+def test_a_stream_that_fails_halfway_is_cut_off(address: Address) -> None:
+    for _ in ("first", "the server still notices failures"):
+        with pytest.raises(http.client.IncompleteRead):
+            get(address, "/test/failing").read()
 
 
 def test_refused_client_that_keeps_sending_is_disconnected(address: Address) -> None:
