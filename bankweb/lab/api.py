@@ -110,6 +110,7 @@ class ScenarioList(BankView):
         """Runs a scenario on a temporary private bank or on the live bank.
 
         The live bank is reset first, and is reserved for the scenario during the run.
+        The history of transfers begins anew; `paxos-bank history FILE` exports it beforehand.
 
         The response is a verdict; `GET verdicts/ID/` shows its progress.
         """

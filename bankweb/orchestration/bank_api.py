@@ -142,6 +142,8 @@ class Reset(BankView):
     async def post(self, request: HttpRequest) -> schemas.ResetDone:
         """Restores the initial balances, empties logs and sessions, and increases the incarnation number.
 
+        The history of transfers begins anew; `paxos-bank history FILE` exports it beforehand.
+
         Responds when every running node has confirmed. Killed nodes reset when they are started again.
         """
         result = await actions.reset(actor_of(request), actions.scenario_of(request))

@@ -64,7 +64,8 @@ class TestsetFile(RequestBody):
         Literal["private", "live", "shown"],
         about(
             "`private`: a temporary bank with the given sizes. "
-            "`live` or `shown`: the live bank, which is reset before each set and has its own sizes."
+            "`live` or `shown`: the live bank, which is reset before each set and has its own sizes. "
+            "The history of transfers begins anew; `paxos-bank history FILE` exports it beforehand."
         ),
     ] = "private"
 
