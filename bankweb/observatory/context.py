@@ -101,7 +101,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
             "initial_balance": bank_topology.initial_balance,
         },
         "faults": faults.active(),
-        "disks": [trouble.text for trouble in disks.troubles()],
+        "disks": disks.warnings(),
         "experiments": experiments().row(),
         "csp_nonce": getattr(request, "csp_nonce", ""),
         "live_path": "/ws/live/",

@@ -51,13 +51,22 @@ def troubles() -> list[Trouble]:
         return [Trouble("the site", text, stops_site=True)]
 
 
+def warnings() -> list[str]:
+    """The lines of the banner. Trouble with a node's history stops nothing, so readiness leaves it out."""
+    return [trouble.text for trouble in troubles()] + [
+        f"The history of node {node} may have a gap, but payments go on: {encodable(text)}."
+        for node, view in connections().nodes.items()
+        if (text := view.status.get("history", {}).get("trouble")) and connections().is_up(node)
+    ]
+
+
 class Watch:
     def __init__(self) -> None:
         self._last_reported_text = ""
 
     async def event_if_changed(self) -> dict[str, Any] | None:
         await processes.refresh()
-        text = "\n".join(trouble.text for trouble in troubles())
+        text = "\n".join(warnings())
         if text == self._last_reported_text:
             return None
         self._last_reported_text = text

@@ -34,6 +34,12 @@ from consensus.protocol.types import majority
 _log = logging.getLogger(__name__)
 
 _GAUGE_FIELDS = (*(figure.name for figure in FIGURES if figure.is_gauge), "uptime_s")
+_HISTORY_GAUGES = {
+    "filling": "1: the node still fetches history from its peers.",
+    "missing_slots": "Slots that the node's history lacks.",
+    "bytes": "Size of the node's history.",
+    "trouble": "1: the node could not read or write its history.",
+}
 
 
 class Live(BankView):
@@ -140,6 +146,13 @@ class _BankCollector(Collector):
             gauge = GaugeMetricFamily(f"bank_node_{name}", f"{name} of the node.", labels=("node", "cluster"))
             for row in row_by_node.values():
                 gauge.add_metric(_label_values(row), getattr(row, name))
+            yield gauge
+        for name, text in _HISTORY_GAUGES.items():
+            gauge = GaugeMetricFamily(f"bank_node_history_{name}", text, labels=("node", "cluster"))
+            for row in row_by_node.values():
+                if row.history is not None:
+                    value = getattr(row.history, name)
+                    gauge.add_metric(_label_values(row), bool(value) if name == "trouble" else value)
             yield gauge
         yield from _counter_metrics(row_by_node)
         yield CounterMetricFamily(

@@ -5,6 +5,8 @@ from __future__ import annotations
 from statistics import mode
 from typing import Final
 
+import msgspec
+
 from bankweb.orchestration import processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
@@ -50,6 +52,7 @@ def node_row(node: NodeId) -> schemas.Node:
         clock=None if clock_reading is None else clock_reading.document(),
         actions=list(filter(processes.is_offered, actions_in(state))),
         reason=_why_down(node) if state == "down" else "",
+        history=msgspec.convert(view.status.get("history"), schemas.NodeHistory | None),
     )
 
 

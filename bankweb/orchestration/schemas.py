@@ -43,6 +43,15 @@ else:
     )
 
 
+class NodeHistory(Body):
+    """The node's copy of its cluster's history of transfers."""
+
+    filling: Annotated[bool, about("Whether it still fetches parts from its peers.")]
+    missing_slots: int
+    bytes: int
+    trouble: Annotated[str, about("Why it could not read or write its files; otherwise empty.")]
+
+
 class Node(_NodeWithFigures):
     uptime_s: float
     clock: Annotated[
@@ -51,6 +60,7 @@ class Node(_NodeWithFigures):
     ]
     actions: Annotated[list[str], about("The actions that are possible now.")]
     reason: Annotated[str, about("Why it is down; empty in every other state.")]
+    history: Annotated[NodeHistory | None, about("Null until it has reported, and for releases up to 0.6.")]
 
 
 class NodeDetail(Node):

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from consensus.protocol.messages.control import Telemetry
 from consensus.supervisor import control_socket
 from tests.site.fakes import FakeWorker, Site, until
 
@@ -57,6 +58,24 @@ async def _wait_until_ready(site: Site, workers: Workers) -> None:
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
     assert (await site.get("/api/health/ready/")).json["disks"] == []
+
+
+async def test_trouble_with_a_history_is_shown_and_leaves_the_bank_ready(
+    site: Site, workers: Workers
+) -> None:
+    from bankweb.orchestration import disks
+
+    history = {"filling": True, "missing_slots": 4, "bytes": 2048, "trouble": "writing x failed"}
+    await workers[2].send(Telemetry(99, {**workers[2].status, "history": history}, [], 0))
+    await until(disks.warnings)
+    await _wait_until_ready(site, workers)
+    nodes = (await site.get("/api/nodes/")).json["results"]
+    assert [node["history"] for node in nodes[:2]] == [None, history]
+    page, metrics = (await site.get("/")).text, (await site.get("/api/metrics/")).text
+    assert "KB, filling" in page and "writing x failed" in page
+    assert "node 2" in (await disks.Watch().event_if_changed())["detail"]
+    for name in ("filling", "trouble"):
+        assert f'bank_node_history_{name}{{cluster="1",node="2"}} 1' in metrics
 
 
 async def test_a_node_on_a_full_disk_says_why_it_is_down(
