@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.ledger import accounts, bulk_views, transactions
+from bankweb.ledger import accounts, bulk_views, statements, transactions
 
 urlpatterns = [
     path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
@@ -35,6 +35,16 @@ urlpatterns = [
         "accounts/<int:account>/replicas/",
         open_to_viewers(accounts.AccountReplicas.as_view()),
         name="api-account-replicas",
+    ),
+    path(
+        "accounts/<int:account>/statement/",
+        open_to_viewers(statements.AccountStatement.as_view()),
+        name="api-statement",
+    ),
+    path(
+        "accounts/<int:account>/statement.csv",
+        open_to_viewers(statements.AccountStatementCsv.as_view()),
+        name="api-statement-csv",
     ),
     path("ambient/", open_to_viewers(transactions.AmbientTraffic.as_view()), name="api-ambient"),
     path("audit/", open_to_viewers(accounts.Audit.as_view()), name="api-audit"),

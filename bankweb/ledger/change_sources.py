@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable
@@ -29,15 +28,6 @@ class Source(NamedTuple):
 
     bulk_id: str = ""
     name: str = ""
-    created: datetime.datetime | None = None
-
-
-class Stretch(NamedTuple):
-    """Consecutive versions with one source, or with none that is known, and the balance after the last."""
-
-    versions: Gap
-    source: Source | None = None
-    balance: int | None = None
 
 
 Known = dict[tuple[int | None, int], tuple[Source, int]]
@@ -70,7 +60,7 @@ async def _add_inherited(known: Known) -> None:
     """The changes of a bulk request that restores have kept whole also belong to the later incarnations."""
     if not any(undone.is_past(ran_in) for ran_in, _ in known):
         return
-    lineage, _ = await undone.lineage()
+    lineage = await undone.lineage()
     inherited = {key: change for key, change in known.items() if key[0] in lineage[1:]}
     whole = await read(
         _whole_bulks, {source.bulk_id for source, _ in inherited.values()}, await undone.origins()
@@ -91,7 +81,7 @@ def _changes_by_bulks(account: AccountId) -> Known:
     known: Known = {}
     rows = BulkChanges.objects.filter(block=account // BLOCK_ACCOUNTS).order_by("-pk")[:ROWS_READ_MAX]
     for packed, incarnation, bank, *source in rows.values_list(
-        "changes", "bulk__incarnation", "bulk__bank", "bulk_id", "bulk__name", "bulk__created"
+        "changes", "bulk__incarnation", "bulk__bank", "bulk_id", "bulk__name"
     ):
         if undone.is_other_bank(bank):
             continue
@@ -102,33 +92,14 @@ def _changes_by_bulks(account: AccountId) -> Known:
     return known
 
 
-def stretches_of(gap: Gap | None, known: Known) -> list[Stretch]:
-    """``gap`` divided by source, newest first."""
-    if gap is None:
-        return []
-    stretches: list[Stretch] = []
-    below = gap.last_version
-    versions = (version for incarnation, version in known if incarnation == gap.incarnation)
-    for version in sorted((v for v in versions if gap.first_version <= v <= below), reverse=True):
-        source, balance = known[gap.incarnation, version]
-        if version < below:
-            stretches.append(Stretch(Gap(gap.incarnation, version + 1, below)))
-        if stretches and stretches[-1].source == source:
-            stretches[-1] = stretches[-1]._replace(
-                versions=stretches[-1].versions._replace(first_version=version)
-            )
-        else:
-            stretches.append(Stretch(Gap(gap.incarnation, version, version), source, balance))
-        below = version - 1
-    if below >= gap.first_version:
-        stretches.append(Stretch(gap._replace(last_version=below)))
-    return stretches
-
-
 def gap_document(gap: Gap, known: Known) -> schemas.Gap:
-    sources = [
-        schemas.GapSource(versions.first_version, versions.last_version, balance, source.bulk_id or None)
-        for versions, source, balance in stretches_of(gap, known)
-        if source is not None and balance is not None
-    ]
+    versions = (version for incarnation, version in known if incarnation == gap.incarnation)
+    sources: list[schemas.GapSource] = []
+    for version in sorted((v for v in versions if gap.first_version <= v <= gap.last_version), reverse=True):
+        source, balance = known[gap.incarnation, version]
+        bulk = source.bulk_id or None
+        if sources and (sources[-1].bulk, sources[-1].first_version) == (bulk, version + 1):
+            sources[-1].first_version = version
+        else:
+            sources.append(schemas.GapSource(version, version, balance, bulk))
     return schemas.Gap(gap.incarnation, gap.first_version, gap.last_version, gap.why, sources)

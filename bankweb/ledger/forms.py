@@ -93,6 +93,13 @@ class FilterForm(forms.Form):
         return {name: value for name, value in self.cleaned_data.items() if value}
 
 
+class DatesForm(forms.Form):
+    """The period of an account's statement."""
+
+    since = forms.DateField(label="First day", required=False, widget=forms.DateInput({"type": "date"}))
+    until = forms.DateField(label="Last day", required=False, widget=forms.DateInput({"type": "date"}))
+
+
 # --- a transfer form that was refused because the session had changed -----------------------------
 # This happens if the user has signed out, or signed in again, since the form was loaded. The form's values
 # are put into a query string, from which the transactions page fills in the form again.

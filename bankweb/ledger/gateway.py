@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import datetime
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -23,8 +24,15 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import bank_identity
 from bankweb.rest.problems import Problem
 from consensus.client.bank import BankClient
-from consensus.client.errors import ClientError, ClientSaturatedError
+from consensus.client.errors import (
+    ClientError,
+    ClientSaturatedError,
+    HistoryError,
+    ReadError,
+    UnknownAccountError,
+)
 from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, ReadValues, TxResult
+from consensus.client.statement import Request, Statement
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
@@ -44,6 +52,7 @@ YIELD_EVERY: Final = 250
 AMBIENT_CHANGES_MAX: Final = 72_000
 """Those of an hour."""
 OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
+_HISTORY_CODES: Final = {"busy": "overloaded", "reset": "conflict", "unbalanced": "conflict"}
 _NO_ID: Final = TxId(b"", 0)
 
 
@@ -253,6 +262,24 @@ class Gateway:
         with _client_errors_as_problems():
             return await client.read((account,), level, bound_ms=bound_ms, versions=versions)
 
+    async def statement(
+        self,
+        account: AccountId,
+        limit: int,
+        since: datetime.date | None = None,
+        until: datetime.date | None = None,
+        cursor: str | None = None,
+        *,
+        whole_bulks: bool = False,
+    ) -> Statement:
+        try:
+            request = Request.checked(account, since, until, limit, cursor)
+        except ValueError as error:  # its text begins with the argument's name
+            raise Problem("invalid", str(error), str(error).partition(":")[0]) from error
+        client = await self.client()
+        with _client_errors_as_problems():
+            return await client.statement_for(request._replace(whole_bulks=whole_bulks))
+
 
 @contextlib.contextmanager
 def _client_errors_as_problems() -> Iterator[None]:
@@ -260,6 +287,13 @@ def _client_errors_as_problems() -> Iterator[None]:
         yield
     except ClientSaturatedError as error:
         raise Problem("overloaded", str(error)) from error
+    except UnknownAccountError as error:
+        raise Problem("not_found", str(error), "account") from error
+    except ReadError as error:
+        detail = str(error).partition("; read again")[0]
+        raise Problem("refused", detail, extra={"reason": error.values.reason or "unavailable"}) from error
+    except HistoryError as error:
+        raise Problem(_HISTORY_CODES[error.reason], str(error), extra={"reason": error.reason}) from error
     except ClientError as error:
         raise Problem("unavailable", str(error)) from error
 

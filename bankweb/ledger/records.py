@@ -490,10 +490,6 @@ def page(before: int, limit: int, outcome: str = "") -> Sequence[Kept]:
     return list(rows.order_by("-pk")[:limit])
 
 
-def oldest_answered_at() -> datetime.datetime | None:
-    return Kept.objects.order_by("pk").values_list("created", flat=True).first()
-
-
 def final_bodies(txs: Sequence[str]) -> dict[str, bytes]:
     bodies: dict[str, bytes] = {}
     for start in range(0, len(txs), IDS_PER_QUERY_MAX):

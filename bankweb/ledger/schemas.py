@@ -251,6 +251,36 @@ class AccountReplicas(Body):
     replicas: list[AccountReplica]
 
 
+class StatementLine(Body):
+    """A committed transfer. The lines of one bulk share their `id`, `version` and `balance`."""
+
+    id: str
+    time: Time
+    amount: Annotated[int, about("Negative for a debit.")]
+    partner: Annotated[int | None, about("Null if several accounts are on the other side.")]
+    version: int
+    balance: Annotated[int, about("After this version.")]
+
+
+class StatementGap(Body):
+    """Consecutive changes of which only the net amount is known."""
+
+    cause: Literal["upgrade", "restore", "retention", "unreachable", "lost"]
+    amount: int
+    first_version: int
+    last_version: int
+    brought_forward: Annotated[bool, about("It is older than every line, and part of `opening_balance`.")]
+    detail: str
+
+
+class Statement(Page[StatementLine]):
+    account: int
+    gaps: list[StatementGap]
+    opening_balance: Annotated[int, about("Before the oldest line of this page.")]
+    closing_balance: Annotated[int, about("After the newest line of this page.")]
+    complete: Annotated[bool, about("Whether this page has no gap.")]
+
+
 # The number of accounts in a range, and their lowest, highest and total balance.
 class AccountSummary(Body):
     """`min` and `max` are null when the range holds no account."""

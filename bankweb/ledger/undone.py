@@ -55,11 +55,11 @@ async def _learn_origin(cluster: Cluster) -> None:
             known[cluster.id] = reply["incarnation"], identity(), msgspec.convert(reply["origin"], Origin)
 
 
-async def lineage() -> tuple[list[int], bool]:
-    """The present incarnation and those that it was restored from, and whether the last began empty."""
+async def lineage() -> list[int]:
+    """The present incarnation and those that it was restored from."""
     # A cluster that was added later has a shorter past.
     origin = max((await origins()).values(), key=lambda each: len(each.ancestors), default=Origin())
-    return [incarnation(), *(ancestor.incarnation for ancestor in origin.ancestors)], origin.complete
+    return [incarnation(), *(ancestor.incarnation for ancestor in origin.ancestors)]
 
 
 def is_past(ran_in: int | None, bank: str | None = "") -> bool:

@@ -1,6 +1,6 @@
 """Paginated lists: ``{"results": […], "next": URL or null}``.
 
-The URL of the next page has a *cursor* in its query string: an integer that marks where that page starts.
+The URL of the next page has a *cursor* in its query string, which marks where that page starts.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LIMIT: Final = Param(
 )
 
 
-def next_url(request: HttpRequest, cursor: int | None) -> str | None:
+def next_url(request: HttpRequest, cursor: int | str | None) -> str | None:
     """The member ``next`` of a page. ``cursor`` is the start of the next page, or None on the last page."""
     if cursor is None:
         return None

@@ -769,9 +769,12 @@ class BankClient:
             ReadError, SecretError: the account's cluster did not answer by the deadline.
             HistoryError: the nodes are busy, or the bank was reset or restored since the first page.
         """
+        return await self.statement_for(Request.checked(account, since, until, limit, cursor), deadline_s)
+
+    async def statement_for(self, request: Request, deadline_s: float | None = None) -> Statement:
+        """Internal: :meth:`statement`, once its arguments are checked."""
         from consensus.client.statement_call import read_statement  # loads NumPy
 
-        request = Request.checked(account, since, until, limit, cursor)
         self._require_accounts((request.account,))
         self.require_running()
         read = partial(self.read, [request.account], deadline_s=self._timeout_s(deadline_s))

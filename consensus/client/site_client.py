@@ -6,10 +6,12 @@ import asyncio
 import logging
 import math
 import secrets
+import sys
 import time
 import zlib
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final, NamedTuple, TypeVar
+from urllib.parse import parse_qs, urlencode, urlsplit
 
 import msgspec
 
@@ -24,8 +26,14 @@ from consensus.client.arguments import (
 )
 from consensus.client.bank import BankClient
 from consensus.client.bulks import Save
-from consensus.client.checks import attach_result, require_complete
-from consensus.client.errors import ClientError, SecretError, UnknownTransactionError, UnreachableError
+from consensus.client.checks import attach_result, read_error, require_complete
+from consensus.client.errors import (
+    ClientError,
+    HistoryError,
+    SecretError,
+    UnknownTransactionError,
+    UnreachableError,
+)
 from consensus.client.rest import Answer, RestApi
 from consensus.client.results import (
     ABORTED,
@@ -42,6 +50,7 @@ from consensus.client.results import (
     from_json,
 )
 from consensus.client.session import OnDone
+from consensus.client.statement import Request, Statement, time_of
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
@@ -63,6 +72,12 @@ BULK_TIMEOUT_S: Final = 30.0
 """Longer than the 20 s after which the site answers that a bulk request is still running."""
 RESUMABLE_S: Final = 23 * 3_600.0
 """The site forgets an Idempotency-Key after 24 hours, and would then run its transfers again."""
+STATEMENT_LINES_MAX: Final = 10_000
+"""A site sends at most so many lines in one answer."""
+STATEMENT_TIMEOUT_S: Final = 30.0
+"""For one answer. The site may first wait several seconds for each node that hangs."""
+_LAST_MS: Final = 253_402_300_799_999
+"""The end of the year 9999, the latest time that a query can name."""
 _CODES: Final = {name: code for code, name in STATUS_NAMES.items()} | {"undone": NOT_RUN}
 _OUTLIVED: Final = {"restored", "undone"}
 TOKEN_REFUSED: Final = (
@@ -448,6 +463,46 @@ class SiteClient(BankClient):
         values = {account: (body["version"], body["balance"])}
         slot = body["position"]["slot"]
         return ReadValues("ok", None, body["cluster"], slot, values, body["epoch"], body["latency_ms"])
+
+    async def statement_for(self, request: Request, deadline_s: float | None = None) -> Statement:
+        """A long statement takes several requests."""
+        self._require_accounts((request.account,))
+        self.require_running()
+        bounds = {"since": request.since_ms, "until": request.until_ms}
+        times = {name: time_of(min(max(0, ms), _LAST_MS)) for name, ms in bounds.items() if ms is not None}
+        pages: list[Statement] = []
+        left, cursor = request.limit or sys.maxsize, str(request.cursor) if request.cursor else None
+        while left > 0 and (cursor or not pages):
+            query = urlencode(
+                {"limit": min(left, STATEMENT_LINES_MAX), **({"cursor": cursor} if cursor else times)}
+            )
+            page = await self._statement_page(request.account, query, deadline_s)
+            pages.append(page)
+            left -= len(page.results)
+            cursor = page.next and parse_qs(urlsplit(page.next).query)["cursor"][0]
+        lines = [line for page in pages for line in page.results]
+        gaps = [gap for page in pages for gap in page.gaps]
+        opening, closing = pages[-1].opening_balance, pages[0].closing_balance
+        return Statement(request.account, lines, gaps, opening, closing, not gaps, cursor)
+
+    async def _statement_page(self, account: AccountId, query: str, deadline_s: float | None) -> Statement:
+        until_s = self._absolute_deadline(STATEMENT_TIMEOUT_S if deadline_s is None else deadline_s)
+        path = f"accounts/{account}/statement/?{query}"
+        answer, _ = await self._request_with_retries(until_s, "GET", path, busy=())
+        if not isinstance(answer, Answer):
+            raise read_error(_refused_read("no_answer", str(answer)))
+        if answer.status == 200:
+            return msgspec.convert(answer.body, Statement)
+        reason, detail = _error_reason(answer), _error_detail(answer)
+        if answer.status == 400:
+            raise ValueError(detail)
+        if answer.status == 404 and "field" not in answer.body:
+            raise ClientError(
+                f"{self._api.address} has no statements, which need release 0.7; upgrade the bank"
+            )
+        if reason in ("busy", "reset", "unbalanced"):
+            raise HistoryError(detail, reason)
+        raise read_error(_refused_read(reason, detail))
 
     # --- requests ---------------------------------------------------------
 

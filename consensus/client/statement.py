@@ -93,11 +93,14 @@ class Cursor(NamedTuple):
 
 
 class Request(NamedTuple):
+    """With ``whole_bulks``, ``limit`` counts a bulk as one line, and the page does not end inside one."""
+
     account: AccountId
     since_ms: int | None
     until_ms: int | None
     limit: int | None
     cursor: Cursor | None
+    whole_bulks: bool = False
 
     @classmethod
     def checked(cls, account: object, since: object, until: object, limit: object, cursor: object) -> Request:

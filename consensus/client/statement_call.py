@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import Final
 
 from consensus.client import checks
 from consensus.client.account_changes import AccountChanges
@@ -12,6 +13,9 @@ from consensus.client.results import ReadValues
 from consensus.client.statement import Cursor, Gap, Line, Request, Statement, time_of
 from consensus.history.blocks import Change
 from consensus.protocol.types import TxId
+
+WHOLE_BULKS_LINES: Final = 10_000
+"""A page of whole bulks takes no further one once it has so many lines."""
 
 
 async def read_statement(
@@ -28,7 +32,7 @@ async def read_statement(
         changes = AccountChanges(account, clusters)
         if request.cursor is None:
             cursor = await _narrowed(changes, cursor, request.since_ms, request.until_ms)
-        page = await _read_page(changes, cursor, request.limit, client.topology.initial_balance)
+        page = await _read_page(changes, cursor, request, client.topology.initial_balance)
     _require_incarnation(client, cursor)
     return page
 
@@ -71,14 +75,14 @@ async def _around(changes: AccountChanges, top: int, time_ms: int) -> tuple[Chan
     return before, after
 
 
-async def _read_page(changes: AccountChanges, start: Cursor, limit: int | None, initial: int) -> Statement:
+async def _read_page(changes: AccountChanges, start: Cursor, request: Request, initial: int) -> Statement:
     """``initial`` is the balance at version 0."""
     lines: list[Line] = []
     gaps: list[Gap] = []
     version, skip, balance = start.version, start.skip, start.balance
-    while version > start.floor and len(lines) != limit:
-        room = None if limit is None else limit - len(lines)
-        change = await changes.newest(version, above=max(0, start.floor - 1), lines_ahead=room or 2**62)
+    room = request.limit or 2**62
+    while version > start.floor and room > 0:
+        change = await changes.newest(version, above=max(0, start.floor - 1), lines_ahead=room)
         if change is None or change.version < version:
             first, earlier = (1, initial) if change is None else (change.version + 1, change.balance)
             cause, detail = changes.explain()
@@ -88,9 +92,13 @@ async def _read_page(changes: AccountChanges, start: Cursor, limit: int | None, 
         if change.balance != balance + sum(amount for _, amount in change.lines[:skip]):
             raise HistoryError(f"version {version} of account {start.account} does not add up", "unbalanced")
         id, when = str(TxId(change.session, change.number)), time_of(change.time_ms)
-        for partner, amount in change.lines[skip:][:room]:
+        taken = change.lines[skip : None if request.whole_bulks else skip + room]
+        for partner, amount in taken:
             lines.append(Line(id, when, amount, partner or None, version, change.balance))
             balance, skip = balance - amount, skip + 1
+        room -= 1 if request.whole_bulks else len(taken)
+        if request.whole_bulks and len(lines) >= WHOLE_BULKS_LINES:
+            room = 0
         if skip >= len(change.lines):
             version, skip = version - 1, 0
     rest = start._replace(version=version, skip=skip, balance=balance)

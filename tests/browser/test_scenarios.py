@@ -155,14 +155,13 @@ def test_replicas_that_differ_are_shown_on_the_live_bank(visit: Visit) -> None:
 
 
 def _open_recorded_transfer(page: Page, account: int) -> None:
-    """The site does not store a scenario's transfer, so the account page finds it in the recording."""
-    path = f"/accounts/{account}/"
-    until_blocking(lambda: "#steps" in page.request.get(f"{path}?part=recorded").text(), "it is recorded")
-    page.goto(path)
-    page.locator("main a[href$='#steps']").first.click()
+    """The site does not store a scenario's transfer, so *Play* on the account's page opens the recording."""
+    page.goto(f"/accounts/{account}/")
+    play = page.locator(".statement").get_by_role("link", name="Play").first
+    until_blocking(lambda: page.request.get(play.get_attribute("href")).ok, "it is recorded")
+    play.click()
     expect(page.locator("#steps")).to_be_visible()
-    page.goto(path)
-    page.get_by_role("link", name="Open the recording").click()
+    page.goto(f"{page.url.partition('?')[0]}?account={account}#recorded-title")
     page.locator("body[data-replay-ready]").wait_for()
     expect(page.locator("[data-recorded-rows] [data-account]").first).to_have_text(str(account))
     open_view(page, "Nodes")

@@ -6,6 +6,7 @@ import io
 import socket
 import subprocess
 import sys
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -29,6 +30,7 @@ from consensus.cli.shell.commands import COMMANDS, Shell
 from consensus.cli.shell.local import LocalBackend, log_entry
 from consensus.cli.shell.prompt import ShellCompleter, run_piped_commands, toolbar
 from consensus.cli.shell.rest import SiteBackend
+from consensus.client import Gap, Line, Statement
 from consensus.course.testset.parser import parse
 from consensus.course.testset.report import CommandResult, SetReport
 from consensus.protocol.messages.client import Level
@@ -63,6 +65,11 @@ class FakeBackend:
     async def balance(self, account: int, level: Level = Level.LINEARIZABLE, bound_ms: int = 0) -> Balance:
         self.calls.append(("balance", account, level, bound_ms))
         return Balance(account, 10, 0, 3, 1.0)
+
+    async def statement(self, account: int, limit: int) -> Statement:
+        self.calls.append(("statement", account, limit))
+        line = Line("id-1", datetime(2027, 1, 2, tzinfo=UTC), -3, 2, 5, 4)
+        return Statement(account, [line], [Gap("lost", 1, 3, 4, False, "it is [gone]")], 6, 4, False, "next")
 
     async def summary(self, first: int, last: int) -> Summary:
         self.calls.append(("summary", first, last))
@@ -162,6 +169,16 @@ async def test_balance_printbalance_and_printdb(session: Session) -> None:
     assert "A must be 1 or more" in await session.type("printbalance 9..1", fails=True)
     assert "B: must be a whole number" in await session.type("printbalance 9..x", fails=True)
     assert "n1 at slot 4: 5=9 (v1), 6=11 (v1), …" in await session.type("printdb")
+
+
+async def test_statement_prints_lines_gaps_and_balances(session: Session) -> None:
+    _, *rows = (" ".join(row.split()) for row in (await session.type("statement 1 7")).splitlines())
+    assert rows == [
+        "2027-01-02 00:00:00 5 -3 2 4",
+        "gap +1, versions 3 to 4: it is [gone]",
+        "opening balance 6, closing balance 4; not complete; there are older lines",
+    ]
+    assert session.backend.calls == [("statement", 1, 7)]
 
 
 async def test_printview_and_printlog(session: Session) -> None:
@@ -393,7 +410,7 @@ def test_bankshell_runs_piped_commands_on_a_real_bank() -> None:
     lines = [
         "send 1 2 3", "balance 2", "printbalance 2", "send 1 2 100", "fail 1", "send 1 2 1", "printview",
         "recover 1", "printbalance 1..10", "printdb", "printlog 2 3", "performance",
-        "send 1 3001 1", "flush", "balance 2",
+        "send 1 3001 1", "statement 2", "flush", "balance 2",
     ]  # fmt: skip
     process = subprocess.run(
         [sys.executable, "manage.py", "bankshell", "--nodes", "3"],
@@ -408,6 +425,7 @@ def test_bankshell_runs_piped_commands_on_a_real_bank() -> None:
     assert "aborted · insufficient_funds" in output
     assert "NEW-VIEW c1 ballot (2," in output
     assert "n2 at slot" in output
+    assert "opening balance 10, closing balance 14; complete" in output
     assert "2: 10 (version 0" in output
 
 

@@ -14,10 +14,13 @@ import pytest
 from consensus.client import (
     AbortedError,
     ClientError,
+    HistoryError,
     IncompleteError,
     OutcomeUnknownError,
+    ReadError,
     RefusedError,
     SecretError,
+    UnknownAccountError,
     UnreachableError,
     connect,
     site_client,
@@ -61,6 +64,27 @@ async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
         assert await bank.balances([1, 2]) == {1: 8, 2: 8}
     method, _, body, headers = site.received_requests[1]  # the first request fetched the list of clusters
     assert (method, body, headers["Authorization"]) == ("POST", {"legs": [[1, -2], [2, 2]]}, "Token tok")
+
+
+@pytest.mark.parametrize(
+    ("status", "problem", "kind", "text"),
+    [
+        (404, {"detail": "there is nothing at this address"}, ClientError, "need release 0.7"),
+        (400, {"detail": "cursor: bad", "field": "cursor"}, ValueError, "cursor: bad"),
+        (401, {}, SecretError, "token"),
+        (409, {"detail": "anew", "reason": "reset"}, HistoryError, "anew"),
+        (503, {"detail": "too many", "reason": "busy"}, HistoryError, "too many"),
+        (503, {"detail": "no leader", "reason": "no_majority"}, ReadError, "no leader"),
+    ],
+)
+async def test_statement_raises_what_it_would_by_folder(site: FakeSite, status, problem, kind, text) -> None:
+    site.answers["/api/accounts/1/statement/?limit=5"] = (status, problem)
+    async with connect(f"{site.url}/?token=tok") as bank:
+        with pytest.raises(kind, match=text) as raised:
+            await bank.statement(1, limit=5)
+        with pytest.raises(UnknownAccountError):
+            await bank.statement(61)
+    assert raised.type is kind and len(site.received_requests) == 2
 
 
 async def test_lost_response_is_retried_with_the_same_idempotency_key(site: FakeSite) -> None:

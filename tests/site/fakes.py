@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
+from collections import defaultdict
 from collections.abc import Callable
+from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
@@ -18,8 +20,9 @@ from django.conf import settings
 
 from consensus.client import restored
 from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
-from consensus.client.errors import ClientError, OperatorError
+from consensus.client.errors import ClientError, OperatorError, UnknownAccountError
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
+from consensus.client.statement import Line, Request, Statement
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.protocol import codec
 from consensus.protocol.messages import control
@@ -142,6 +145,7 @@ class FakeBank:
         stored: all outcomes, including those that count as forgotten.
         keep_flags: for each call of :meth:`submit`, whether the transaction was to be traced in full.
         closed: the clusters that refuse to open a session.
+        statements: pages to return, or errors to raise. Without any, a statement has all ``lines``.
     """
 
     def __init__(self, accounts: int, balance: int) -> None:
@@ -158,6 +162,9 @@ class FakeBank:
         self.keep_flags: list[bool] = []
         self.read_refusal = ""
         self.reads: list[tuple[Any, ...]] = []
+        self.lines: dict[int, list[Line]] = defaultdict(list)
+        self.statements: list[Statement | Exception] = []
+        self.statement_requests: list[Request] = []
         self.starts = self.closes = 0
         self.closed: set[int] = set()
         self._last_number = 0
@@ -221,6 +228,9 @@ class FakeBank:
         for account, delta in () if is_overdraft else deltas:
             self.balances[account] += delta
             self.versions[account] += 1
+            partner = next(other for other, _ in deltas if other != account)
+            after = self.versions[account], self.balances[account]
+            self.lines[account].insert(0, Line(str(tx_id), datetime.now(UTC), delta, partner, *after))
         leg_states = tuple(
             value for account, _ in deltas for value in (self.versions[account], self.balances[account])
         )
@@ -361,6 +371,20 @@ class FakeBank:
             return ReadValues("refused", self.read_refusal, 1, 0, {}, 0, 1.0)
         values = {account: (self.versions[account], self.balances[account]) for account in accounts}
         return ReadValues("ok", None, self.cluster_of(accounts[0]), len(self.stored), values, 0, 1.0)
+
+    async def statement_for(self, request: Request) -> Statement:
+        account = request.account
+        if account not in self.balances:
+            raise UnknownAccountError(account, len(self.balances))
+        self.statement_requests.append(request)
+        lines, balance = self.lines[account], self.balances[account]
+        whole = Statement(
+            account, lines, [], balance - sum(line.amount for line in lines), balance, True, None
+        )
+        page = self.statements.pop(0) if self.statements else whole
+        if isinstance(page, Exception):
+            raise page
+        return page
 
 
 def _after(progress: Progress, flight: Flight, result: TxResult) -> Progress:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-import time
-from pathlib import Path
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 from asgiref.sync import sync_to_async
 
-from consensus.protocol.messages.control import Telemetry
+from consensus.client import Gap, HistoryError, Line, Statement
+from consensus.client.statement import time_of
 from consensus.protocol.types import KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, record_of, restore_to, until
 
@@ -50,6 +50,11 @@ def replica_texts(page: str) -> dict[int, str]:
     return texts
 
 
+def table_rows(page: str) -> list[str]:
+    rows = re.findall(r"<tr.*?</tr>", page.split("<tbody>")[1], re.DOTALL)
+    return [" ".join(re.sub(r"<time.*?</time>|<[^>]*>", " ", row).split()) for row in rows]
+
+
 async def send_transfer(site: Site, sender: int, receiver: int, amount: int) -> str:
     answer = await site.post("/api/transactions/", {"sender": sender, "receiver": receiver, "amount": amount})
     return str(answer.json["id"])
@@ -63,12 +68,12 @@ async def test_page_shows_balance_per_node_and_the_transactions(site: Site, node
     page = (await site.get("/accounts/1/")).text
     # All three nodes show balance 11.
     assert [text.split()[1] for text in replica_texts(page).values()] == ["11"] * 3
-    for tx in (first_tx, second_tx, overdraft_tx):
-        assert f"/transactions/{tx}/" in page
-    assert "the sender has too little money" in page
+    assert re.findall(r'href="/transactions/([^/"]+)/"', page) == [second_tx, first_tx]
+    assert 'href="/transactions/?account=1"' in page
+    assert overdraft_tx in (await site.get("/transactions/?account=1")).text
     assert 'href="/accounts/5/"' in page and 'href="/accounts/2/"' in page
     assert "between 7 and 11" in page, "10 at first, then 7, then 11"
-    assert "Every change since the bank began" in page
+    assert "Complete" in page
     assert 'href="/accounts/1/"' in (await site.get("/transactions/")).text
     assert 'href="/accounts/1/"' in (await site.get(f"/transactions/{first_tx}/")).text
 
@@ -93,15 +98,51 @@ async def test_page_explains_why_a_node_differs_and_what_it_missed(site: Site, n
     assert "missed one change" in api_body["replicas"][1]["why"] and "no majority" in api_body["trouble"]
 
 
-async def test_changes_that_the_site_did_not_store_are_counted(
-    site: Site, nodes: Workers, bank: FakeBank
-) -> None:
-    await send_transfer(site, 1, 2, 3)
-    bank.balances[1], bank.versions[1] = 4, 6
+async def test_gaps_and_bulks_are_rows_that_add_up(site: Site, nodes: Workers, bank: FakeBank) -> None:
+    now = datetime.now(UTC)
+    lines = [Line("b-1", now, -2, partner, 9, 40) for partner in range(2, 32)] + [
+        Line("a-1", now, 5, None, 4, 90)
+    ]
+    gaps = [Gap("unreachable", 10, 5, 8, False, "far away"), Gap("upgrade", 75, 1, 3, True, "too old")]
+    bank.statements = [Statement(1, lines, gaps, 85, 40, False, None)]
     page = (await site.get("/accounts/1/")).text
-    assert "5 of its 6 changes are not known individually" in page
-    assert "balance-gap" in page
-    assert "/?account=1#recorded-title" in page
+    bulk, *others = table_rows(page)
+    assert bulk.startswith("9 30 transfers -2 to 2 -2 to 3") and bulk.endswith("-60 40")
+    assert others == [
+        "5–8 Gap. Far away +10 100",
+        "4 from several accounts +5 90",
+        "1–3 Brought forward. Too old +75 85",
+        "Opening balance 85",
+    ]
+    assert page.count("balance-gap") == 2 and "between 10 and 100" in page and "Not complete" in page
+    assert "load delay" in page, "it asks again for what cannot be reached"
+
+
+async def test_bulks_of_one_request_are_one_row(site: Site, nodes: Workers, bank: FakeBank) -> None:
+    bank.incarnation = 1
+    payroll = {"senders": [1, 1], "receivers": [2, 40], "amounts": [1, 2]}
+    answer = await site.post("/api/transactions/bulk/", payroll, headers={"Idempotency-Key": "k"})
+    page = (await site.get("/accounts/1/")).text
+    assert table_rows(page)[0] == "1–2 2 transfers -2 to 40 -1 to 2 in a bulk request -3 7"
+    assert f'href="{answer.json["url"]}"' in page
+
+
+async def test_dates_are_kept_by_older_pages_and_the_download(site: Site, nodes: Workers, bank: FakeBank):
+    cursor = "1_1_4_0_0_7"
+    bank.statements = [Statement(1, [Line("a-1", datetime.now(UTC), 1, 2, 5, 8)], [], 7, 8, True, cursor)]
+    page = (await site.get("/accounts/1/?since=2027-01-02&part=history", headers=HTMX_HEADERS)).text
+    assert f'href="?since=2027-01-02&amp;cursor={cursor}"' in page
+    assert "account-changed" not in (await site.get(f"/accounts/1/?cursor={cursor}")).text
+    first, second = bank.statement_requests
+    assert (time_of(first.since_ms), str(second.cursor)) == (datetime(2027, 1, 2, tzinfo=UTC), cursor)
+    assert 'href="/api/accounts/1/statement.csv?since=2027-01-02"' in page
+
+
+async def test_page_says_why_it_has_no_statement(site: Site, nodes: Workers, bank: FakeBank) -> None:
+    bank.statements = [HistoryError("the nodes are busy", "busy")]
+    for query, why in (("", "nodes are busy"), ("?cursor=x", "cursor: must be"), ("?until=x", "A date must")):
+        page = await site.get(f"/accounts/1/{query}")
+        assert (page.status, why in page.text, "None yet" in page.text) == (200, True, False)
 
 
 async def test_history_is_in_the_order_of_versions_and_names_its_gaps(
@@ -132,102 +173,39 @@ async def test_history_is_in_the_order_of_versions_and_names_its_gaps(
         path = body["next"]
     assert ids == ["1", "3", "5", "2", "6", "4"]
     assert gaps == [(10, 12), (6, 8), (1, 2)]
-    page = (await site.get("/accounts/1/")).text
-    assert re.findall(r'<td class="num">(4\d)</td>', page) == ["41", "45", "45", "46", "47"]
-    assert re.findall(r"versions (\d+) to (\d+)", page) == [("10", "12"), ("6", "8"), ("1", "2")]
 
 
-async def test_transfers_from_a_scenario_are_listed_from_the_recording(
-    site: Site, nodes: Workers, settings: Any, tmp_path: Path
-) -> None:
+async def test_only_lines_that_can_be_played_have_play(site: Site, nodes: Workers, bank: FakeBank) -> None:
     from bankweb.observatory.live import live_feed
 
-    settings.BANK_DATA = tmp_path
-    await live_feed().record()
-    # A transaction whose id has this prefix is traced in full.
-    tx = f"{KEPT_PREFIX.hex()}{'0' * 24}-7"
-    event = {"ts": time.time_ns() // 1_000, "n": 1, "cl": 1, "tx": tx}
-    await nodes[1].report(
-        {**event, "k": "tx.submit", "from": 12, "to": 1, "amt": 3},
-        {**event, "k": "tx.reply", "outcome": "committed", "ms": 2.0},
-    )
-    await until(lambda: any(row["id"] == tx for row in live_feed().state["tx"]))
-    await live_feed().close()
-    recorded_part = (await site.get("/accounts/1/?part=recorded")).text
-    assert "+3" in recorded_part and 'href="/accounts/12/"' in recorded_part
-    assert f"?tx={tx}#steps" in recorded_part
-    assert "no other transactions of this account" in (await site.get("/accounts/9/?part=recorded")).text
-
-
-async def test_truncated_history_does_not_claim_to_be_complete(
-    site: Site, nodes: Workers, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    from bankweb.ledger import account_history
-
-    monkeypatch.setattr(account_history, "ROWS_MAX", 2)
-    for _ in range(3):
-        await send_transfer(site, 1, 2, 1)
+    live_feed()
+    now, traced = datetime.now(UTC), f"{KEPT_PREFIX.hex()}{'0' * 24}"
+    sent = [(f"{traced}-2", now), ("ab-1", now), (f"{traced}-1", now.replace(year=2020))]
+    bank.lines[1] = [Line(id, time, 0, 2, 3 - age, 10) for age, (id, time) in enumerate(sent)]
     page = (await site.get("/accounts/1/")).text
-    assert "The chart has 2 of its 3 changes" in page and "Every change" not in page
-
-
-async def test_balance_after_an_unknown_outcome_is_shown_as_not_known(site: Site, nodes: Workers) -> None:
-    from bankweb.ledger import records
-
-    for tx, outcome, balance_text in (("5", "refused", "unchanged"), ("6", "unknown", "not known")):
-        await sync_to_async(records.store_transactions)([record_of(tx, outcome, (1, -1, 2, 1))])
-        row = (await site.get("/accounts/1/")).text.split("<tbody>")[1].split("</tr>")[0]
-        assert f'<span class="muted">{balance_text}</span>' in row
+    assert re.findall(r'href="/transactions/([^/"]+)/"', page) == [f"{traced}-2"]
 
 
 async def test_small_change_of_a_large_balance_is_visible(site: Site, nodes: Workers, bank: FakeBank) -> None:
     bank.balances[1] = 1_000_000
     await send_transfer(site, 1, 2, 3)
     page = (await site.get("/accounts/1/")).text
-    assert 'y2="50.0"' in page and '<span aria-hidden="true">999994</span>' in page
+    assert "V50.0 H100" in page and '<span aria-hidden="true">999994</span>' in page
 
 
-async def test_chart_omits_balances_from_before_a_reset(site: Site, nodes: Workers, bank: FakeBank) -> None:
-    from bankweb.ledger.account_history import history_of
-    from bankweb.orchestration.node_connections import connections
-
-    tx_before_reset = await send_transfer(site, 1, 2, 9)
-    # A new incarnation number tells the site that the bank was reset.
-    for worker in nodes.values():
-        await worker.send(Telemetry(99, {**worker.status, "incarnation": 2}, [], 0))
-    await until(lambda: all(view.status["incarnation"] == 2 for view in connections().nodes.values()))
-    bank.balances[1], bank.versions[1] = 10, 0
-    page = (await site.get("/accounts/1/")).text
-    assert "It has its initial balance" in page and "Balance of account 1 from" not in page
-    assert tx_before_reset in page, "the list still shows the transaction from before the reset"
-    tx_after_reset = await send_transfer(site, 1, 2, 1)
-    rows = (await history_of(1)).rows
-    assert [(row["id"], row["reset_follows"]) for row in rows] == [
-        (tx_after_reset, False),
-        (tx_before_reset, True),
-    ]
-
-
-async def test_statement_follows_an_account_through_a_restore(site: Site, nodes: Workers, bank: FakeBank):
-    from bankweb.ledger.account_history import history_of
-
+async def test_stored_transactions_follow_an_account_through_a_restore(site: Site, nodes, bank: FakeBank):
     bank.incarnation = 1
     kept, lost = await send_transfer(site, 1, 2, 3), await send_transfer(site, 1, 2, 1)
     restore_to(bank, nodes, (1, 1, 0))
-    bank.balances[1], bank.versions[1] = 7, 1
-    page = (await site.get("/accounts/1/")).text
-    assert "restored from a backup" in page and "every account had" not in page
-    assert "not stored:" not in page and "between 7 and 10" in page
-    bank.versions[1] = 2  # by somebody else
+    bank.balances[1], bank.versions[1] = 7, 2  # somebody else has made the second version anew
     new = await send_transfer(site, 1, 2, 2)
-    history = await history_of(1, version=3)
-    assert [(row["id"], row["undone"]) for row in history.rows] == [(new, False), (lost, True), (kept, False)]
-    assert [change.version for change in history.changes] == [1, 3]
-    gaps = (await site.get("/api/transactions/?account=1")).json["gaps"]
-    assert [(gap["first_version"], gap["last_version"]) for gap in gaps] == [(2, 2)]
-    restore_to(bank, nodes)  # nothing is inherited
-    bank.balances[1], bank.versions[1] = 10, 0
-    assert "every account had 10 again" in (await site.get("/accounts/1/")).text
+    listed = (await site.get("/api/transactions/?account=1")).json
+    assert [(row["id"], row["undone"]) for row in listed["results"]] == [
+        (new, False),
+        (lost, True),
+        (kept, False),
+    ]
+    assert [(gap["first_version"], gap["last_version"]) for gap in listed["gaps"]] == [(2, 2)]
 
 
 async def test_moved_account_is_shown_in_its_new_cluster(site: Site, nodes: Workers, bank: FakeBank) -> None:
@@ -289,7 +267,7 @@ async def test_replica_table_is_resent_only_after_a_change(site: Site, nodes: Wo
     assert (update.status, update.headers["hx-trigger"]) == (200, "account-changed")
     assert "<html" not in update.text and "7" in replica_texts(update.text)[1]
     history_part = await site.get("/accounts/1/?part=history", headers=HTMX_HEADERS)
-    assert "<html" not in history_part.text and "Its transactions" in history_part.text
+    assert "<html" not in history_part.text and "Its transfers" in history_part.text
 
 
 async def test_unknown_account_gives_404_and_invalid_search_redirects(site: Site, nodes: Workers) -> None:
@@ -313,3 +291,4 @@ async def test_unknown_account_gives_404_and_invalid_search_redirects(site: Site
 async def test_page_renders_when_no_node_is_connected(site: Site) -> None:
     page = await site.get("/accounts/1/")
     assert page.status == 200 and "No node reports its balance now" in page.text
+    assert "once cluster 1 answers again" in page.text

@@ -380,16 +380,15 @@ async def test_a_restore_between_the_click_and_the_first_transfer_stops_the_paym
 
 
 @pytest.mark.parametrize(("slot", "is_named"), [(1, True), (0, False)])
-async def test_a_statement_names_the_bulk_that_a_restore_has_kept(
+async def test_an_accounts_gap_names_the_bulk_that_a_restore_has_kept(
     clerk: Clerk, bank: FakeBank, workers, slot, is_named
 ):
-    from bankweb.ledger.account_history import history_of
-
     bank.incarnation = 1
     await clerk.confirm(await clerk.preview("1,2,1\n"))
     restore_to(bank, workers, (1, slot, slot))
-    [stretch] = (await history_of(2, version=1)).latest_stretches
-    assert (stretch.source is not None) == is_named
+    await clerk.site.post("/api/transactions/", {"sender": 2, "receiver": 5, "amount": 1})
+    [gap] = (await clerk.site.get("/api/transactions/?account=2")).json["gaps"]
+    assert bool(gap["sources"]) == is_named
 
 
 async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank: FakeBank):
@@ -465,19 +464,12 @@ async def test_rows_that_may_still_run_are_not_offered_for_mending(clerk: Clerk,
 
 
 async def test_an_accounts_history_names_the_bulk_and_the_sites_own_traffic(clerk: Clerk, bank: FakeBank):
-    from bankweb.ledger.account_history import history_of
     from bankweb.ledger.gateway import gateway
 
     bank.incarnation = 1
     url = await clerk.confirm(await clerk.preview("1,2,1\n1,2,2\n"))
     await bank.submit((3, -1, 2, 1))
     await gateway().submit_ambient((2, -1, 4, 1))
-    stretches = (await history_of(2, version=4)).latest_stretches
-    assert [(each.versions[1:], each.source and each.source.bulk_id, each.balance) for each in stretches] == [
-        ((4, 4), "", 13),
-        ((3, 3), None, None),
-        ((1, 2), url.split("/")[-2], 13),
-    ]
     await clerk.site.post("/api/transactions/", {"sender": 2, "receiver": 5, "amount": 1})
     (gap,) = (await clerk.site.get("/api/transactions/?account=2")).json["gaps"]
     assert gap["sources"] == [

@@ -5,11 +5,15 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterator
+from datetime import date
 from typing import Any
 
 import pytest
 import websockets
 
+from consensus.cli.shell.rest import SiteBackend
+from consensus.client import HistoryError, connect, site_client
+from consensus.client.statement import Request
 from consensus.protocol import topology_file
 from consensus.trace import fold
 from tests.process.served import RunningBank, runbank
@@ -27,6 +31,7 @@ def shared_bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBan
     # One cluster of three nodes, and 90 accounts with a balance of 10 each.
     config.write_text(topology_file.dump(small_topology(1, 3, 90, 10)), encoding="utf-8")
     with runbank(data_folder, "--config", str(config)) as bank:
+        bank.folder = data_folder
         yield bank
     log = (data_folder / "logs" / "site.log").read_text(encoding="utf-8")
     assert "Traceback" not in log, log
@@ -123,6 +128,37 @@ async def test_the_live_stream_shows_transfers_failures_and_elections(bank: Runn
         )
     view_history = (await call_api(bank, "GET", "views/"))[1]["results"][0]
     assert view_history["views"][-1]["leader"] in (2, 3)
+
+
+async def test_a_statement_is_the_same_by_folder_by_url_and_in_the_shell(
+    bank: RunningBank, monkeypatch
+) -> None:
+    monkeypatch.setattr(site_client, "STATEMENT_LINES_MAX", 2)
+    async with connect(bank.folder) as by_folder, connect(bank.url) as by_url:
+        await by_url.transfer(1, 2, 3)
+        await by_folder.transfer_many([1] * 5, range(11, 16), [1] * 5)
+        await by_folder.submit([(1, 2), (3, -1), (4, -1)])
+        whole, page = await by_folder.statement(1), await by_folder.statement(1, limit=3)
+        assert [line.amount for line in whole.results] == [2, -1, -1, -1, -1, -1, -3]
+        for options in (
+            {},
+            {"limit": 3},
+            {"cursor": page.next},
+            {"since": date.min, "until": date.max},
+            {"since": whole.results[1].time, "limit": 5},
+            {"until": whole.results[0].time},
+        ):
+            assert await by_url.statement(1, **options) == await by_folder.statement(1, **options), options
+        shell = SiteBackend(bank.url, "")
+        assert await shell.statement(1, 3) == page
+        two_rows = await by_folder.statement_for(Request(1, None, None, 2, None, whole_bulks=True))
+        assert two_rows == await by_folder.statement(1, limit=6)
+        table = (await shell.download("accounts/1/statement.csv")).decode().splitlines()
+        assert [row.split(",")[3] for row in table[1:-1]] == [str(line.amount) for line in whole.results]
+        await shell.flush()
+        await by_url.transfer(1, 2, 1)
+        with pytest.raises(HistoryError, match="reset"):
+            await by_url.statement(1, cursor=page.next)
 
 
 async def test_batches_keep_the_total_and_the_replicas_equal(bank: RunningBank) -> None:

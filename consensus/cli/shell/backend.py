@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level
@@ -95,6 +96,8 @@ class Backend(Protocol):
         A read-your-writes (RYW) read is at least as new as anything that this object has read or written.
         ``bound_ms`` is the maximum staleness of a BOUNDED read.
         """
+
+    async def statement(self, account: AccountId, limit: int) -> Statement: ...
 
     async def replicas(self, account: AccountId) -> list[Replica]: ...
 

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from rich.console import Console
 from rich.markup import escape
-from rich.table import Table
+from rich.table import Column, Table
 
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
@@ -22,6 +22,7 @@ from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
 
 LOG_LINES: Final = 10
+STATEMENT_LINES: Final = 20
 BOUND_MS_MAX: Final = 60_000
 LATENCIES_MAX: Final = 10_000
 
@@ -39,6 +40,7 @@ COMMANDS: Final[dict[str, Command]] = {
         "ID [LEVEL]",
         "read an account: linearizable (default), lease, ryw, bounded[:MS] or eventual",
     ),
+    "statement": Command("ID [LINES]", "the newest transfers of an account, with its balance after each"),
     "printbalance": Command("ID", "balance of an account on every replica; A..B: a summary of a range"),
     "printdb": Command("", "accounts that changed since the reset, on every node"),
     "printview": Command("", "every leader change (NEW-VIEW) since the reset, and each node's next slot"),
@@ -49,7 +51,9 @@ COMMANDS: Final[dict[str, Command]] = {
     "performance": Command("", "latency of this shell's transfers, and the leaders' figures"),
     "fail": Command("N", "node N ignores all messages and timers, as if disconnected (F in a test set)"),
     "recover": Command("N", "reconnect node N (R in a test set)"),
-    "flush": Command("", "reset: initial balances, empty logs"),
+    "flush": Command(
+        "", "reset: initial balances, empty logs, a new history (paxos-bank history FILE exports it)"
+    ),
     "load": Command("FILE", "read a CSV file of test sets"),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
@@ -131,6 +135,25 @@ class Shell:
         result = await self._backend.balance(_parse_integer(arguments[0], "ID"), level, bound_ms)
         details = f"version {result.version}, slot {result.slot}, {result.latency_ms:.1f} ms"
         self._console.print(f"{result.account}: {result.balance} ({details})")
+
+    async def _statement(self, arguments: list[str]) -> None:
+        limit = _parse_integer(arguments[1], "LINES") if len(arguments) > 1 else STATEMENT_LINES
+        if limit < 1:
+            raise ShellError("LINES: must be 1 or more")
+        page = await self._backend.statement(_parse_integer(arguments[0], "ID"), limit)
+        numbers = (Column(name, justify="right") for name in ("version", "amount", "partner", "balance"))
+        table = Table("time (UTC)", *numbers, box=None)
+        for line in page.results:
+            cells = (line.version, f"{line.amount:+}", line.partner or "several", line.balance)
+            table.add_row(f"{line.time:%Y-%m-%d %H:%M:%S}", *map(str, cells))
+        self._console.print(table if page.results else "no transfers")
+        for gap in page.gaps:
+            kind = "brought forward" if gap.brought_forward else "gap"
+            versions = f"versions {gap.first_version} to {gap.last_version}"
+            self._console.print(f"[yellow]{kind}[/yellow] {gap.amount:+}, {versions}: {escape(gap.detail)}")
+        balances = f"opening balance {page.opening_balance}, closing balance {page.closing_balance}"
+        older = "; there are older lines" if page.next else ""
+        self._console.print(f"{balances}; {'complete' if page.complete else 'not complete'}{older}")
 
     async def _printbalance(self, arguments: list[str]) -> None:
         first, dots, last = arguments[0].partition("..")

@@ -22,6 +22,7 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
+from consensus.client.statement import Statement
 from consensus.course.testset import prints
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet
@@ -82,6 +83,10 @@ class LocalBackend:
         version, balance = result.values[account]
         self._seen_versions.note_versions([(account, version)])
         return Balance(account, balance, version, result.slot, result.latency_ms)
+
+    async def statement(self, account: AccountId, limit: int) -> Statement:
+        with _backend_errors():
+            return await self._client.statement(account, limit=limit)
 
     async def _wait_caught_up(self, nodes: tuple[NodeId, ...]) -> None:
         statuses = await self._admin.statuses(nodes)

@@ -27,10 +27,12 @@ from consensus.cli.shell.backend import (
     Transfer,
 )
 from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
-from consensus.client.errors import UnreachableError
+from consensus.client.errors import ClientError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
+from consensus.client.site_client import open_site
+from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level
@@ -61,6 +63,7 @@ class SiteBackend:
             self._api = RestApi(url, token)
         except ValueError as error:
             raise BackendError(f"--site {error}") from error
+        self._url, self._token = url, token
         self._seen_versions = SeenVersions()
         self._run_id: int | None = None
         """The id of the last run of a test set. Commands such as ``printdb`` show the bank of that run."""
@@ -102,6 +105,13 @@ class SiteBackend:
         return Balance(
             account, body["balance"], body["version"], body["position"]["slot"], body["latency_ms"]
         )
+
+    async def statement(self, account: AccountId, limit: int) -> Statement:
+        try:
+            async with await open_site(self._url, self._token, "bankshell", TIMEOUT_S) as client:
+                return await client.statement(account, limit=limit)
+        except ClientError as error:
+            raise BackendError(str(error)) from error
 
     async def replicas(self, account: AccountId) -> list[Replica]:
         body = await self._request("GET", f"accounts/{account}/replicas/")

@@ -1,0 +1,115 @@
+"""The REST API for an account's statement: a page of it as JSON, or all of it as CSV."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+from collections.abc import AsyncIterator, Iterator
+from typing import Any, Final
+
+import msgspec
+from django.http import HttpRequest, StreamingHttpResponse
+from drf_spectacular.types import OpenApiTypes
+
+from bankweb.ledger import schemas
+from bankweb.ledger.gateway import gateway
+from bankweb.rest.cursors import LIMIT, next_url
+from bankweb.rest.fields import Param, read_query
+from bankweb.rest.problems import Problem, brief, invalid
+from bankweb.rest.schema import documented
+from bankweb.rest.views import BankView
+from consensus.client.site_client import STATEMENT_LINES_MAX
+from consensus.client.statement import Gap, Line, Statement
+from consensus.text_files.downloads import csv_text
+
+SINCE: Final = Param(
+    "since",
+    "str",
+    "The first day or time, such as `2027-01-31` or `2027-01-31T09:00`. The default zone is UTC.",
+)
+UNTIL: Final = Param("until", "str", "The last day, which is included, or a time, which is not.")
+CURSOR: Final = Param("cursor", "str", "Start of the page, taken from `next` of the previous page.")
+LINES: Final = LIMIT._replace(most=STATEMENT_LINES_MAX)
+CSV_COLUMNS: Final = ("kind", "time", "id", "amount", "partner", "version", "balance", "cause", "detail")
+
+
+class AccountStatement(BankView):
+    @documented("An account's statement", params=(SINCE, UNTIL, CURSOR, LINES), errors=(404, 409, 503))
+    async def get(self, request: HttpRequest, account: int) -> schemas.Statement:
+        """Every committed transfer of the account, however it was sent, newest first.
+
+        On each page, `opening_balance`, the lines, and the gaps that are not brought forward add up to
+        `closing_balance`. New transfers do not shift the later pages.
+
+        * 409 with the reason `reset`: the bank was reset or restored after the first page.
+        * 503: the account's own cluster does not answer, or the nodes are `busy` with other statements.
+        """
+        query = read_query(request, SINCE, UNTIL, CURSOR, LINES)
+        page = await gateway().statement(account, query["limit"], *_range_of(query), query["cursor"])
+        fields = msgspec.structs.asdict(page) | {"next": next_url(request, page.next)}
+        return msgspec.convert(fields, schemas.Statement, from_attributes=True)
+
+
+class AccountStatementCsv(BankView):
+    @documented(
+        "An account's whole statement as CSV",
+        {(200, "text/csv"): OpenApiTypes.STR},
+        params=(SINCE, UNTIL),
+        errors=(404, 503),
+    )
+    async def get(self, request: HttpRequest, account: int) -> StreamingHttpResponse:
+        """Newest first. A row's `kind` is `transfer`, `gap` or `brought_forward`, and the last is `opening`.
+
+        If the bank fails halfway, the last row is an `error` instead, and the download is cut off.
+        """
+        dates = _range_of(read_query(request, SINCE, UNTIL))
+        # A failure of the first page can still be answered with a status.
+        first_page = await gateway().statement(account, STATEMENT_LINES_MAX, *dates)
+        headers = {"Content-Disposition": f'attachment; filename="statement-{account}.csv"'}
+        return StreamingHttpResponse(_csv_pieces(first_page), "text/csv; charset=utf-8", headers=headers)
+
+
+def _range_of(query: dict[str, Any]) -> tuple[datetime.date | None, datetime.date | None]:
+    return _date_or_time("since", query["since"]), _date_or_time("until", query["until"])
+
+
+def _date_or_time(name: str, text: str | None) -> datetime.date | None:
+    if text is None:
+        return None
+    kind = datetime.date if len(text) <= len("2027-01-31") else datetime.datetime
+    try:
+        return kind.fromisoformat(text)
+    except ValueError:
+        raise invalid(name, f"must be like 2027-01-31 or 2027-01-31T09:00Z, not {brief(text)}") from None
+
+
+def newest_first(page: Statement) -> list[Line | Gap]:
+    """The lines of a page, with each gap at its place among them."""
+    entries: list[Line | Gap] = [*page.results, *page.gaps]
+    return sorted(entries, key=lambda each: -(each.version if isinstance(each, Line) else each.last_version))
+
+
+async def _csv_pieces(page: Statement) -> AsyncIterator[str]:
+    yield csv_text([CSV_COLUMNS]) + await asyncio.to_thread(csv_text, _csv_rows(page))
+    while page.next is not None:
+        try:
+            page = await gateway().statement(page.account, STATEMENT_LINES_MAX, cursor=page.next)
+        except Problem as problem:
+            yield csv_text([_csv_row(kind="error", detail=f"The older lines are missing: {problem.detail}")])
+            raise
+        yield await asyncio.to_thread(csv_text, _csv_rows(page))
+    yield csv_text([_csv_row(kind="opening", balance=page.opening_balance)])
+
+
+def _csv_rows(page: Statement) -> Iterator[list[object]]:
+    for entry in newest_first(page):
+        fields = msgspec.structs.asdict(entry)
+        if isinstance(entry, Line):
+            yield _csv_row(**fields | {"kind": "transfer", "time": entry.time.isoformat("T", "milliseconds")})
+        else:
+            kind = "brought_forward" if entry.brought_forward else "gap"
+            yield _csv_row(**fields, kind=kind, version=entry.last_version)
+
+
+def _csv_row(**cells: object) -> list[object]:
+    return [cells.get(column) for column in CSV_COLUMNS]

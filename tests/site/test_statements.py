@@ -1,0 +1,80 @@
+"""The REST routes of statements. ``test_end_to_end.py`` compares them with a real bank's."""
+
+from __future__ import annotations
+
+from datetime import UTC, date, datetime
+
+import pytest
+
+from consensus.client import Gap, HistoryError, Line, ReadError, ReadValues, Statement
+from consensus.client.statement import Request
+from tests.site.fakes import FakeBank, Site
+
+URL, CSV = "/api/accounts/1/statement/", "/api/accounts/1/statement.csv"
+NOON, CURSOR = datetime(2027, 1, 2, 12, tzinfo=UTC), "1_1_3_0_0_9"
+NEWER = Statement(
+    1, [Line("a-2", NOON, -3, 2, 6, 8)], [Gap("lost", 2, 4, 5, False, "gone")], 9, 8, False, CURSOR
+)
+OLDER = Statement(
+    1, [Line("a-1", NOON, 4, None, 3, 9)], [Gap("upgrade", -5, 1, 2, True, "old")], 5, 9, False, None
+)
+
+
+async def test_a_page_has_its_lines_gaps_and_the_address_of_the_next(site: Site, bank: FakeBank) -> None:
+    bank.statements = [NEWER, OLDER]
+    page = (await site.get(f"{URL}?since=2027-01-01&until=2027-01-02T13:00%2B01:00&limit=1")).json
+    assert page["results"] == [
+        {"id": "a-2", "time": "2027-01-02T12:00:00Z", "amount": -3, "partner": 2, "version": 6, "balance": 8}
+    ]
+    assert (page["gaps"][0]["cause"], page["opening_balance"], page["complete"]) == ("lost", 9, False)
+    assert (await site.get(page["next"])).json["next"] is None
+    assert bank.statement_requests[1] == Request.checked(1, date(2027, 1, 1), NOON, 1, CURSOR)
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["since=yesterday", "since=", "until=2027-02-30", "until=2026-01-01&since=2027-01-01", "cursor=7"],
+)
+async def test_a_bad_parameter_is_named(site: Site, query: str) -> None:
+    for url in (URL, CSV):
+        answer = await site.get(f"{url}?{query}")
+        assert (answer.status, answer.json["field"]) == (400, query.partition("=")[0])
+
+
+async def test_a_failure_has_its_status_and_reason(site: Site, bank: FakeBank) -> None:
+    down = ReadError("down", ReadValues("refused", "no_majority", 1, 0, {}, 0, 1.0))
+    for url in (URL, CSV):
+        bank.statements = [down, HistoryError("later", "busy"), HistoryError("anew", "reset")]
+        answers = [(await site.get(url)).json for _ in range(3)]
+        assert [(each["status"], each["reason"]) for each in answers] == [
+            (503, "no_majority"),
+            (503, "busy"),
+            (409, "reset"),
+        ]
+        assert (await site.get(url.replace("/1/", "/61/"))).json["field"] == "account"
+
+
+async def test_the_download_has_all_pages_with_their_gaps(site: Site, bank: FakeBank) -> None:
+    bank.statements = [NEWER, OLDER]
+    assert (await site.get(CSV)).text.splitlines() == [
+        "kind,time,id,amount,partner,version,balance,cause,detail",
+        "transfer,2027-01-02T12:00:00.000+00:00,a-2,-3,2,6,8,,",
+        "gap,,,2,,5,,lost,gone",
+        "transfer,2027-01-02T12:00:00.000+00:00,a-1,4,,3,9,,",
+        "brought_forward,,,-5,,2,,upgrade,old",
+        "opening,,,,,,5,,",
+    ]
+
+
+async def test_the_download_reads_a_page_at_a_time_and_shows_a_failure(
+    site: Site, bank: FakeBank, rf
+) -> None:
+    from bankweb.ledger.statements import AccountStatementCsv
+    from bankweb.rest.problems import Problem
+
+    bank.statements = [NEWER, HistoryError("anew", "reset")]
+    pieces = aiter(await AccountStatementCsv().get(rf.get(CSV), 1))
+    assert b"a-2" in await anext(pieces) and len(bank.statements) == 1
+    assert await anext(pieces) == b"error,,,,,,,,The older lines are missing: anew\n"
+    with pytest.raises(Problem):
+        await anext(pieces)
