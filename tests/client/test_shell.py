@@ -398,6 +398,12 @@ async def test_site_backend_reports_unreachable_site_and_invalid_url() -> None:
             SiteBackend(invalid_url, "")
 
 
+async def test_flush_of_a_live_bank_names_the_export(site: FakeSite, capsys) -> None:
+    site.answers["/api/reset/"] = (200, {})
+    await SiteBackend(site.url, "").flush()
+    assert "history FILE" in capsys.readouterr().err
+
+
 async def test_site_backend_takes_the_token_from_the_url(site: FakeSite) -> None:
     site.answers["/api/reset/"] = (200, {})
     await SiteBackend(f"{site.url}/?token=abc", "").flush()

@@ -16,6 +16,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from consensus.cli.command import HISTORY_ENDS
 from consensus.cli.shell.backend import (
     BackendError,
     Balance,
@@ -38,6 +39,7 @@ from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
 from consensus.redistribution.reshard import Reshard
+from consensus.supervisor.temporary_bank import to_stderr
 
 TOKEN_VARIABLE: Final = "PAXOS_BANK_TOKEN"
 TIMEOUT_S: Final = 120.0
@@ -217,6 +219,7 @@ class SiteBackend:
 
     async def flush(self) -> None:
         self._run_id = None
+        to_stderr(HISTORY_ENDS)
         await self._request("POST", "reset/")
         self._seen_versions.clear()
 
