@@ -89,7 +89,7 @@ def test_every_example_of_the_guide(
 
     balance_before = int(run(PROGRAMS[1]))
     assert f"21: {balance_before - 2}," in run(PROGRAMS[0])
-    assert len(CALLS) == 7
+    assert len(CALLS) == 8
     *fragments, save_and_pay, recover = FRAGMENTS
     for fragment in (*CALLS, *fragments):
         run(as_program(fragment))
