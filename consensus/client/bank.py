@@ -757,8 +757,8 @@ class BankClient:
         """The account's transfers, newest first, including every one that was acknowledged before the call.
 
         Args:
-            since, until: dates or datetimes, in UTC unless they have a zone. The range includes the whole
-                day of a date, but not the moment of a datetime that is given as ``until``.
+            since: a date or a datetime, in UTC unless it has a zone.
+            until: likewise. The range includes the whole day of a date, but not the moment of a datetime.
             limit: the number of lines on a page; None for all.
             cursor: the ``next`` of the page before. It remembers the range.
             deadline_s: how long to wait for the account's balance; None for the topology's deadline.

@@ -58,8 +58,8 @@ async def _narrowed(
 async def _around(changes: AccountChanges, top: int, time_ms: int) -> tuple[Change | None, Change | None]:
     """The last known change before a time, and the next known one.
 
-    Clocks differ, so times may go back. The search halves at fixed versions, whatever ``top`` is, and so two
-    ranges that meet at this time always share out the same lines.
+    Clocks differ, so times may go back. The search halves at fixed versions, and so two ranges that meet at
+    this time end at the same line, unless a later commit gets an earlier time.
     """
     before = after = None
     version = 0
