@@ -333,7 +333,7 @@
   moves: [pay 1 1-6.11 4, hold 1-3 TxPrepare, "1", kill 1, "3", deliver 1-3 TxPrepare]
   card: 6
   captions:
-    0: A peer can help even if nobody has a decision. The variant cooperative has all the rules of a textbook’s cooperative termination.
+    0: A peer can help even if nobody has a decision. Textbooks call this cooperative termination, and the variant cooperative plays it.
     2: The request for n3’s vote is held up.
     4: The coordinator dies before it has decided. n2 is in doubt, and n3 has not heard of A.
     5: n2 has waited too long. It asks the coordinator, which is down, and n3.
@@ -367,7 +367,7 @@
     7: n3 is blocked. It would have seen just the same if n2 had voted yes, and n1 had committed.
     8: n2 is back. Its disk shows that it has not voted yes.
     9: n3 keeps asking.
-    10: So n2 logs an abort record, and tells n3.
+    10: n2 has not voted yes, so it logs an abort record, and tells n3. In a textbook, it would have logged that with its no.
     12: A participant in doubt is blocked until it reaches somebody who has the decision, or who has not voted yes.
   questions:
     6:
@@ -458,10 +458,10 @@
     3: Account 1 has too little money, so cluster 1’s own vote is no. One no is enough, so it aborts A without waiting for the other vote.
     4: Cluster 2 gets the request for its vote. It does not know yet that A has aborted.
     6: Cluster 2 can do its part. It locks account 6, and votes yes. The 15 are only provisional, and nobody can spend them.
-    7: The abort arrives. Like a commit, it must survive a crash, so Paxos chooses its record.
+    7: The abort arrives. Like a commit, it must survive a crash, so its record needs a Paxos round.
     9: Cluster 2 undoes its part. Account 6 goes back to 10, and is unlocked.
     10: The yes has reached the coordinator, but a decision never changes.
-    11: Both accounts are as they were. A yes is a promise to commit if told to, and no commit.
+    11: Both accounts are as they were. With a yes, a participant only promises to commit if it is told to.
   questions:
     4:
       ask: How will cluster 2 vote?

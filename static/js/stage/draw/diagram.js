@@ -293,7 +293,7 @@ function arrowsOf(arrows, grid, pick) {
  * A pill rests between two lanes: near the node that asks, or between two clusters. A copy shares the first one's, and
  * one without room is a dot.
  */
-function restOf({ way, label, tx, start, from, to, look, cargo = [] }, taken, { lanes, left, right }) {
+function restOf({ way, label, tx, start, from, to, look, tone, cargo = [] }, taken, { lanes, left, right }) {
   const width = widthOf(label, FONT) + 20 + (tx ? BADGE_WIDTH : 0);
   const all = [...lanes.values()];
   const shareAt = (y) =>
@@ -325,7 +325,7 @@ function restOf({ way, label, tx, start, from, to, look, cargo = [] }, taken, { 
   const area =
     !isCopy &&
     [...places, ...[0.3, 0.15, 0.7].map((share) => areaAt(share, 0))].find((one) => overlap(one, taken) === 0);
-  if (!area) return { isDot: true, tone: isCopy ? "copy" : null, width: DOT, place: dotPlaceOf(way, taken) };
+  if (!area) return { isDot: true, tone: tone ?? (isCopy ? "copy" : null), width: DOT, place: dotPlaceOf(way, taken) };
   taken.push({ ...area, label, start, from, to });
   return { width, hasBadge: Boolean(tx), place: area };
 }
