@@ -363,6 +363,7 @@ def test_puzzles_are_solved_by_clicks_and_stopped_by_their_rule(
                 expect(page.get_by_role("button", name="Let a beat pass")).to_be_visible()
                 page.get_by_role("button", name="One beat forward").click()
                 continue
+            expect(page.get_by_role("button", name="Make that move")).to_be_visible()
             account = "[data-pick=account][data-id='1']"
             page.locator(account if move.startswith("move ") else "[data-tone=pointed]").click()
             if page.locator(f'[data-move="{move}"]').count() == 0:
@@ -374,7 +375,8 @@ def test_puzzles_are_solved_by_clicks_and_stopped_by_their_rule(
         expect(page.locator("#stage")).to_have_attribute("data-end", "kept")
         expect(page.locator("[data-cell=conflict], .card.is-bad")).to_have_count(0)
     page.get_by_role("button", name="Next puzzle").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text(RULES["majority-accepts"].title)
+    following = [*RULES.values()][([*RULES].index(rule_names[-1]) + 1) % len(RULES)]
+    expect(page.get_by_role("heading", level=1)).to_contain_text(following.title)
 
 
 @pytest.mark.controls

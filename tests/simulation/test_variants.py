@@ -35,10 +35,15 @@ def told_in(request):
 
 @pytest.mark.parametrize("variant", [*TOLD_BY, "abort-on-restart,ask-peers", "abort-on-restart,cooperative"])
 @pytest.mark.parametrize(
-    "runs", [pytest.param(40, marks=pytest.mark.long), pytest.param(500, marks=pytest.mark.deep)]
+    "seeds",
+    [
+        pytest.param(range(40), marks=pytest.mark.long),
+        *(pytest.param(range(first, first + 100), marks=pytest.mark.deep) for first in range(0, 500, 100)),
+    ],
+    ids=lambda seeds: f"{seeds.start}-{seeds.stop}",
 )
-def test_random_runs_keep_the_invariants_and_true_sentences(variant, runs):
-    kinds = {kind for seed in range(runs) for kind in told_in(random_recovery(seed, variant))[0]}
+def test_random_runs_keep_the_invariants_and_true_sentences(variant, seeds):
+    kinds = {kind for seed in seeds for kind in told_in(random_recovery(seed, variant))[0]}
     own = {kind for name in variant.split(",") for kind in TOLD_BY[name]}
     assert kinds & set().union(*TOLD_BY.values()) == own
 

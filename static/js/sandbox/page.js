@@ -273,11 +273,8 @@ export class SandboxPage {
     const puzzle = puzzles.findIndex(({ name }) => name === exercise.name);
     if (end === "kept") return ["Next puzzle", go({ rule: puzzles[(puzzle + 1) % puzzles.length].name })];
     if (!this.banner.isSolved || board || exercise.homework) return [];
-    if (puzzle >= 0)
-      return [
-        "With the rule",
-        go({ rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true) }, { query: currentAddress().search }),
-      ];
+    const kept = { rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true) };
+    if (puzzle >= 0) return ["With the rule", go({ ...kept, at: "end" }, { query: currentAddress().search })];
     const following = exercises.includes(exercise) && exercises[exercises.indexOf(exercise) + 1];
     return following ? ["Next exercise", go({ exercise: following.name })] : [];
   }
