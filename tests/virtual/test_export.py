@@ -6,6 +6,7 @@ from datetime import datetime
 
 import pytest
 
+from consensus.cli import history_command
 from consensus.client.errors import HistoryError, OperatorError
 from consensus.client.history_export import HEADER, Export
 from consensus.node import history as node_history
@@ -107,11 +108,8 @@ async def test_nodes_that_restart_during_the_export_are_waited_for(bank):
 
 @on_virtual_bank(TWO)
 async def test_busy_nodes_are_waited_for_however_long(bank, monkeypatch):
-    async def refuse(*_):
-        raise node_history.TooManyQueries(node_history.BUSY)
-
     await pay(bank)
-    monkeypatch.setattr(node_history.History, "chunk", refuse)
+    monkeypatch.setattr(node_history, "QUERIES_MAX", 0)
     bank.loop.call_later(6, monkeypatch.undo)
     rows, gaps = await export(bank)
     assert (payments_in(rows), gaps) == (PAYMENTS, [])
@@ -139,3 +137,25 @@ async def test_a_restore_is_named_with_the_time_of_the_next_transfer(bank):
         (2, "restore", None, None),
     ]
     assert row["time"] in str(gaps[0])
+
+
+@on_virtual_bank(Setup(clusters=2, accounts=20, limits={"checkpoint_slots": 10, "retain_slots": 2}))
+async def test_the_status_fails_while_a_node_fills_and_names_a_nodes_trouble(bank, monkeypatch, capsys):
+    async def status():
+        await asyncio.sleep(5)
+        return await history_command._status({"json": False}), capsys.readouterr().out.splitlines()
+
+    monkeypatch.setattr(history_command.target_bank, "locate", lambda _: ())
+    monkeypatch.setattr(history_command, "AdminClient", bank.admin)
+    await pay(bank)
+    with monkeypatch.context() as busy:
+        busy.setattr(node_history, "QUERIES_MAX", 0)
+        bank.kill(3)
+        bank.wipe(3)
+        bank.start(3)
+        code, lines = await status()
+        assert code == 1 and lines[2].startswith("node 3: filling") and "lacks" in lines[2]
+    bank.leader(2).engine.history.files.trouble = "reading failed"
+    code, lines = await status()
+    assert code == 0 and all(": filled" in line and "lacks" not in line for line in lines)
+    assert lines[bank.leader(2).me - 1].endswith(", reading failed")
