@@ -114,8 +114,8 @@ class Execution:
             final_state = await mover.run()
             finished_ms = now_ms()
             self.phase = "verify"
-            self.load.count_anew()
             if final_state != ABORTED and mover.moved and self._transfers is None:
+                self.load.count_anew()
                 await asyncio.sleep(VERIFY_S)
             measuring_task.cancel()
         await gatherer().gather(fresh_s=0.0)

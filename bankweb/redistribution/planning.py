@@ -172,7 +172,6 @@ class Planning:
             "reason": plan["reason"],
             "cause": cause if is_refused else "",
             "method": plan.get("method", ""),
-            "own_traffic": self.row.own_traffic,
             "digest": plan["id"],
             "total": len(plan["moves"]),
             "before": plan["before"],

@@ -395,7 +395,8 @@ def _require_clusters(moves: list[list[int]]) -> None:
 
 async def _store_plan(row: Redistribution, values: dict[str, Any]) -> None:
     """Raises a Problem (504) if the database has not confirmed it in time; the attempts go on."""
-    await carry_out_decision(write_until_stored(partial(records.change, row, **values)), row.key)
+    store = partial(records.change, row, **values, own_traffic=row.own_traffic)
+    await carry_out_decision(write_until_stored(store), row.key)
     if row.status == PLANNED:
         trace("mig.plan", row, moves=row.total)
     await action_log.record(row.actor, "redistribution-plan", {"id": row.key, "moves": row.total}, row.status)

@@ -9,6 +9,7 @@ import pytest
 from bankweb.orchestration.experiments import experiments
 from consensus.client.results import COMMITTED, BulkResult
 from consensus.protocol.messages.bulk import NOT_RUN
+from consensus.redistribution.plans import PlanError
 from tests.site.fakes import until
 from tests.site.test_one_click import CLICK, PAIRS, URL, Nodes, settled
 
@@ -139,12 +140,39 @@ async def test_an_abort_ends_the_load_and_the_next_click_keeps_the_window(site, 
     await until(lambda: client.in_bulks if stage == "bulks" else planner.has_begun and not client.in_flight)
     singles, in_bulks = client.singles, client.in_bulks
     await site.post(f"{URL}{key}/abort/")
-    assert (await settled(site, key))["status"] == "aborted"
+    aborted = await settled(site, key)
+    assert (aborted["status"], aborted["own_traffic"]) == ("aborted", True)
     assert (client.open, client.singles, client.nodes.requests) == (0, singles, 0)
     client.bulks_end.set()
     planner.may_end.set()
     again = await settled(site, (await site.post(URL, {**CLICK, "dry_run": True})).json["id"])
     assert (again["status"], client.in_bulks - in_bulks) == ("planned", 400 if stage == "bulks" else 0)
+
+
+async def test_a_failed_plan_says_that_it_has_sent_transfers(site, client, monkeypatch):
+    async def fail(*_):
+        raise PlanError("out of memory")
+
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", fail)
+    failed = await settled(site, (await site.post(URL, CLICK)).json["id"])
+    assert (failed["status"], failed["own_traffic"], client.open) == ("failed", True, 0)
+
+
+async def test_the_count_goes_on_if_no_account_has_moved(site, client, monkeypatch):
+    """Nothing is waited for then, so a new count would cover only an instant."""
+    from bankweb.redistribution.service import redistributions
+
+    counted = []
+
+    async def move_none(_):
+        load = redistributions().execution.load
+        await until(lambda: load.tps)
+        monkeypatch.setattr(load, "count_anew", lambda: counted.append("anew"))
+        return "done"
+
+    monkeypatch.setattr("consensus.redistribution.mover.Mover.run", move_none)
+    done = await settled(site, (await site.post(URL, CLICK)).json["id"])
+    assert not counted and done["observed"]["throughput_tps"] > 0
 
 
 async def test_single_transfers_take_the_place_of_a_failed_bulk(site, client):
