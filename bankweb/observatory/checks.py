@@ -189,7 +189,7 @@ class Atomic:
             for decision in (reply or {}).get("known", ()):
                 self._count_once(decision["tx"])
                 for cluster, outcome in outcomes_by_tx[decision["tx"]]:
-                    if differs(outcome, decision):
+                    if differs(outcome, decision, cluster):
                         outcome_names = {False: "aborted", True: "committed"}
                         mismatches[decision["tx"], cluster] = (
                             f"{decision['tx']} {outcome_names[outcome['commit']]} in cluster {cluster}, "
@@ -216,18 +216,21 @@ class Atomic:
             del self._counted_ids[next(iter(self._counted_ids))]
 
 
-def differs(row: dict[str, Any], known: dict[str, Any]) -> bool:
-    """Whether a participant's outcome (``row``) contradicts the coordinator's decision (``known``).
+def differs(row: dict[str, Any], known: dict[str, Any], cluster: ClusterId) -> bool:
+    """Whether the outcome in ``cluster`` (``row``) contradicts the coordinator's decision (``known``).
 
     A transaction can be retried, and ``number`` identifies the attempt. A participant may still show the
     abort of an earlier attempt after the coordinator has committed a later one. That is not a contradiction.
 
     The coordinator's ``number`` is None once all participants have acknowledged its decision. From then on,
-    every difference is a contradiction.
+    an abort is a contradiction if the committed attempt was prepared in that cluster. An account's former
+    owner knows only the attempt that it has cancelled. Nodes up to release 0.6 do not name the clusters.
     """
     if row["commit"] == known["commit"]:
         return False
-    return row["commit"] or known["number"] is None or known["number"] == row["number"]
+    if known["number"] is None:
+        return row["commit"] or cluster in known.get("prepared_in", [cluster])
+    return row["commit"] or known["number"] == row["number"]
 
 
 class Locks:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
+from consensus.redistribution.mover import AccountMove, Mover
 from tests.site.fakes import FakeWorker, Site
+from tests.virtual.bank import Setup, on_virtual_bank
 
 Workers = dict[int, FakeWorker]
 TX = f"{'ab' * 16}-7"
@@ -59,6 +63,27 @@ async def test_matching_or_incomparable_outcomes_are_not_violations(site: Site, 
     assert verdict["detail"] == "1 transactions had the same outcome in all their clusters"
     set_outcomes(workers, {"number": 3, "commit": False}, {"number": 5, "commit": True})
     assert (await run_twice(Atomic()))["ok"], "a later attempt is under way"
+
+
+@on_virtual_bank(Setup(clusters=3, nodes=1, accounts=30))
+async def test_an_attempt_that_was_cancelled_at_a_former_owner_is_no_violation(bank: Any) -> None:
+    from bankweb.observatory.checks import differs
+
+    async with bank.admin() as admin:
+        await Mover(bank.topology, "ab" * 16, [AccountMove(1, 1, 2)], admin.ask_one, AsyncMock()).run()
+        bank.kill(3)  # the coordinator forgets the news of the move
+        await asyncio.sleep(1)
+        bank.start(3)
+        await bank.healthy()
+        async with bank.client() as client:
+            result = await client.transfer(21, 1, 3)
+            await asyncio.sleep(1)
+            [cancelled], [committed] = [(await admin.ask_one(node, "ends"))["finished"] for node in (1, 2)]
+            [decision] = (await admin.ask_one(3, "ends", txs=[str(result.id)]))["known"]
+            assert await client.balances([1, 21]) == {1: bank.setup.balance + 3, 21: bank.setup.balance - 3}
+    assert (cancelled["commit"], committed["commit"], decision["number"]) == (False, True, None)
+    assert not differs(cancelled, decision, 1) and not differs(committed, decision, 2)
+    assert differs(committed | {"commit": False}, decision, 2)
 
 
 async def test_long_held_locks_are_reported_unless_the_coordinator_has_no_leader(

@@ -286,8 +286,8 @@ def cross_cluster_outcomes(replica: Replica, txs: list[str]) -> dict[str, Any]:
                 {"tx": tx_text, "number": decision.attempt_slot, "commit": decision.commit}
             )
         elif outcome is not None:
-            is_committed = not outcome.status
-            coordinator_rows.append({"tx": tx_text, "number": None, "commit": is_committed})
+            row = {"tx": tx_text, "number": None, "commit": not outcome.status}
+            coordinator_rows.append(row | {"prepared_in": list(outcome.parts[::5])})
     return {"applied": state.slot, "finished": participant_rows, "known": coordinator_rows}
 
 
