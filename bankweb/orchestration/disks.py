@@ -51,9 +51,9 @@ def troubles() -> list[Trouble]:
         return [Trouble("the site", text, stops_site=True)]
 
 
-def warnings() -> list[str]:
-    """The lines of the banner. Trouble with a node's history stops nothing, so readiness leaves it out."""
-    return [trouble.text for trouble in troubles()] + [
+def history_warnings() -> list[str]:
+    """These stop nothing, and say nothing about room, so readiness and :data:`CHECK` leave them out."""
+    return [
         f"The history of node {node} may have a gap, but payments go on: {encodable(text)}."
         for node, view in connections().nodes.items()
         if (text := view.status.get("history", {}).get("trouble")) and connections().is_up(node)
@@ -66,7 +66,7 @@ class Watch:
 
     async def event_if_changed(self) -> dict[str, Any] | None:
         await processes.refresh()
-        text = "\n".join(warnings())
+        text = "\n".join(trouble.text for trouble in troubles())
         if text == self._last_reported_text:
             return None
         self._last_reported_text = text

@@ -67,13 +67,13 @@ async def test_trouble_with_a_history_is_shown_and_leaves_the_bank_ready(
 
     history = {"filling": True, "missing_slots": 4, "bytes": 2048, "trouble": "writing x failed"}
     await workers[2].send(Telemetry(99, {**workers[2].status, "history": history}, [], 0))
-    await until(disks.warnings)
+    await until(disks.history_warnings)
     await _wait_until_ready(site, workers)
     nodes = (await site.get("/api/nodes/")).json["results"]
     assert [node["history"] for node in nodes[:2]] == [None, history]
     page, metrics = (await site.get("/")).text, (await site.get("/api/metrics/")).text
     assert "KB, filling" in page and "writing x failed" in page
-    assert "node 2" in (await disks.Watch().event_if_changed())["detail"]
+    assert await disks.Watch().event_if_changed() is None, "the disks still have room"
     for name in ("filling", "trouble"):
         assert f'bank_node_history_{name}{{cluster="1",node="2"}} 1' in metrics
 
