@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from typing import Any, Final
 
 import msgspec
@@ -90,25 +90,28 @@ def newest_first(page: Statement) -> list[Line | Gap]:
 
 
 async def _csv_pieces(page: Statement) -> AsyncIterator[str]:
-    yield csv_text([CSV_COLUMNS]) + await asyncio.to_thread(csv_text, _csv_rows(page))
+    yield csv_text([CSV_COLUMNS]) + await asyncio.to_thread(_csv_of, page)
     while page.next is not None:
         try:
             page = await gateway().statement(page.account, STATEMENT_LINES_MAX, cursor=page.next)
         except Problem as problem:
             yield csv_text([_csv_row(kind="error", detail=f"The older lines are missing: {problem.detail}")])
             raise
-        yield await asyncio.to_thread(csv_text, _csv_rows(page))
+        yield await asyncio.to_thread(_csv_of, page)
     yield csv_text([_csv_row(kind="opening", balance=page.opening_balance)])
 
 
-def _csv_rows(page: Statement) -> Iterator[list[object]]:
-    for entry in newest_first(page):
-        fields = msgspec.structs.asdict(entry)
-        if isinstance(entry, Line):
-            yield _csv_row(**fields | {"kind": "transfer", "time": entry.time.isoformat("T", "milliseconds")})
-        else:
-            kind = "brought_forward" if entry.brought_forward else "gap"
-            yield _csv_row(**fields, kind=kind, version=entry.last_version)
+def _csv_of(page: Statement) -> str:
+    return "".join(map(_csv_line, newest_first(page)))
+
+
+def _csv_line(entry: Line | Gap) -> str:
+    if isinstance(entry, Gap):
+        kind = "brought_forward" if entry.brought_forward else "gap"
+        return csv_text([_csv_row(**msgspec.structs.asdict(entry), kind=kind, version=entry.last_version)])
+    # No cell of a transfer needs quotes or can be a formula, and checking that takes most of the time.
+    time, partner = entry.time.isoformat("T", "milliseconds"), entry.partner or ""
+    return f"transfer,{time},{entry.id},{entry.amount},{partner},{entry.version},{entry.balance},,\n"
 
 
 def _csv_row(**cells: object) -> list[object]:

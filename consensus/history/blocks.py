@@ -99,8 +99,8 @@ class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return Singles(self.sessions, *(Column.of(c.values[m]) for c, m in zip(columns, masks, strict=True)))
 
     def changes(self, account: AccountId, high: int) -> Iterator[Change]:
-        if not (legs := self.accounts.find(account)):
-            return
+        if not (legs := self.accounts.find(account)) or self.versions[legs[0]] > high:
+            return  # an account's versions rise along the log
         ends = self.sizes.values.cumsum()
         for leg in reversed(legs):
             if (version := self.versions[leg]) > high or not (delta := self.deltas[leg]):
