@@ -32,6 +32,7 @@ from tests.browser.stage import choose, draw_every_card, play_to_the_end, settle
 from tests.browser.test_exercise_page import copied_answer, deliver
 from tests.course.mark.test_exports import OTHER, zip_of
 from tests.course.mark.test_marking import EXPORTS, NAME, RIGHT, TASK, WRONG, table_of
+from tests.course.mark.test_sheet import ANSWERS, NAMES, SHEET, marked_by_the_command
 from tests.programs import require_nodejs
 from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
@@ -69,7 +70,14 @@ def served(tmp_path_factory):
         if not (folder / PATH).exists():
             (folder / "mine.txt").write_text(f"http://127.0.0.1:8000/lab/step/{OWN_LINK}\n")
             (folder / "week-3.yaml").write_text("".join(re.findall(r"(?s)```yaml\n(.*?)```", MANUAL)))
-            options = ["--out", folder / PATH, "--stories", folder / "mine.txt", folder / "week-3.yaml"]
+            (folder / "week-4.yaml").write_text(SHEET)
+            options = [
+                "--out",
+                folder / PATH,
+                "--stories",
+                folder / "mine.txt",
+                *sorted(folder.glob("*.yaml")),
+            ]
             subprocess.run([sys.executable, "-m", "playground.build", *options], cwd=ROOT, check=True)
     return folder
 
@@ -333,6 +341,21 @@ def test_the_page_and_the_command_fill_in_the_same_gradebook_for_a_sheet(page, t
         with page.expect_download() as download:
             page.get_by_role("button", name=f"Download the {name}").click()
         assert download.value.path().read_bytes() == (tmp_path / name).read_bytes()
+
+
+@pytest.mark.timeout(300)
+def test_the_page_marks_a_sheet_on_termination_migration_and_fm_like_the_command(page, tmp_path):
+    table = marked_by_the_command(tmp_path)
+    page.goto("mark/")
+    mark_on_the_page(page, list(NAMES), tmp_path / "answers.csv")
+    points = [f"{points} point" for answers in ANSWERS.values() for _, points in answers]
+    expect(page.locator("tbody td:has(.tag)")).to_contain_text(points)
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download the table").click()
+    assert download.value.path().read_bytes() == table.read_bytes()
+    with page.expect_popup() as popup:
+        page.get_by_role("link", name="A pass by the book in row 5").click()
+    expect(popup.value.locator("[data-caption]")).to_contain_text("Not F", timeout=ENGINE_MS)
 
 
 def kill(page, node):

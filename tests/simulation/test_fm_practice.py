@@ -131,6 +131,7 @@ def exercise_with(folder, **changes):
         ({"nets": "A-B,C"}, "nets: “C”"),
         ({"bank": "2x1"}, "either"),
         ({"allowed": ["move"]}, "allowed: "),
+        ({"variant": "cooperative"}, "variant: "),
         ({"goal": ["X is chosen"]}, "goal: .*3 moves are right"),
         ({"solution": ["move B"]}, "solution: Move 1.*Not B"),
         ({"start": PASS, "goal": ["the pass is complete"], "solution": ["keep 3"]}, "without any move"),

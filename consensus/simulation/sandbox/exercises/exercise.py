@@ -138,7 +138,7 @@ def _check_answers(exercise: Exercise) -> None:
 def _check_kind(exercise: Exercise) -> None:
     if sum(map(bool, (exercise.one, exercise.bank, exercise.nets))) != 1:
         raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3, or `nets`.")
-    foreign = ("rule", "allowed") if exercise.nets else GRAPH
+    foreign = ("rule", "variant", "allowed") if exercise.nets else GRAPH
     if key := next((key for key in foreign if getattr(exercise, key)), ""):
         raise RefusedError(f"{key}: An exercise {'with' if exercise.nets else 'without'} `nets` has none.")
 
