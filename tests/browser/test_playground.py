@@ -204,7 +204,7 @@ def test_numpy_loads_only_for_a_graph_of_ones_own_and_again_after_a_failure(page
     page.goto("shards/by-hand/?nets=1-2x3,2-3-4&sides=0101")
     expect(page.locator(".hand-problem")).to_contain_text("503", timeout=ENGINE_MS)
     page.goto("shards/by-hand/?nets=1-2x3,2-3-4&sides=0101#at=1")
-    expect(page.locator(".gains text")).to_have_text(["+3", "+3", "+1", "0"], timeout=ENGINE_MS)
+    expect(page.locator(".gain text")).to_have_text(["+3", "+3", "+1", "0"], timeout=ENGINE_MS)
 
 
 def test_the_engine_does_not_load_before_the_story(page):
