@@ -10,7 +10,7 @@ import pytest
 
 from consensus.simulation.sandbox.play import Request, Run, attempt, play
 from consensus.simulation.sandbox.shape import RefusedError
-from consensus.simulation.stepping.rules import RULES, switched_off
+from consensus.simulation.stepping.rules import MOVE_RULES, switched_off
 from tests.simulation.sandbox_moves import random_migration
 from tests.simulation.test_sandbox import assert_shows, beats_of
 from tests.simulation.test_variants import disks_of
@@ -51,6 +51,12 @@ def test_a_goal_tells_how_far_the_latest_move_of_an_account_has_come(bank, moves
 )
 def test_without_replicas_the_records_of_a_move_have_names(moves, disks):
     assert disks_of(beats_of("2x1", moves)[-1]) == disks
+
+
+@pytest.mark.parametrize(("rule", "arrived"), [("", ["A committed"]), ("outcomes-move", [])])
+def test_a_disk_lists_the_outcomes_that_a_copy_has_brought(rule, arrived):
+    copied = beats_of("2x1", "pay 1 1-2 5,move 1 2", rule=rule)[3]
+    assert [each["nodes"][0]["outcomes"] for each in copied.scene["clusters"]] == [["A committed"], arrived]
 
 
 def test_a_freeze_that_takes_no_account_is_drawn_without_effect():
@@ -127,7 +133,7 @@ def test_migrations_keep_the_invariants_and_are_told_truly_among_retries_and_res
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("rule", [name for name, rule in RULES.items() if rule.is_about_moves])
+@pytest.mark.parametrize("rule", MOVE_RULES)
 def test_random_migrations_without_a_rule_are_told_truly(rule):
     for seed in range(12):
         request = msgspec.structs.replace(random_migration(seed), rule=rule)

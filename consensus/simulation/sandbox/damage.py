@@ -21,7 +21,7 @@ from consensus.simulation.sandbox.facts import Fact, fact, held
 from consensus.simulation.sandbox.migrations import States
 from consensus.simulation.sandbox.shape import Shape
 from consensus.simulation.scene import SESSION, deeds_of
-from consensus.simulation.stepping.rules import RULES
+from consensus.simulation.stepping.rules import MOVE_RULES, RULES
 
 
 class Damage(NamedTuple):
@@ -51,7 +51,7 @@ class Watchman:
     ) -> None:
         self._may_prepare = may_prepare
         self.rule = rule
-        self.watches_moves = RULES[rule].is_about_moves
+        self.watches_moves = rule in MOVE_RULES
         self._watches_reads = RULES[rule].is_about_reads
         self._shape = shape
         self._requests = requests

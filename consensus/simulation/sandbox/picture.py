@@ -181,7 +181,12 @@ def _records(bank: Bank, cluster: ClusterId, node: NodeId, is_blocked: bool) -> 
     is_in_doubt = records and any(
         not each.coordinates for each in bank.ahead[cluster].cross.prepared.values()
     )
-    return {"records": records, "doubt": ("blocked" if is_blocked else "in doubt") if is_in_doubt else ""}
+    outcomes = [
+        f"{scene.letter_of(scene.SESSION, number)} {'aborted' if outcome.status else 'committed'}"
+        for number, outcome in sorted(bank.ahead[cluster].sessions[scene.SESSION].outcomes.items())
+    ]
+    doubt = ("blocked" if is_blocked else "in doubt") if is_in_doubt else ""
+    return {"records": records, "outcomes": outcomes if records else [], "doubt": doubt}
 
 
 def _with_effect(bank: Bank, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:

@@ -642,7 +642,7 @@
       answer: 1
       why:
         - You can see the flip, but n2 cannot. n1 might have rolled back, and be serving account 1 behind a broken link.
-        - To n2, a flip and a rollback look the same until it hears from n1. After a rollback there would be two owners.
+        - To n2, a flip and a rollback look the same until it hears from n1. If n2 took over after a rollback, there would be two owners.
     6:
       ask: May n1 take it back after a restart?
       choices: ["Yes, n2 has not taken over", "No"]

@@ -50,7 +50,6 @@ class Rule(NamedTuple):
     goal: str = "Make two nodes treat different values as chosen in one slot, or overwrite such a value."
     is_two_phase_commit: bool = False
     is_about_reads: bool = False
-    is_about_moves: bool = False
 
 
 class _UndoablePatch:
@@ -213,7 +212,6 @@ RULES: Final[dict[str, Rule]] = {
         fewest_moves=3,
         switch_off=transfers_ignore_the_freeze,
         goal="Make account 1 change its owner with a wrong balance.",
-        is_about_moves=True,
     ),
     "flip-is-awaited": Rule(
         title="The destination waits for the flip",
@@ -223,7 +221,6 @@ RULES: Final[dict[str, Rule]] = {
         fewest_moves=2,
         switch_off=copy_is_activated_at_once,
         goal="Make both clusters take transfers for account 1 at the same time.",
-        is_about_moves=True,
     ),
     "outcomes-move": Rule(
         title="Outcomes move with their payer",
@@ -233,11 +230,12 @@ RULES: Final[dict[str, Rule]] = {
         fewest_moves=7,
         switch_off=outcomes_stay_behind,
         goal="Make an account pay twice.",
-        is_about_moves=True,
     ),
 }
+MOVE_RULES: Final = ("frozen", "flip-is-awaited", "outcomes-move")
+"""Those of migration."""
 BOARD_RULES: Final = {
-    name: rule for name, rule in RULES.items() if not rule.is_about_reads and not rule.is_about_moves
+    name: rule for name, rule in RULES.items() if not rule.is_about_reads and name not in MOVE_RULES
 }
 """Those that a stepped cluster can break too. Only the sandbox reads and moves accounts."""
 

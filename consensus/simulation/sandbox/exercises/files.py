@@ -12,7 +12,7 @@ import yaml
 from consensus.simulation.sandbox.conditions import BROKEN
 from consensus.simulation.sandbox.exercises.exercise import Exercise, check
 from consensus.simulation.sandbox.shape import RefusedError
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS
+from consensus.simulation.stepping.rules import MOVE_RULES, RULES, SOLUTIONS
 from consensus.spreadsheets import NoTextError, decode_file
 from consensus.text_files import read_start, strict_yaml
 
@@ -34,7 +34,7 @@ def puzzles() -> list[Exercise]:
             title=rule.title,
             task=rule.goal,
             level=f"{rule.fewest_moves} moves",
-            bank="2x1" if rule.is_two_phase_commit or rule.is_about_moves else "1x3",
+            bank="2x1" if rule.is_two_phase_commit or name in MOVE_RULES else "1x3",
             rule=name,
             start=(_first_move(name),),
             goal=(BROKEN,),
@@ -47,7 +47,7 @@ def puzzles() -> list[Exercise]:
 def _first_move(rule: str) -> str:
     if rule in ("frozen", "flip-is-awaited"):
         return "move 1 2"
-    return "pay 1 1-6 5" if RULES[rule].is_two_phase_commit or RULES[rule].is_about_moves else "pay 1 1-2 5"
+    return "pay 1 1-6 5" if RULES[rule].is_two_phase_commit or rule in MOVE_RULES else "pay 1 1-2 5"
 
 
 def built_in() -> dict[str, Exercise]:

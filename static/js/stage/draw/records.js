@@ -43,14 +43,12 @@ function accountText({ id, balance, was, locked, tag, text }) {
   return `account ${id}: ${locked ? `${was} → ${balance}, locked` : balance}${tag ? `, ${tag}` : ""}`;
 }
 
-/** One that moves, and one of the others. */
+/** Two at most: those that move, and then one of the others. */
 function accountsOn({ accounts, moving }) {
   const moved = accounts.filter(({ id }) => moving.includes(id));
   const staying = accounts.filter(({ id }) => !moving.includes(id));
-  return [
-    moved.find(({ tag }) => tag) ?? moved.find(({ isAbsent }) => !isAbsent) ?? moved[0],
-    staying.find(({ locked }) => locked) ?? staying.find(({ isAbsent }) => !isAbsent),
-  ].filter(Boolean);
+  const other = staying.find(({ locked }) => locked) ?? staying.find(({ isAbsent }) => !isAbsent);
+  return [...moved, other].filter(Boolean).slice(0, 2);
 }
 
 const accountOf = (account, row, pick) =>
@@ -70,7 +68,7 @@ const accountOf = (account, row, pick) =>
 
 /** The last records that fit, and below them some accounts. On a phone it is a line below the lane. */
 function diskOf({ node, y, pitch }, { right, width }, pick) {
-  const { id, records, moving, isFirst } = node;
+  const { id, records, outcomes, moving, isFirst } = node;
   const attributes = {
     class: "disk",
     "data-disk": id,
@@ -88,7 +86,7 @@ function diskOf({ node, y, pitch }, { right, width }, pick) {
   const lengthOf = (some) => some.reduce((sum, each) => sum + recordWidth(each) + GAP, 0);
   const shown = records.filter((_, index) => lengthOf(records.slice(index)) <= DISK_WIDTH - (index > 0 ? 24 : 4));
   const start = shown.length < records.length ? 22 : 4;
-  const more = moving.length > 0 ? LINE : 0;
+  const more = moving.length > 0 ? 2 * LINE : 0;
   return group(
     `disk ${id}`,
     { x: right + 8, y: y - 19 - more / 2 },
@@ -100,6 +98,9 @@ function diskOf({ node, y, pitch }, { right, width }, pick) {
       recordOf(each, index, { x: start + lengthOf(shown.slice(0, index)) + recordWidth(each) / 2, y: 0 }),
     ),
     accountsOn(node).map((account, row) => accountOf(account, row, pick)),
+    more > 0 &&
+      outcomes.length > 0 &&
+      words("outcomes", 6, 30 + more, shortened(`outcomes: ${outcomes.join(", ")}`, DISK_WIDTH - 8, FONT), "", FONT),
   );
 }
 
@@ -195,5 +196,5 @@ export const RECORDS = {
   marginsAt: (width) => (width < PHONE_WIDTH ? [98, 14] : [200, 14 + DISK_WIDTH]),
 };
 
-/** A disk then lists one more account. */
-export const RECORDS_OF_MOVES = { ...RECORDS, pitch: RECORDS.pitch + LINE };
+/** A disk then lists one more account, and the stored outcomes. */
+export const RECORDS_OF_MOVES = { ...RECORDS, pitch: RECORDS.pitch + 2 * LINE };
