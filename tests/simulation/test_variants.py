@@ -92,6 +92,12 @@ def test_a_cooperative_peer_that_was_asked_twice_for_its_no_still_aborts():
     assert disks_of(last) == ["prepare", "prepare prepare abort", "prepare abort"]
 
 
+def test_a_lost_no_does_not_bind_a_cooperative_peer_that_nobody_has_asked():
+    moves = ("pay 1 1.6-11 5", "1", "drop 2-1 TxVote", "pay 2 7-6 5")
+    kinds, last = told_in(Request("1:1:1-10_2:2:6-2.7-10_3:3:11-10", moves, variant="cooperative"))
+    assert ("votes_no" in kinds, last.end) == (True, "A and B commit")
+
+
 @pytest.mark.parametrize(("before", "aborts"), [((), True), (("pay 3 11-12 1",), False)])
 def test_a_cooperative_peer_proposes_no_abort_behind_an_open_slot(before, aborts):
     moves = (*UNASKED, "cut 3-4", "cut 3-5", *before, "wait 2", "deliver 2-3 TxResolve")

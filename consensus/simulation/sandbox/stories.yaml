@@ -360,7 +360,7 @@
   card: 7
   captions:
     0: Accounts 1 and 6 are about to pay 5 each to account 11, but account 6 has only 2. The participants use cooperative termination.
-    2: n2 votes no. From now on A cannot commit, but only n2 knows that.
+    2: n2 votes no. Without its yes, A cannot commit. But so far, only n2 knows of that vote.
     4: The coordinator dies before the votes arrive.
     5: So does n2.
     6: n3 has waited too long. It asks the coordinator and n2, and neither answers.

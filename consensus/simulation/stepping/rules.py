@@ -211,7 +211,7 @@ RULES: Final[dict[str, Rule]] = {
         without="A source goes on running transfers on the accounts that it is copying.",
         fewest_moves=3,
         switch_off=transfers_ignore_the_freeze,
-        goal="Make account 1 change its owner with a wrong balance.",
+        goal="Make an account change its owner with a wrong balance.",
     ),
     "flip-is-awaited": Rule(
         title="The destination waits for the flip",
@@ -220,7 +220,7 @@ RULES: Final[dict[str, Rule]] = {
         without="A destination serves an account as soon as it has logged the copy.",
         fewest_moves=2,
         switch_off=copy_is_activated_at_once,
-        goal="Make both clusters take transfers for account 1 at the same time.",
+        goal="Make both clusters take transfers for one account at the same time.",
     ),
     "outcomes-move": Rule(
         title="Outcomes move with their payer",
@@ -229,7 +229,7 @@ RULES: Final[dict[str, Rule]] = {
         without="An account moves without the stored outcomes of its transfers.",
         fewest_moves=7,
         switch_off=outcomes_stay_behind,
-        goal="Make an account pay twice.",
+        goal="Make one transfer run twice.",
     ),
 }
 MOVE_RULES: Final = ("frozen", "flip-is-awaited", "outcomes-move")
