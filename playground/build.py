@@ -32,6 +32,7 @@ from playground.shelf import (
     COURSE_CHAPTER,
     OWN_CHAPTER,
     card_requests,
+    exercise_requests,
     opening_requests,
     own_exercises,
     own_stories,
@@ -110,18 +111,17 @@ def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
         (folder / STAMP).write_text(
             "Written by make playground, which replaces this folder.\n", encoding="utf-8"
         )
-        stories, words = _set_words_apart(folder, shelf["stories"])
         graphs = by_hand.shelf() | {"exercises": [each for each in shelf["exercises"] if each["nets"]]}
         contexts: dict[str, dict[str, Any]] = {
             "lab": {"shelf": shelf},
-            "step": {"shelf": shelf | {"stories": stories}, "mode": "sandbox"},
+            "step": {"shelf": _set_apart(folder, shelf), "mode": "sandbox"},
             "shards": {"tale": json.loads(gzip.decompress(RECORDING.read_bytes()))},
             "by-hand": {"shelf": graphs},
             "mark": {"exercises": _to_mark(shelf), "bytes_max": BYTES_MAX},
         }
         prepared = {
             "lab": _prepare(folder, card_requests(shelf)),
-            "step": _prepare(folder, opening_requests(shelf)) + words,
+            "step": _prepare(folder, opening_requests(shelf)),
             "by-hand": _prepare(folder, practice_requests(graphs)) + _prepare_steps(folder, graphs),
         }
         packing.result()
@@ -165,15 +165,20 @@ def _prepare_steps(folder: Path, by_hand: dict[str, Any]) -> list[tuple[dict[str
     ]
 
 
-def _set_words_apart(
-    folder: Path, stories: list[dict[str, Any]]
-) -> tuple[list[dict[str, Any]], list[tuple[dict[str, Any], str]]]:
-    """Captions and questions become prepared answers, so that a story does not load those of all others."""
-    listed, prepared = [story | {"is_apart": True} for story in stories], []
-    for story in listed:
-        words = {key: story.pop(key) for key in ("captions", "questions") if key in story}
-        prepared.append(({"words": story["name"]}, _store(folder, json.dumps(words).encode())))
-    return listed, prepared
+def _set_apart(folder: Path, shelf: dict[str, Any]) -> dict[str, Any]:
+    """The sandbox's shelf, so that a story loads neither the others nor the exercises.
+
+    ``apart`` names the file with the rest of a story, or of the shelf.
+    """
+    stories = [
+        {key: story[key] for key in ("name", "title", "link", "query") if story.get(key)}
+        | {"apart": _store(folder, json.dumps(story).encode())}
+        for story in shelf["stories"]
+    ]
+    rest = {key: shelf[key] for key in ("exercises", "puzzles")}
+    rest["prepared"] = _prepare(folder, exercise_requests(shelf))
+    apart = _store(folder, json.dumps(rest).encode())
+    return shelf | {"stories": stories, "exercises": [], "puzzles": [], "apart": apart}
 
 
 def _store(folder: Path, answer: bytes) -> str:

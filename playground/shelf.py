@@ -136,6 +136,9 @@ def opening_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield {"bank": EMPTY_BANK, "moves": []}
     yield {"one": "3", "moves": []}
     yield from map(_request_of, _of_the_sandbox(shelf["stories"]))
+
+
+def exercise_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     for exercise in _of_the_sandbox(shelf["exercises"] + shelf["puzzles"]):
         setup = {name: exercise[name] for name in (*_SETUP, "start", "allowed", "goal")}
         yield {name: value for name, value in setup.items() if value != ""} | {"moves": exercise["start"]}

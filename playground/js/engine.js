@@ -95,19 +95,20 @@ let python = null;
 
 export function engineAt() {
   const { root, worker, bytes, prepared } = JSON.parse(find("#engine").textContent);
-  const files = new Map(prepared.map(([request, file]) => [keyOf(request), root + file]));
+  const files = new Map(prepared.map(([request, file]) => [keyOf(request), file]));
   python ??= new PythonWorker(root + worker, bytes);
   const stage = find("#stage");
   greetNewBuild();
   const load = () => python.status.dataset.loading || python.start();
   for (const type of ["pointerdown", "keydown"]) stage?.addEventListener(type, load);
   return async (request) => {
-    const file = files.get(keyOf(request));
+    const file = request.apart ?? files.get(keyOf(request));
     if (!file) return python.ask(request);
-    const response = await fetch(file);
+    const response = await fetch(root + file);
     if (!response.ok) throw new Error((await followNewBuild()) || `the server answered ${response.status}`);
     const answer = await jsonOf(response);
-    if (request.words) return answer; // the story's beats are still to come
+    for (const [further, itsFile] of answer.prepared ?? []) files.set(keyOf(further), itsFile);
+    if (request.apart) return answer; // the beats are still to come
     if (stage) setTimeout(() => setTimeout(load, stage.hasAttribute("data-playing") ? HEAD_START_MS : 0));
     return answer;
   };

@@ -134,6 +134,7 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
 
     page.goto(".")
     assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + len(graph_stories()) + 1
+    expect(page.locator(".hand .net:not(.is-hull)").first).to_have_css("fill", "none")
     page.locator("[data-story=one-round]").click()
     settled(page)
     page.locator("[data-node='1']").click()

@@ -24,7 +24,9 @@ function showProgress() {
   text(find("[data-progress]"), `${share("story")} done, ${share("exercise")} solved`);
 }
 
+/** The partitioner's styles and script load with the first of its cards. */
 async function drawGraph(card) {
+  find("[data-graph-styles]").disabled = false;
   const { cardOf } = await import("../partitioner/board.js");
   const [width, height] = [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT];
   const picture = svg("svg", { class: "hand", viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });

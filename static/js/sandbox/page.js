@@ -95,23 +95,11 @@ export class SandboxPage {
   }
 
   async #open(hash) {
-    const link = parseLink(hash);
-    const { story, exercise, given, setup } = subjectOf(link, this.shelf);
-    if (isAboutFm(hash, story, exercise)) return location.replace(`../../shards/by-hand/${hash}`);
-    if (link.damage) toast(link.damage, "warn");
-    if (link.story && !story) toast(`There is no story “${link.story}”.`, "warn");
-    const shown = link.moves ?? given.moves;
-    const told = story?.moves ?? link.told;
-    const lists = [
-      ...new Map([told, ...link.tried, shown].filter(Boolean).map((moves) => [String(moves), moves])).values(),
-    ];
+    const link = (this.opening = parseLink(hash));
     try {
-      if (link.exercise && !exercise) throw new Error(`There is no exercise “${link.exercise}” here.`);
-      const branches = await this.#load(story, setup, lists);
-      if (!branches) return;
-      this.#chooseViewFor(exercise, link, branches[0].beats[0].scene);
-      Object.assign(this, { link, story, exercise, given });
-      this.#begin(branches, branches[lists.findIndex((moves) => String(moves) === String(shown))], Boolean(told));
+      await this.#complete(this.shelf.stories.find(({ name }) => name === link.story));
+      if (link.exercise || link.rule) await this.#complete(this.shelf);
+      if (this.opening === link) await this.#load(link, hash);
     } catch (error) {
       this.link = undefined;
       this.banner.begin();
@@ -119,17 +107,34 @@ export class SandboxPage {
     }
   }
 
+  /** A playground keeps most of each story, and the shelf's exercises, apart until a link needs them. */
+  async #complete(part) {
+    const rest = part?.apart && (await this.engine({ apart: part.apart }));
+    if (part?.apart) Object.assign(part, rest, { apart: undefined });
+  }
+
+  async #load(link, hash) {
+    const { story, exercise, given, setup } = subjectOf(link, this.shelf);
+    if (isAboutFm(hash, story, exercise)) return location.replace(`../../shards/by-hand/${hash}`);
+    if (link.damage) toast(link.damage, "warn");
+    if (link.story && !story) toast(`There is no story “${link.story}”.`, "warn");
+    if (link.exercise && !exercise) throw new Error(`There is no exercise “${link.exercise}” here.`);
+    const shown = link.moves ?? given.moves;
+    const told = story?.moves ?? link.told;
+    const lists = [
+      ...new Map([told, ...link.tried, shown].filter(Boolean).map((moves) => [String(moves), moves])).values(),
+    ];
+    const branches = await this.sandbox.open(setup, lists);
+    if (!branches) return;
+    this.#chooseViewFor(exercise, link, branches[0].beats[0].scene);
+    Object.assign(this, { link, story, exercise, given });
+    this.#begin(branches, branches[lists.findIndex((moves) => String(moves) === String(shown))], Boolean(told));
+  }
+
   /** An attempt that is reloaded or begun again keeps the view that the student has chosen. */
   #chooseViewFor(exercise, link, scene) {
     const isNew = exercise && exercise.name !== this.exercise?.name && !link.moves;
     if (isNew && isUnreplicated(scene)) this.chooseMessages(true);
-  }
-
-  /** A playground keeps a story's words apart from the shelf. Returns nothing if another link was opened meanwhile. */
-  async #load(story, setup, lists) {
-    this.opening = setup;
-    if (story?.is_apart) Object.assign(story, await this.engine({ words: story.name }), { is_apart: false });
-    return this.opening === setup && this.sandbox.open(setup, lists);
   }
 
   #begin(branches, shown, isTold) {
