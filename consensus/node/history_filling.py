@@ -87,8 +87,9 @@ class Filling:
             while slot >= max(gap.first, history.files.marks.dropped + 1):
                 if (block := await peers.block(slot)) is None:
                     break
-                is_inside = gap.has(block.span.first) and gap.has(block.span.last)
-                blocks.append(block if is_inside else Sealed.of(block.open().within(gap)))
+                wanted = Span(gap.first, slot)  # another peer's blocks may end at other slots
+                is_inside = not without(block.span, [wanted])
+                blocks.append(block if is_inside else Sealed.of(block.open().within(wanted)))
                 if sum(len(each.data) for each in blocks) >= history.files.file_bytes:
                     if not await self._store(blocks):
                         return

@@ -405,6 +405,22 @@ async def test_a_node_fills_until_all_peers_have_answered_and_votes_meanwhile(ba
 
 
 @on_virtual_bank(PAIR)
+async def test_blocks_of_peers_that_have_cut_them_differently_are_stored_once(bank):
+    follower = bank.nodes[2].engine.history
+    async with bank.client() as client:
+        await pay(client, 14)
+        await asyncio.sleep(0.1)
+        cut = bank.nodes[2].replica.applied
+        await follower.chunk(cut, 0)  # this ends its block
+        await pay(client, 20)
+    chunk = follower.chunk
+    follower.chunk = lambda slot, offset: chunk(slot if slot > cut else 0, offset)
+    await restart(bank, 3, wipes=True)
+    await filled(bank)
+    await check_replicas_agree(bank)
+
+
+@on_virtual_bank(PAIR)
 async def test_a_node_that_hands_out_its_state_first_stores_what_the_peer_will_skip(bank):
     async with bank.client() as client:
         bank.kill(3)
