@@ -80,6 +80,7 @@ def test_every_error_survives_pickling() -> None:
         ),
         errors.ReadError: ("text", ReadValues("refused", "no_majority", 1, 0, {}, 0, 1.0)),
         errors.IncompleteError: ("text", BulkResult(b"\0\x64", "locked")),
+        errors.HistoryError: ("text", "busy"),
         TransferError: ("amount", "must be 1"),
     }
     kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, Exception)]

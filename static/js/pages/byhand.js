@@ -9,7 +9,7 @@ import { start as play } from "../partitioner/board.js";
 import { followDrags } from "../partitioner/drag.js";
 import { beatsOf, namesOf, ownBeats, recount } from "../partitioner/passes.js";
 import { Practice } from "../partitioner/practice.js";
-import { storyBeats } from "../partitioner/story.js";
+import { storyBeats } from "../partitioner/passstory.js";
 import { plannersTable, tableOf } from "../partitioner/table.js";
 import { engineAt } from "../sandbox/engine.js";
 import { ExerciseBanner } from "../sandbox/exercise.js";
