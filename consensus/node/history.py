@@ -56,11 +56,14 @@ async def on_a_thread(job: Callable[[], T]) -> T:
 
 
 class History:
-    """Lasts for one incarnation. ``may_have_gaps`` is set whenever a gap may have opened."""
+    """Lasts for one incarnation. ``may_have_gaps`` is set whenever a gap may have opened.
 
-    def __init__(self, replica: Replica, files: Files, incarnation: Path) -> None:
+    ``is_new`` says that the incarnation has just begun, so that a state can only be from a backup.
+    """
+
+    def __init__(self, replica: Replica, files: Files, incarnation: Path, is_new: bool) -> None:
         topology, state = replica.topology, replica.machine.state
-        is_restored = any(ancestor.slot == state.slot for ancestor in state.origin.ancestors[:1])
+        is_restored = is_new or any(ancestor.slot == state.slot for ancestor in state.origin.ancestors[:1])
         first_excuses: Excuses = {"restore" if is_restored else "upgrade": state.slot} if state.slot else {}
         self.files = HistoryFiles(
             files, incarnation, topology.limits.history_bytes, topology.accounts, first_excuses
@@ -75,6 +78,8 @@ class History:
         prepared_bulks = dict(self.files.marks.prepared_bulks)
         self._notes = Notes(list(self.files.spans), prepared_bulks, self._seal, self._on_unknown_bulk)
         replica.machine.witness = self._notes
+        if is_new and state.slot:  # after a restart, the state of an old backup would not show its origin
+            self.write_soon()
 
     # --- noting and writing ------------------------------------------------------------------
 
