@@ -26,7 +26,7 @@ def a_bulk_runs_again(patch: Patch) -> None:
             original_reply(self, state, connection, tx, outcome, entry)
 
     def apply_bulk(*args: Any) -> Any:
-        *_, entry, session = args
+        *_, entry, session, _witness = args
         session.outcomes.pop(entry.number, None)
         return bulk.apply_bulk(*args)
 
