@@ -39,7 +39,7 @@ class Context:
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.has_convoys = False
-        """Whether every node of the bank can apply a convoy, as of the last request."""
+        """Whether every node of the bank can apply a convoy, as far as this node knows."""
         self.now_us = 0
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""

@@ -36,6 +36,9 @@ class Member(Protocol):
     def relabel(self, label: Label) -> None:
         """Store the label durably, announce it, and close the connections that it rules out."""
 
+    def on_bank_level(self) -> None:
+        """``bank_level`` has changed."""
+
 
 class Membership:
     """Keeps the identity and the level in the label of ``node`` up to date.
@@ -137,7 +140,9 @@ class Membership:
         """From ``IDENTITY_LEVEL`` on, a level counts only once the node's label stops older releases."""
         earlier = self._levels[node] if self._levels[node] >= IDENTITY_LEVEL else 0
         self._levels[node] = max(min(supported, IDENTITY_LEVEL - 1), labelled, earlier)
-        self.bank_level = min(self._levels.values())
+        if (level := min(self._levels.values())) != self.bank_level:
+            self.bank_level = level
+            self._node.on_bank_level()
 
     # --- what follows from it --------------------------------------------------------
 

@@ -63,6 +63,7 @@ EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
 """High, so that the garbage collector runs rarely. That costs little, because reference cycles are rare."""
+_NO_CONNECTION: Final = 0
 
 _log = logging.getLogger(__name__)
 
@@ -356,6 +357,10 @@ class Node:
         else:
             self.announce_label()
 
+    def on_bank_level(self) -> None:
+        """The level travels with requests, but a leader that only gets prepares must learn it too."""
+        self.engine.enqueue(Requests(_NO_CONNECTION, [], self.membership.bank_level))
+
     def announce_label(self) -> None:
         self._server.close_strangers()
         self._peers.close_strangers()
@@ -645,6 +650,7 @@ class Node:
             self.engine.step(Freeze())  # the injected fault also applies to the new replica
         self.engine.step(Wake())
         self.membership.review()
+        self.on_bank_level()
 
     def _transaction_totals(self) -> Mapping[str, float]:
         counters = self.replica.ctx.counters

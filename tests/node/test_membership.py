@@ -22,6 +22,9 @@ class Process:
         assert self.label.bank in ("", label.bank) and label.level >= self.label.level
         self.label = label
 
+    def on_bank_level(self):
+        pass
+
     def greeting(self, kind):
         fields = (Role.PEER, self.me) if kind is Hello else (self.me, 0)
         return kind(

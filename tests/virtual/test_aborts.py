@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 
+from consensus.protocol.messages.entries import CONVOY_LEVEL
 from tests.virtual.aborts import Aborts
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
@@ -72,3 +73,10 @@ async def test_a_hub_whose_clock_is_ahead_still_pays(bank):
             stream(client, [1], range(2, 61), 100), stream(client, range(2, 61), [1], 250)
         )
     assert paid["committed"] >= 0.9 * paid.total()
+
+
+@on_virtual_bank(THREE)
+async def test_a_leader_that_no_client_talks_to_learns_of_convoys(bank):
+    await until(lambda: all(node.membership.bank_level >= CONVOY_LEVEL for node in bank.nodes.values()))
+    await asyncio.sleep(0.001)
+    assert [node.replica.ctx.has_convoys for node in bank.nodes.values()] == [True] * 3
