@@ -23,6 +23,9 @@ from msgspec.structs import replace
 
 # A node does no linear algebra, but importing NumPy would start a thread for it on every core.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+# On some Xeons, a process runs a tenth slower once NumPy has used AVX-512. A node gains nothing from that.
+if "NPY_DISABLE_CPU_FEATURES" not in os.environ:  # NumPy refuses both variables together
+    os.environ.setdefault("NPY_ENABLE_CPU_FEATURES", "X86_V2")
 
 from consensus import bank_folder, signals
 from consensus.net import control, descriptors

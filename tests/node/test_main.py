@@ -220,3 +220,15 @@ def test_manage_py_node_runs_a_node(config: Path, monkeypatch: pytest.MonkeyPatc
     assert wait_for_exit(process, signal.SIGTERM)[0] == 0
     assert sorted(path.name for path in config.parent.iterdir()) == ["nodes.yaml", "var"]
     assert [path.name for path in (config.parent / "var").iterdir()] == ["node-1"]
+
+
+@pytest.mark.parametrize("own_choice", [{}, {"NPY_DISABLE_CPU_FEATURES": "X86_V4 AVX512F AVX512_SKX"}])
+def test_a_node_keeps_numpy_off_avx_512(own_choice):
+    script = (
+        "import consensus.node.__main__; from numpy.lib.introspect import opt_func_info;"
+        "print(*{kind['current'] for function in opt_func_info().values() for kind in function.values()})"
+    )
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("NPY_")}
+    targets = subprocess.check_output([sys.executable, "-c", script], env=environment | own_choice, text=True)
+    assert "baseline" in targets
+    assert own_choice or ("X86_V4" not in targets and "AVX512" not in targets)
