@@ -25,7 +25,7 @@ from msgspec.structs import replace
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # On some Xeons, a process runs a tenth slower once NumPy has used AVX-512. A node gains nothing from that.
 if "NPY_DISABLE_CPU_FEATURES" not in os.environ:  # NumPy refuses both variables together
-    os.environ.setdefault("NPY_ENABLE_CPU_FEATURES", "X86_V2")
+    os.environ.setdefault("NPY_ENABLE_CPU_FEATURES", ",")  # an empty list, which leaves the baseline
 
 from consensus import bank_folder, signals
 from consensus.net import control, descriptors
