@@ -30,8 +30,8 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 * A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
   account gather here. Places in that queue count for nothing, and nobody times out behind that claim. If the
   claims bring no commit for ``patience_us``, the waiters ignore them, and each gets its own answer.
-* A commit *hands over* its accounts when it is proposed. A prepare can thus arrive before the commit that it
-  follows, so it outwaits a holder of its own coordinator, for as long as that coordinator waits for it.
+* Where many wait, a commit *hands over* its accounts when it is proposed. A prepare can thus arrive before
+  the commit that it follows, so it outwaits a holder of its own coordinator, as long as that waits for it.
 * A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
   transaction waits there for up to ``patience_us``, by default a second. A prepare gives way to an older
   transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
@@ -113,7 +113,7 @@ class Waiter(Struct, eq=False):
     respects_places: bool
     given_up: frozenset[AccountId] = frozenset()
     """Where its place holds nobody back any more."""
-    is_stuck: bool = False
+    has_reported: bool = False
 
 
 class Obstacle(Struct):
@@ -366,9 +366,9 @@ class Scheduler:
         for rival in rivals:
             if rival.coordinator != self._ctx.cluster.id:
                 self._ask(rival)
-        if self._is_beside_convoys(waiter) and not waiter.is_stuck:
-            waiter.is_stuck = any(map(self._may_wait, self._waits_indirectly_for(waiter)))
-            if waiter.is_stuck:
+        if self._is_beside_convoys(waiter) and not waiter.has_reported:
+            waiter.has_reported = any(map(self._may_wait, self._waits_indirectly_for(waiter)))
+            if waiter.has_reported:
                 self._ask(waiter.request)
 
     def _is_patient(self, waiter: Waiter) -> bool:
@@ -406,7 +406,7 @@ class Scheduler:
         if not (self._stuck and self._has_new_waits):
             return
         self._has_new_waits = False
-        # One that gave way at once is no longer open, but the waiters behind it would meet the same lock.
+        # A stuck transaction that has given way is no longer open, but those behind it would be stuck too.
         stuck, self._stuck = self._stuck, set(filter(self._is_open, self._stuck))
         self.give_way_to(self._stuck, only_holders=True)
         for waiter in self._prepares.values():
