@@ -18,12 +18,13 @@ THREE = Setup(clusters=3, nodes=1, balance=10**6)
 
 
 @asynccontextmanager
-async def checked_client(bank, struck_s):
+async def checked_client(bank, struck_s, causes=None):
     with Aborts(bank).watching() as aborts:
         async with bank.client() as client:
             await client.ready()
             yield client
-    aborts.check(struck_s)
+    found = aborts.check(struck_s)
+    assert causes is None or set(found) == causes
 
 
 async def pay(client, sender, receiver):
@@ -54,7 +55,7 @@ async def test_transfers_do_not_time_out_with_a_stranger_that_pays_their_receive
 @on_virtual_bank(THREE)
 async def test_an_account_that_stays_locked_stops_no_other_merchant(bank):
     merchant, locked = 150, 160
-    async with checked_client(bank, {3: time.monotonic()}) as client:
+    async with checked_client(bank, {3: time.monotonic()}, causes={"abort by locks"}) as client:
         client.submit_nowait((250, -1, locked, 1), lambda result: None)
         await until(lambda: locked in bank.leader(2).replica.machine.state.cross.locks)
         bank.kill(3)
