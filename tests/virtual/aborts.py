@@ -34,6 +34,7 @@ class Transaction:
     id: TxId
     began_s: float
     age_us: int
+    first_age_us: int
     ended_s: float = math.inf
     stamped_s: float = -math.inf
     """When a leader gave it its age. That of a retry or a bulk comes from the client, at an unknown time."""
@@ -50,7 +51,7 @@ class Transaction:
         """A transaction that is sent again gets a new age. It waits with that of its next attempt."""
         attempts = [each for each in self.attempts if each.carrier is self]
         begun = sum(each.proposed_s <= time_s for each in attempts)
-        return min((each.age_us for each in attempts[: begun + 1]), default=self.age_us), self.id
+        return min([self.first_age_us, *(each.age_us for each in attempts[: begun + 1])]), self.id
 
     def __str__(self):
         name = "convoy" if self.id.session.endswith(CONVOY_SUFFIX) else "transaction"
@@ -135,7 +136,7 @@ class Aborts:
 
     def _note(self, session, number, age_us, legs):
         tx = TxId(session, number)
-        known = self._transactions.get(tx) or Transaction(tx, time.monotonic(), age_us)
+        known = self._transactions.get(tx) or Transaction(tx, time.monotonic(), age_us, age_us)
         self._transactions[tx] = known
         known.accounts.update(legs[::2])
         return known
@@ -245,7 +246,13 @@ class Aborts:
 
     def _cause(self, abort):
         transfer, gave_up_s = abort.transfer, self._gave_up_s(abort)
-        if self._locked_s(transfer, gave_up_s) > self._lock_wait_s / 2:
+        if self._locked_s(transfer, gave_up_s, self._lock_wait_s) > self._lock_wait_s / 2:
+            return "locks"
+        waited_s = gave_up_s - transfer.began_s
+        is_locked = (
+            self._locked_s(transfer, gave_up_s, self._lock_wait_s, by_anybody=True) > self._lock_wait_s / 2
+        )
+        if is_locked and self._locked_s(transfer, gave_up_s, waited_s) > waited_s / 2:
             return "locks"
         if abort.status == Status.LOCK_CONFLICT and transfer.attempts:
             since_s = transfer.attempts[-1].proposed_s
@@ -265,12 +272,12 @@ class Aborts:
             if lock.holder not in own and not transfer.accounts.isdisjoint(lock.accounts)
         ]
 
-    def _locked_s(self, transfer, to_s):
-        """For how much of the last ``lock_wait_ms`` of its wait some account of it was locked."""
-        locked_s, from_s = 0, max(transfer.began_s, to_s - self._lock_wait_s)
+    def _locked_s(self, transfer, to_s, span_s, by_anybody=False):
+        """For how much of the last ``span_s`` of its wait some account of it was locked."""
+        locked_s, from_s = 0, max(transfer.began_s, to_s - span_s)
         for lock in sorted(self._locks_on(transfer, from_s, to_s), key=lambda lock: lock.from_s):
             is_long = lock.from_s <= to_s - self._lock_wait_s and lock.to_s >= to_s  # whoever came first
-            if is_long or not self._only_seems_older(lock.holder, transfer):
+            if by_anybody or is_long or not self._only_seems_older(lock.holder, transfer):
                 begin_s, end_s = max(from_s, lock.from_s), min(to_s, lock.to_s)
                 locked_s += max(0, end_s - begin_s)
                 from_s = max(from_s, end_s)
@@ -326,6 +333,7 @@ class Aborts:
 
     def _explain(self, abort):
         transfer, gave_up_s = abort.transfer, self._gave_up_s(abort)
+        locked_share = self._locked_s(transfer, gave_up_s, self._lock_wait_s) / self._lock_wait_s
 
         def ms(time_s):
             return f"{1e3 * (time_s - transfer.began_s):.0f} ms"
@@ -352,7 +360,7 @@ class Aborts:
         head = (
             f"{transfer} has the legs {transfer.legs}, in clusters {sorted(self._clusters_of(transfer))}. "
             f"It arrived at {transfer.began_s:.4f} s and waited {ms(gave_up_s)}. "
-            f"Locks cover {self._locked_s(transfer, gave_up_s) / self._lock_wait_s:.0%} of the last wait."
+            f"Locks cover {locked_share:.0%} of the last wait."
         )
         lines = [f"{ms(time_s):>10}  {text}" for time_s, text in sorted(events)[-LINES_MAX:]]
         return "\n".join([head, *lines])
