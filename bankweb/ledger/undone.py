@@ -20,6 +20,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from bankweb.store import read
+from consensus.client.reopened import may_be_reopened
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, cluster_of_ballot, status_name
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Status
@@ -99,11 +100,19 @@ def _inherited(result: Transaction, bank: str, origin_by_cluster: Origins) -> Or
     return origin_by_cluster.get(_logged_in(result), Origin()).of_bank(bank)
 
 
+def _may_be_reopened(tx: str, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool:
+    if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
+        return False
+    own_origins = [origin.of_bank(bank) for origin in origin_by_cluster.values()]
+    return may_be_reopened(tx, ran_in, own_origins, len(topology().clusters))
+
+
 def holds(result: Transaction, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool | None:
     """Whether the bank has the logged ``result`` of the past incarnation ``ran_in``; None if that is open."""
     origin, tx, slot = _inherited(result, bank, origin_by_cluster), result.id or "", result.positions[0].slot
     if result.resolved_in is UNSET:
-        return origin.holds(tx, ran_in, slot)
+        is_held = origin.holds(tx, ran_in, slot)
+        return None if is_held is False and _may_be_reopened(tx, ran_in, bank, origin_by_cluster) else is_held
     if not is_past(result.resolved_in, bank) or origin.holds(tx, result.resolved_in, slot):
         return True
     # A later restore has dropped that answer, and its backup may have another outcome.
@@ -168,8 +177,7 @@ async def results_now(records: Sequence[Record]) -> list[Transaction]:
 
 async def _now(record: Record, origin_by_cluster: Origins) -> Transaction:
     answered, now = record.result, as_of_now(record, origin_by_cluster)
-    origin = _inherited(answered, record.bank, origin_by_cluster)
-    is_reopened = any(record.tx in ancestor.undecided for ancestor in origin.ancestors)
+    is_reopened = _may_be_reopened(record.tx, record.incarnation, record.bank, origin_by_cluster)
     may_have_outcome = is_reopened or answered.resolved_in is not UNSET
     if now.outcome != UNKNOWN or not may_have_outcome or await is_unrelated(record.bank):
         return now

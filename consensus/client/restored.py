@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from consensus.client.bulks import Decision, Flight, Progress
+from consensus.client.reopened import may_be_reopened
 from consensus.client.results import IN_DOUBT, NEVER_ARRIVED, TxResult
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.bulk import NOT_RUN
@@ -45,27 +46,36 @@ def statuses_of(flight: Flight, outcome: Outcome) -> NDArray[np.uint8]:
     return codes
 
 
-def _holds(origin: Origin, incarnation: int, decision: Decision) -> bool | None:
+def _holds(
+    origins: Mapping[ClusterId, Origin], incarnation: int, decision: Decision, clusters: int = 0
+) -> bool | None:
+    origin, tx = origins.get(decision.cluster, Origin()), str(decision.id)
     if decision.payer and not decision.is_located:
         return None if origin.may_inherit(incarnation) else False
-    return origin.holds(str(decision.id), incarnation, decision.slot)
+    holds = origin.holds(tx, incarnation, decision.slot)
+    if decision.payer and holds is False and may_be_reopened(tx, incarnation, origins.values(), clusters):
+        return None
+    return holds
 
 
 def is_whole(progress: Progress, origins: Mapping[ClusterId, Origin]) -> bool:
     """Whether the bank is known to hold every outcome that ``progress`` has."""
     return bool(progress.decisions) and all(
-        _holds(origins.get(decision.cluster, Origin()), progress.incarnation, decision)
-        for decision in progress.decisions
+        _holds(origins, progress.incarnation, decision) for decision in progress.decisions
     )
 
 
 async def codes_now(
-    progress: Progress, origins: Mapping[ClusterId, Origin], resolve: Callable[[Flight], Awaitable[TxResult]]
+    progress: Progress,
+    origins: Mapping[ClusterId, Origin],
+    resolve: Callable[[Flight], Awaitable[TxResult]],
+    clusters: int = 0,
 ) -> bytes:
     """The codes of a call of a past incarnation. A commit that the bank has lost is ``NOT_RUN``.
 
     A row may have been in several transactions, of which the restore can have revived an aborted one. So the
     row is committed if the bank holds any of them as committed, and in doubt if any cannot be asked.
+    ``clusters`` is how many the bank has.
     """
     before = np.frombuffer(progress.codes, np.uint8)
     was_committed = before == Status.COMMITTED
@@ -74,7 +84,7 @@ async def codes_now(
     is_in_doubt = np.zeros(len(before), np.bool_)
     for decision in progress.decisions:
         rows = rows_of(decision)
-        holds = _holds(origins.get(decision.cluster, Origin()), progress.incarnation, decision)
+        holds = _holds(origins, progress.incarnation, decision, clusters)
         last_holds[rows] = Status.COMMITTED if holds else NOT_RUN
         if holds is None and decision.cluster in origins:
             to_ask.append(Flight(decision.id, decision.cluster, decision.payer, rows.tolist()))

@@ -148,6 +148,22 @@ async def test_a_slot_is_compared_with_its_own_log_after_the_payer_has_moved(
     assert await ask_under_key(site, is_batch) == answer
 
 
+@pytest.mark.parametrize("is_silent", [False, True])
+async def test_a_commit_is_not_undone_if_another_cluster_may_have_it_undecided(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker], is_silent
+):
+    """Cluster 2 had prepared it at the backup. A move then cancelled that, and cluster 1 committed it."""
+    bank.incarnation = 1
+    first = (await pay(site)).json
+    restore_to(bank, workers, (1, 0, 0))
+    workers[4].answers["origin"]["origin"]["ancestors"][0]["undecided"] = [first["id"]]
+    if is_silent:
+        workers[4].answers["origin"]["origin"] = None
+    bank.has_forgotten = lambda tx_id: False
+    assert (await site.get(f"/api/transactions/{first['id']}/")).json["undone"] is False
+    assert (await pay(site)).json["outcome"] == "committed"
+
+
 @pytest.mark.parametrize("is_batch", [False, True])
 async def test_an_answer_from_a_restored_bank_does_not_outlive_the_next_restore(
     site: Site, bank: FakeBank, workers: dict[int, FakeWorker], no_resolver, is_batch

@@ -13,6 +13,7 @@ import pytest
 
 from consensus.client import bulk_call
 from consensus.client.formation import form
+from consensus.client.reopened import may_be_reopened
 from consensus.client.results import FORGOTTEN, REFUSED, SESSION_EXPIRED, UNKNOWN, cluster_of_ballot
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Origin
@@ -195,14 +196,12 @@ class World:
             if not any(origin.may_inherit(incarnation) for origin in origins.values()):
                 return "undone"
             tx, stored = str(single.id), single.stored
-            if stored is not None:
-                is_held = origins[cluster_of_ballot(stored.ballot, topology)].holds(
-                    tx, incarnation, stored.slot
-                )
-                if is_held is not None:
+            # Even a refused transfer can be undecided in the backup, if a move cancelled its attempt later.
+            is_undecided = may_be_reopened(tx, incarnation, origins.values())
+            if stored is not None and not is_undecided:
+                origin = origins[cluster_of_ballot(stored.ballot, topology)]
+                if (is_held := origin.holds(tx, incarnation, stored.slot)) is not None:
                     return single.outcome if is_held else "undone"
-            # A refused transfer is undecided in the backup if a move has cancelled its attempt only later.
-            is_undecided = any(origin.holds(tx, incarnation, 0) is None for origin in origins.values())
             if single.outcome == REFUSED and not is_undecided:
                 return REFUSED
             result = await client.resolve(single.id, payer=single.legs[0][0])
