@@ -103,8 +103,8 @@ def _inherited(result: Transaction, bank: str, origin_by_cluster: Origins) -> Or
 def _may_be_reopened(tx: str, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool:
     if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
         return False
-    own_origins = [origin.of_bank(bank) for origin in origin_by_cluster.values()]
-    return may_be_reopened(tx, ran_in, own_origins, len(topology().clusters))
+    own_origins = {cluster: origin.of_bank(bank) for cluster, origin in origin_by_cluster.items()}
+    return may_be_reopened(tx, ran_in, own_origins, topology().cluster_by_id)
 
 
 def holds(result: Transaction, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool | None:
@@ -116,7 +116,8 @@ def holds(result: Transaction, ran_in: int, bank: str, origin_by_cluster: Origin
     if not is_past(result.resolved_in, bank) or origin.holds(tx, result.resolved_in, slot):
         return True
     # A later restore has dropped that answer, and its backup may have another outcome.
-    return None if origin.may_inherit(ran_in) else False
+    is_open = origin.may_inherit(ran_in) or _may_be_reopened(tx, ran_in, bank, origin_by_cluster)
+    return None if is_open else False
 
 
 def as_of_now(record: Record, origin_by_cluster: Origins) -> Transaction:

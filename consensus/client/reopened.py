@@ -1,15 +1,22 @@
 """Tells which transactions a restore may decide anew, in whichever cluster. Internal."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from consensus.core.bank.origin import Origin
+from consensus.protocol.types import ClusterId
 
 
-def may_be_reopened(tx: str, incarnation: int, origins: Collection[Origin], clusters: int = 0) -> bool:
-    """Whether the backup may have ``tx`` undecided. With fewer ``origins`` than ``clusters``, it may.
+def may_be_reopened(
+    tx: str, incarnation: int, origins: Mapping[ClusterId, Origin], clusters: Collection[ClusterId] = ()
+) -> bool:
+    """Whether the backup may have ``tx`` undecided. ``origins`` has those of ``clusters`` that answered.
 
     The cluster that logged the outcome cannot tell alone. The attempt in the backup may have been cancelled
     afterwards, and the transaction may have followed its payer to another cluster.
     """
-    ancestors = [each for origin in origins for each in origin.ancestors if each.incarnation == incarnation]
-    return any(tx in each.undecided or len(origins) < clusters for each in ancestors)
+    ancestors = [a for origin in origins.values() for a in origin.ancestors if a.incarnation == incarnation]
+    silent = set(clusters) - set(origins)
+    # Only the first cluster is in every backup, so only it can say that nothing is inherited.
+    if silent and (ancestors or min(clusters) in silent):
+        return True
+    return any(tx in ancestor.undecided for ancestor in ancestors)

@@ -7,7 +7,7 @@ right after the next restore, which may bring transfers back.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
@@ -47,15 +47,25 @@ def statuses_of(flight: Flight, outcome: Outcome) -> NDArray[np.uint8]:
 
 
 def _holds(
-    origins: Mapping[ClusterId, Origin], incarnation: int, decision: Decision, clusters: int = 0
+    origins: Mapping[ClusterId, Origin],
+    incarnation: int,
+    decision: Decision,
+    clusters: Collection[ClusterId] = (),
 ) -> bool | None:
     origin, tx = origins.get(decision.cluster, Origin()), str(decision.id)
     if decision.payer and not decision.is_located:
-        return None if origin.may_inherit(incarnation) else False
-    holds = origin.holds(tx, incarnation, decision.slot)
-    if decision.payer and holds is False and may_be_reopened(tx, incarnation, origins.values(), clusters):
+        holds = None if origin.may_inherit(incarnation) else False
+    else:
+        holds = origin.holds(tx, incarnation, decision.slot)
+    if decision.payer and holds is False and may_be_reopened(tx, incarnation, origins, clusters):
         return None
     return holds
+
+
+def lacks_a_single_transfer(progress: Progress, origins: Mapping[ClusterId, Origin]) -> bool:
+    """Then all clusters must be asked, because any of them may have an earlier attempt of it."""
+    singles = (decision for decision in progress.decisions if decision.payer)
+    return any(_holds(origins, progress.incarnation, decision) is False for decision in singles)
 
 
 def is_whole(progress: Progress, origins: Mapping[ClusterId, Origin]) -> bool:
@@ -69,13 +79,13 @@ async def codes_now(
     progress: Progress,
     origins: Mapping[ClusterId, Origin],
     resolve: Callable[[Flight], Awaitable[TxResult]],
-    clusters: int = 0,
+    clusters: Collection[ClusterId] = (),
 ) -> bytes:
     """The codes of a call of a past incarnation. A commit that the bank has lost is ``NOT_RUN``.
 
     A row may have been in several transactions, of which the restore can have revived an aborted one. So the
     row is committed if the bank holds any of them as committed, and in doubt if any cannot be asked.
-    ``clusters`` is how many the bank has.
+    ``clusters`` are all that the bank has.
     """
     before = np.frombuffer(progress.codes, np.uint8)
     was_committed = before == Status.COMMITTED

@@ -62,10 +62,11 @@ async def test_the_slot_of_a_single_transfer_in_a_progress_of_0_4_is_not_trusted
     ],
     ids=["undecided", "silent", "absent"],
 )
-async def test_a_single_transfer_is_not_undone_if_its_earlier_cluster_may_decide_it_anew(others, code):
+@pytest.mark.parametrize("ancestors", [(Ancestor(1, 9),), ()], ids=["in the backup", "added later"])
+async def test_a_single_transfer_is_not_undone_if_another_cluster_may_decide_it(others, code, ancestors):
     async def still_open(flight):
         return TxResult(flight.id, UNKNOWN, "in_doubt", (1,), (), None, 0, 0.0)
 
     progress = Progress(0, b"\0", [], 1, [restored.decision_of(Flight(TX, 2, 1, [0]), slot=50)])
-    origins = {2: Origin(True, (Ancestor(1, 9),)), **others}
-    assert await restored.codes_now(progress, origins, still_open, clusters=2) == bytes([code])
+    origins = {2: Origin(True, ancestors), **others}
+    assert await restored.codes_now(progress, origins, still_open, clusters=(1, 2)) == bytes([code])

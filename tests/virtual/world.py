@@ -197,7 +197,7 @@ class World:
                 return "undone"
             tx, stored = str(single.id), single.stored
             # Even a refused transfer can be undecided in the backup, if a move cancelled its attempt later.
-            is_undecided = may_be_reopened(tx, incarnation, origins.values())
+            is_undecided = may_be_reopened(tx, incarnation, origins)
             if stored is not None and not is_undecided:
                 origin = origins[cluster_of_ballot(stored.ballot, topology)]
                 if (is_held := origin.holds(tx, incarnation, stored.slot)) is not None:
