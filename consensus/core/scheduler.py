@@ -393,6 +393,12 @@ class Scheduler:
         is_done = _is_convoy(party) or self._is_decided(party)
         return party.coordinator == self._ctx.cluster.id or not is_done
 
+    def set_convoys(self, has_convoys: bool) -> None:
+        """A prepare that has waited under the plain rules has yet to report that it is stuck."""
+        is_new, self._ctx.has_convoys = has_convoys > self._ctx.has_convoys, has_convoys
+        for waiter in list(self._prepares.values()) if is_new else ():
+            self._judge(waiter)
+
     def give_way_to(self, undecided: Container[TxId], only_holders: bool = False) -> None:
         for waiter in list(self._prepares.values()):
             if any(rival.tx in undecided for rival in self._older_rivals(waiter, only_holders)):

@@ -274,6 +274,14 @@ def test_a_patient_prepare_reports_that_it_is_stuck_and_gives_way_to_a_stuck_hol
     assert leader.aborted == {"B": CONFLICT}
 
 
+def test_a_prepare_from_before_convoys_reports_that_it_is_stuck_once_they_begin():
+    leader = Leader()
+    leader.cross("A", 11), leader.prepare("B", 11, older_ms=5)
+    assert leader.asked == ""
+    leader.scheduler.set_convoys(True), leader.scheduler.set_convoys(True)
+    assert (leader.asked, leader.aborted) == ("B", {})
+
+
 def test_a_prepare_overtakes_the_places_that_lead_to_a_stuck_holder():
     leader = Leader(has_convoys=True)
     leader.cross("A", 11), leader.local("B", 11, 12), leader.prepare("C", 12)
