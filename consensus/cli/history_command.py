@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import msgspec
 from rich.console import Console
@@ -27,6 +27,8 @@ from consensus.supervisor.folder import replaced_durably
 
 NAME: Final = "history"
 NICENESS: Final = 10
+SYNC_BYTES: Final = 1 << 20
+"""Syncing a large file at once would stall the journals of nodes on the same disk."""
 STATUS_TIMEOUT_S: Final = 5.0
 COMPRESSORS: Final[dict[str, Callable[[Any], Any]]] = {
     ".gz": lambda file: gzip.GzipFile("", "wb", compresslevel=1, fileobj=file),
@@ -69,7 +71,7 @@ async def _export(options: dict[str, Any]) -> int:
             compressed = COMPRESSORS.get(path.suffix, nullcontext)
             try:
                 with replaced_durably(path.resolve()) as file, compressed(file) as stream:
-                    await export.write(stream.write)
+                    await export.write(_with_syncs(stream.write, file))
             except OSError as error:
                 raise OSError(f"{path} cannot be written: {error.strerror or error}") from error
     for gap in export.gaps:
@@ -81,6 +83,20 @@ async def _export(options: dict[str, Any]) -> int:
         verdict = "with gaps" if export.gaps else "complete"
         sys.stdout.write(f"{project.shell_path(path)}: {export.transfers:,} transfers, {verdict}\n")
     return 0
+
+
+def _with_syncs(write: Callable[[bytes], object], file: IO[bytes]) -> Callable[[bytes], None]:
+    synced = 0
+
+    def write_and_sync(data: bytes) -> None:
+        nonlocal synced
+        write(data)
+        if file.tell() - synced >= SYNC_BYTES:
+            file.flush()
+            os.fsync(file.fileno())
+            synced = file.tell()
+
+    return write_and_sync
 
 
 async def _status(options: dict[str, Any]) -> int:

@@ -10,6 +10,7 @@ import pytest
 
 from consensus import project
 from consensus.benchmark.replay.trace import prepare
+from consensus.cli import history_command
 from consensus.client.bank import BankClient
 from tests.waiting import until
 
@@ -75,3 +76,14 @@ async def test_status_fails_unless_every_node_says_that_it_is_filled(bank):
     bank.kill(2)
     status, out, _ = await run(bank, "history", "--status", "--json")
     assert (status, json.loads(out)["1"]["filling"], json.loads(out)["2"]) == (1, False, None)
+
+
+def test_an_export_is_synced_while_it_is_written(tmp_path, monkeypatch):
+    path, sizes = tmp_path / "history.csv", []
+    monkeypatch.setattr(history_command, "SYNC_BYTES", 100)
+    monkeypatch.setattr(history_command.os, "fsync", lambda _: sizes.append(path.stat().st_size))
+    with path.open("wb") as file:
+        write = history_command._with_syncs(file.write, file)
+        for _ in range(7):
+            write(bytes(40))
+    assert (sizes, path.stat().st_size) == ([120, 240], 280)
