@@ -18,13 +18,13 @@ def test_every_transfer_crosses_and_the_hub_is_on_its_side():
     assert sides == {"uniform": {None}, "a hub pays": {0}, "a hub receives": {1}, "a hub does both": {0, 1}}
 
 
-@on_virtual_bank(Setup(nodes=1, far_s=0.01, balance=20))
+@on_virtual_bank(Setup(nodes=1, far_s=0.01, balance=5))
 async def test_a_hub_that_runs_out_of_money_misses_the_target_for_failures(bank):
     async def on_this_bank(measurement):
         return await measurement(bank.topology, bank.secret)
 
     report = Report()
-    await report.measure(hub_bench.group(on_this_bank, BenchOptions(duration_s=0.1, warmup_s=0)), rounds=1)
+    await report.measure(hub_bench.group(on_this_bank, BenchOptions(duration_s=0.3, warmup_s=0)), rounds=1)
     *rates, failed = report.rows
     assert all(row.value > 0 for row in rates)
     assert failed.met is False and report.conserved
