@@ -173,6 +173,8 @@ class Scheduler:
         """In the order of their deadlines."""
         self.handed_over: dict[AccountId, Slot] = {}
         """Locked accounts that count as free, each with the proposed slot that commits its holder."""
+        self.bulk_slot: Slot = 0
+        """The slot of the bulks in flight, or 0."""
         self.paused: frozenset[AccountId] = frozenset()
         self._postponed: dict[TxId, Request] = {}
         self._queues: dict[AccountId, _Queue] = {}
@@ -184,7 +186,6 @@ class Scheduler:
         self._has_new_waits = False
         self._changed: list[AccountId] = []
         """The accounts whose waiters :meth:`dispatch` has yet to look at."""
-        self._bulk_slot: Slot = 0
 
     # --- what a waiter waits for -----------------------------------------------------------
 
@@ -218,7 +219,7 @@ class Scheduler:
                 if account not in ahead.given_up:
                     yield Obstacle(account, ahead.request, False)
             # Bulks and moves look at the applied locks, and a bulk takes its own without a claim.
-            if type(waiter.request) is TurnRequest and (self._bulk_slot or account in self.handed_over):
+            if type(waiter.request) is TurnRequest and (self.bulk_slot or account in self.handed_over):
                 yield Obstacle(account, None, False)
 
     def _waits_indirectly_for(self, waiter: Waiter) -> Iterator[Obstacle]:
@@ -277,10 +278,8 @@ class Scheduler:
             place_us = min(now_us, max(place_us, now_us - self._wait_us // 2))
             respects_places = bool(request.coordinator)
         accounts = sorted(set(request.accounts))
-        waiter = Waiter(
-            request, accounts, (place_us, *_age(request)), now_us + self._wait_us, respects_places
-        )
-        self.waiters[tx] = waiter
+        place = (place_us, *_age(request))
+        waiter = self.waiters[tx] = Waiter(request, accounts, place, now_us + self._wait_us, respects_places)
         self._has_new_waits = True
         for account in accounts:
             if account not in self._queues:
@@ -309,9 +308,8 @@ class Scheduler:
         queues = self._queues
         while self._changed:
             accounts, self._changed = dict.fromkeys(filter(queues.__contains__, self._changed)), []
-            waiters = list(
-                dict.fromkeys([w for a in accounts if not self._holders(a) for w in queues[a].waiters])
-            )
+            free = [account for account in accounts if not self._holders(account)]
+            waiters = list(dict.fromkeys([waiter for account in free for waiter in queues[account].waiters]))
             if self._ctx.has_convoys:  # not all places count, so the queues alone do not order them
                 waiters.sort(key=attrgetter("respects_places", "place"))
             for waiter in waiters:
@@ -358,9 +356,8 @@ class Scheduler:
     def _judge(self, waiter: Waiter, holder: TxId | None = None) -> None:
         """Apply wait-die to a prepare that has just met its obstacles, or a new ``holder``."""
         rivals = [r for r in self._older_rivals(waiter, only_holders=bool(holder)) if holder in (None, r.tx)]
-        if any(rival.coordinator == self._ctx.cluster.id for rival in rivals) and not self._is_patient(
-            waiter
-        ):
+        is_rival_ours = any(rival.coordinator == self._ctx.cluster.id for rival in rivals)
+        if is_rival_ours and not self._is_patient(waiter):
             waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
             return
         for rival in rivals:
@@ -473,8 +470,8 @@ class Scheduler:
         slot, prepared = self._state().slot, self._state().cross.prepared
         if self.handed_over:
             self.handed_over = {account: due for account, due in self.handed_over.items() if due > slot}
-        if slot == self._bulk_slot:
-            self._bulk_slot = 0
+        if slot == self.bulk_slot:
+            self.bulk_slot = 0
             self._wake(self.accounts_of_turns())
         for entry in batch.entries if self.claims or self._queues else ():
             if isinstance(entry, CrossPrepare):
@@ -555,7 +552,7 @@ class Scheduler:
             self._release(tx, request.accounts)
 
     def on_bulk_proposed(self, slot: Slot) -> None:
-        self._bulk_slot = slot
+        self.bulk_slot = slot
 
     def take_turn(self, name: TxId, account: AccountId, turn: Turn) -> None:
         """``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`."""

@@ -524,7 +524,7 @@ def _check_waiters(node: NodeId, replica: Replica) -> None:
 
     For a turn, a bulk in flight counts as a claim.
     """
-    has_bulk_in_flight = replica.admission.bulks.proposed_slot > replica.applied
+    has_bulk_in_flight = replica.scheduler.bulk_slot > replica.applied
     locks, taken = replica.machine.state.cross.locks, set(replica.scheduler.claims)
     for waiter in sorted(replica.scheduler.waiters.values(), key=attrgetter("place")):
         if has_bulk_in_flight and isinstance(waiter.request, TurnRequest):
