@@ -21,7 +21,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from bankweb.store import read
 from consensus.client.reopened import may_be_reopened
-from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, cluster_of_ballot, status_name
+from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult, cluster_of_ballot, status_name
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Status
 from consensus.protocol.topology import Cluster
@@ -143,7 +143,12 @@ async def correct(past: Sequence[Record]) -> list[Transaction]:
     origin_by_cluster = await origins()
     if {_logged_in(record.result) for record in past if record.result.positions} - {0, *origin_by_cluster}:
         raise origin_problem()
-    return await ask_again(past, origin_by_cluster)
+    results = await ask_again(past, origin_by_cluster)
+    if topology().cluster_by_id.keys() - origin_by_cluster.keys():
+        unknown = [record for record, now in zip(past, results, strict=True) if now.reason == RESTORED]
+        if any(_inherited(each.result, each.bank, origin_by_cluster).complete for each in unknown):
+            raise origin_problem()  # the silent cluster may yet settle it
+    return results
 
 
 async def ask_again(past: Sequence[Record], origin_by_cluster: Origins) -> list[Transaction]:
@@ -157,7 +162,7 @@ async def ask_again(past: Sequence[Record], origin_by_cluster: Origins) -> list[
     )
     for index, result in zip(open_indexes, resolved, strict=True):
         if result.final:
-            results[index] = transaction_of(result)
+            results[index] = _resolved(past[index].result, result)
             if past[index].result.outcome == COMMITTED and result.reason == _NEVER_RAN:
                 results[index].reason = UNDONE
     return results
@@ -185,4 +190,9 @@ async def _now(record: Record, origin_by_cluster: Origins) -> Transaction:
     tx_id = parse_tx_id(record.tx)
     payer = 0 if record.legs else await read(payer_in_batch, tx_id)
     result = await gateway().resolve(tx_id, record.legs, tuple(answered.clusters), ASK_S, payer)
-    return transaction_of(result) if result.final else now
+    return _resolved(answered, result) if result.final else now
+
+
+def _resolved(answered: Transaction, result: TxResult) -> Transaction:
+    """An abort that the restored bank knows nothing of keeps its first reason."""
+    return answered if answered.outcome == ABORTED and result.reason == _NEVER_RAN else transaction_of(result)

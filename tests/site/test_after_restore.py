@@ -164,6 +164,33 @@ async def test_a_commit_is_not_undone_if_another_cluster_may_have_it_undecided(
     assert (await pay(site)).json["outcome"] == "committed"
 
 
+async def test_a_lost_abort_keeps_its_reason_while_another_cluster_is_silent(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker]
+):
+    bank.incarnation, bank.balances[1] = 1, 0
+    first = (await pay(site)).json
+    restore_to(bank, workers, (1, 0, 0))
+    workers[4].answers["origin"]["origin"] = None
+    bank.stored.clear()
+    bank.has_forgotten = lambda tx_id: False
+    assert (await pay(site)).json == first
+    assert (await site.get(f"/api/transactions/{first['id']}/")).json["reason"] == "insufficient_funds"
+
+
+async def test_a_key_that_only_a_silent_cluster_can_settle_may_be_asked_again(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker]
+):
+    bank.incarnation = 1
+    await pay(site)
+    restore_to(bank, workers, (1, 0, 0))
+    answer = workers[4].answers["origin"]
+    workers[4].answers["origin"] = answer | {"origin": None}
+    bank.has_forgotten = lambda tx_id: True
+    assert (await pay(site)).status == 503
+    workers[4].answers["origin"] = answer
+    assert (await pay(site)).json["reason"] == "undone"
+
+
 @pytest.mark.parametrize("is_batch", [False, True])
 async def test_an_answer_from_a_restored_bank_does_not_outlive_the_next_restore(
     site: Site, bank: FakeBank, workers: dict[int, FakeWorker], no_resolver, is_batch
