@@ -127,7 +127,7 @@ class Obstacle(Struct):
 class _Queue(Struct):
     waiters: list[Waiter]
     since_us: int
-    """Since when the account has been held, or free, without a break. For a receiver, a commit is a break."""
+    """Since when it is held, or free. A claim that takes no lock restarts it; for a receiver, a commit."""
     is_held: bool = False
     is_patient: bool = False
 
@@ -480,10 +480,10 @@ class Scheduler:
                     if tx in prepared and prepared[tx].coordinates:
                         self._kept[tx] = item.legs[::2]
                     else:
-                        self._release(tx, item.legs[::2])
+                        self._release(tx, item.legs[::2], is_prepare=True)
             elif type(entry) is PartPrepare:
                 for row in entry.rows:
-                    self._release(tx_id((row.session, row.number)), row.legs[::2])
+                    self._release(tx_id((row.session, row.number)), row.legs[::2], is_prepare=True)
             elif isinstance(entry, AnyBulk) and (bulk := prepared.get(TxId(entry.session, entry.number))):
                 self._on_taken(bulk.tx, bulk.legs[::2] if self._queues else ())
         for result in results:
@@ -495,16 +495,17 @@ class Scheduler:
             elif type(result) is BatchEnded:
                 self._wake(result.accounts)
 
-    def _release(self, tx: TxId, accounts: Iterable[AccountId], is_commit: bool = False) -> None:
-        claims, queues = self.claims, self._queues
+    def _release(
+        self, tx: TxId, accounts: Iterable[AccountId], is_commit: bool = False, is_prepare: bool = False
+    ) -> None:
         for account in accounts:
-            claim = claims.get(account)
-            if claim is not None and claim.tx == tx:
-                del claims[account]
-            if account in queues:
+            if account in self.claims and self.claims[account].tx == tx:
+                del self.claims[account]
+            if account in self._queues:
                 self._changed.append(account)
-                if is_commit and account not in self._state().accounts.places:
-                    queues[account].since_us = self._ctx.now_us
+                is_own = account in self._state().accounts.places
+                if (is_prepare and not self._holders(account)) if is_own else is_commit:
+                    self._queues[account].since_us = self._ctx.now_us
 
     def _wake(self, accounts: Iterable[AccountId]) -> None:
         self._changed += filter(self._queues.__contains__, accounts)

@@ -67,6 +67,15 @@ async def test_an_account_that_stays_locked_stops_no_other_merchant(bank):
     assert others["committed"] >= 0.9 * others.total()
 
 
+@on_virtual_bank(replace(THREE, sync_s=0.005))
+async def test_transactions_that_lock_nothing_for_lack_of_money_time_nobody_out(bank):
+    async with checked_client(bank, {}) as client:
+        await pay(client, 99, 299)
+        legs = [(1, -2 * THREE.balance), (150, THREE.balance), (250, THREE.balance)]
+        results = await asyncio.gather(*(client.submit(legs) for _ in range(100)))
+    assert {result.reason for result in results} == {"insufficient_funds"}
+
+
 @on_virtual_bank(replace(THREE, accounts=60, far_s=0.015, skews_s={1: 2}))
 async def test_a_hub_whose_clock_is_ahead_still_pays(bank):
     async with checked_client(bank, {}) as client:
