@@ -8,6 +8,7 @@ import gzip
 import lzma
 import os
 import sys
+import time
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
@@ -29,6 +30,9 @@ NAME: Final = "history"
 NICENESS: Final = 10
 SYNC_BYTES: Final = 1 << 20
 """Syncing a large file at once would stall the journals of nodes on the same disk."""
+WORK_S: Final = 0.01
+REST_FACTOR: Final = 2
+"""Whatever its priority, a busy process delays the nodes on a machine with few cores. So the export rests."""
 STATUS_TIMEOUT_S: Final = 5.0
 COMPRESSORS: Final[dict[str, Callable[[Any], Any]]] = {
     ".gz": lambda file: gzip.GzipFile("", "wb", compresslevel=1, fileobj=file),
@@ -71,7 +75,7 @@ async def _export(options: dict[str, Any]) -> int:
             compressed = COMPRESSORS.get(path.suffix, nullcontext)
             try:
                 with replaced_durably(path.resolve()) as file, compressed(file) as stream:
-                    await export.write(_with_syncs(stream.write, file))
+                    await export.write(_with_rests(_with_syncs(stream.write, file)))
             except OSError as error:
                 raise OSError(f"{path} cannot be written: {error.strerror or error}") from error
     for gap in export.gaps:
@@ -97,6 +101,19 @@ def _with_syncs(write: Callable[[bytes], object], file: IO[bytes]) -> Callable[[
             synced = file.tell()
 
     return write_and_sync
+
+
+def _with_rests(write: Callable[[bytes], None]) -> Callable[[bytes], None]:
+    rested_at_s = time.process_time()
+
+    def write_and_rest(data: bytes) -> None:
+        nonlocal rested_at_s
+        write(data)
+        if (worked_s := time.process_time() - rested_at_s) >= WORK_S:
+            time.sleep(REST_FACTOR * worked_s)
+            rested_at_s = time.process_time()
+
+    return write_and_rest
 
 
 async def _status(options: dict[str, Any]) -> int:

@@ -86,7 +86,7 @@ class Export:
                     while open_gaps:
                         open_gaps.pop().before = latest
                     when = _text_of(latest)
-                    lines = [f"{when},{a},{b},{amount},{id}\n" for _, _, a, b, amount, id in transfers]
+                    lines = [f"{when},{t.sender},{t.receiver},{t.amount},{t.id}\n" for t in transfers]
                     self.transfers += len(lines)
                     yield time_ms, "".join(lines).encode()
             self._slots_done += part.span.last - part.span.first + 1

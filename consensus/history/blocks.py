@@ -35,7 +35,7 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     lines: list[tuple[AccountId, int]]
 
 
-class Transfer(NamedTuple):
+class Transfer(msgspec.Struct, frozen=True, gc=False):
     slot: Slot
     time_ms: int
     sender: AccountId

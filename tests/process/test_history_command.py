@@ -5,6 +5,7 @@ import json
 import resource
 import signal
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -87,3 +88,14 @@ def test_an_export_is_synced_while_it_is_written(tmp_path, monkeypatch):
         for _ in range(7):
             write(bytes(40))
     assert (sizes, path.stat().st_size) == ([120, 240], 280)
+
+
+def test_an_export_rests_twice_as_long_as_it_has_worked(monkeypatch):
+    clock, rests, chunks = SimpleNamespace(worked_s=5.0), [], []
+    clock.process_time, clock.sleep = lambda: clock.worked_s, rests.append
+    monkeypatch.setattr(history_command, "time", clock)
+    write = history_command._with_rests(chunks.append)
+    for worked_s in (0.006, 0.006, 0.006, 0.1):
+        clock.worked_s += worked_s
+        write(b"line")
+    assert (rests, len(chunks)) == (pytest.approx([0.024, 0.212]), 4)

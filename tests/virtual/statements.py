@@ -2,6 +2,8 @@
 
 from collections import Counter, defaultdict
 
+from msgspec.structs import astuple
+
 from consensus.client.history import Missing, replicas_of
 from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.history.holdings import Span, without
@@ -87,7 +89,7 @@ async def check_statements(bank, books, random, only_copies):
         transfers, missing = await exported(client)
         assert all(_is_wiped(*each, only_copies) for each in missing), f"the history lacks {missing}"
         found, nets = Counter(), Counter()
-        for _, _, sender, receiver, amount, id in transfers:
+        for _, _, sender, receiver, amount, id in map(astuple, transfers):
             if id in single_ids:
                 nets.update({(sender, id): -amount, (receiver, id): amount})
             else:
