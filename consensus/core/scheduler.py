@@ -31,7 +31,7 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
   account gather here. Places in that queue count for nothing, and nobody times out behind that claim. If the
   claims bring no commit for ``patience_us``, the waiters ignore them, and each gets its own answer.
 * Where many wait, a commit *hands over* its accounts when it is proposed. A prepare can thus arrive before
-  the commit that it follows, so it outwaits a holder of its own coordinator, as long as that waits for it.
+  the commit that it follows. So behind a holder with the same coordinator, it waits up to ``patience_us``.
 * A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
   transaction waits there for up to ``patience_us``, by default a second. A prepare gives way to an older
   transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
@@ -127,7 +127,7 @@ class Obstacle(Struct):
 class _Queue(Struct):
     waiters: list[Waiter]
     since_us: int
-    """Since when it is held, or free. A claim that takes no lock restarts it; for a receiver, a commit."""
+    """Since when it is free, or held by anybody. ``_release`` and ``pause`` say what restarts this time."""
     is_held: bool = False
     is_patient: bool = False
 
@@ -263,7 +263,7 @@ class Scheduler:
         return [a for a, home in zip(item.legs[::2], item.homes, strict=True) if home == self._ctx.cluster.id]
 
     def request(self, request: Request, is_bulk: bool = False) -> bool:
-        """Start it, or let it wait. Returns False if the queues are full, or if its transaction waits."""
+        """Start it, or let it wait. Returns False if the queues are full, or already have its transaction."""
         if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
             self._start(request)
             return True
