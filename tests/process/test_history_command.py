@@ -90,7 +90,7 @@ def test_an_export_is_synced_while_it_is_written(tmp_path, monkeypatch):
     assert (sizes, path.stat().st_size) == ([120, 240], 280)
 
 
-def test_an_export_rests_twice_as_long_as_it_has_worked(monkeypatch):
+def test_an_export_rests_three_times_as_long_as_it_has_worked(monkeypatch):
     clock, rests, chunks = SimpleNamespace(worked_s=5.0), [], []
     clock.process_time, clock.sleep = lambda: clock.worked_s, rests.append
     monkeypatch.setattr(history_command, "time", clock)
@@ -98,4 +98,4 @@ def test_an_export_rests_twice_as_long_as_it_has_worked(monkeypatch):
     for worked_s in (0.006, 0.006, 0.006, 0.1):
         clock.worked_s += worked_s
         write(b"line")
-    assert (rests, len(chunks)) == (pytest.approx([0.024, 0.212]), 4)
+    assert (rests, len(chunks)) == (pytest.approx([0.036, 0.318]), 4)
