@@ -36,7 +36,8 @@ def test_saved_page_supports_playing_stepping_and_the_why_dialog(
     file = tmp_path / "saved.html"
     download.value.save_as(file)
     assert file.stat().st_size < PAGE_BYTES_MAX
-    assert "csrf" not in file.read_text(encoding="utf-8")
+    field = "csrfmiddlewaretoken"  # a short word would occur in the page's Base64 by chance
+    assert field in page.content() and field not in file.read_text(encoding="utf-8")
 
     browser = page.context.browser
     assert browser is not None
