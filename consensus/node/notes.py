@@ -6,7 +6,9 @@ neither the payer, nor a convoy's members, nor a bulk's transfers.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable
+from itertools import count
 from struct import Struct
 from typing import Final
 
@@ -21,9 +23,9 @@ from consensus.protocol.messages.packed_arrays import pack, unpack
 from consensus.protocol.types import SessionId, Slot, TxId
 
 BLOCK_ROWS = 2_048
-"""A block ends with the slot that takes it beyond this many rows. Packing it takes half a millisecond."""
-_ROW: Final = Struct("<16sQ11q")
-"""Session, number, slot, time, count of legs, two legs, and the version and balance after each of them.
+"""A block ends with the slot that takes it beyond this many rows."""
+_ROW: Final = Struct("<qQ11q")
+"""Session index, number, slot, time, count of legs, two legs, and the version and balance after each.
 
 Further legs follow in rows with the count 0. Keeping the tuples instead would cost several times as much.
 """
@@ -52,9 +54,13 @@ class Notes:
         self.prepared_bulks = prepared_bulks
         self._excluded = excluded
         self._on_full, self._on_unknown_bulk = on_full, on_unknown_bulk
-        self._first: Slot = 1
         self._slot: Slot = 0
         self._time_ms = 0
+        self._begin_block()
+
+    def _begin_block(self) -> None:
+        self._first = self._slot + 1
+        self._session_indexes: dict[SessionId, int] = defaultdict(count().__next__)
         self._rows = bytearray()
         self._bulks: list[BulkCommit] = []
         self._room_bytes = BLOCK_ROWS * _ROW.size
@@ -66,13 +72,14 @@ class Notes:
         self._slot, self._time_ms = slot, stamp_us // 1_000
 
     def on_single(self, session: SessionId, number: int, legs: tuple[int, ...], values: Flat) -> None:
+        index = self._session_indexes[session]
         if len(legs) == 4:
             (a, b, c, d), (e, f, g, h) = legs, values
-            self._rows += _pack_row(session, number, self._slot, self._time_ms, 2, a, b, c, d, e, f, g, h)
+            self._rows += _pack_row(index, number, self._slot, self._time_ms, 2, a, b, c, d, e, f, g, h)
             return
-        count, legs, values = len(legs) // 2, (*legs, 0, 0), (*values, 0, 0)
-        for i in range(0, 2 * count, 4):
-            head = (session, number, self._slot, self._time_ms, 0 if i else count)
+        size, legs, values = len(legs) // 2, (*legs, 0, 0), (*values, 0, 0)
+        for i in range(0, 2 * size, 4):
+            head = (index, number, self._slot, self._time_ms, 0 if i else size)
             self._rows += _pack_row(*head, *legs[i : i + 4], *values[i : i + 4])
 
     def on_bulk(self, tx: TxId, bulk: PackedBulk, statuses: bytes, values: Flat) -> None:
@@ -109,7 +116,8 @@ class Notes:
     def blocks(self) -> list[Block]:
         if not (spans := self.spans):
             return []
-        whole = Block(Span(self._first, self._slot), _singles(bytes(self._rows)), list(self._bulks))
+        singles = _singles(list(self._session_indexes), bytes(self._rows))
+        whole = Block(Span(self._first, self._slot), singles, list(self._bulks))
         return [whole.within(span) for span in spans]
 
     def take(self) -> list[Block]:
@@ -117,8 +125,7 @@ class Notes:
         try:
             return self.blocks()
         finally:
-            self._first, self._rows, self._bulks = self._slot + 1, bytearray(), []
-            self._room_bytes = BLOCK_ROWS * _ROW.size
+            self._begin_block()
             self._excluded = [span for span in self._excluded if span.last > self._slot]
 
 
@@ -133,18 +140,17 @@ def _committed_columns(bulk: PackedBulk, statuses: bytes) -> tuple[bytes, bytes,
     return pack(accounts), new_indexes[pairs].tobytes(), pack(amounts)
 
 
-def _singles(data: bytes) -> Singles:
-    if not data:
+def _singles(sessions: list[SessionId], rows: bytes) -> Singles:
+    if not rows:
         return _NO_SINGLES
-    rows = np.frombuffer(data, "<i8").reshape(-1, _ROW.size // 8)
-    legs, values = rows[:, 6:10].reshape(-1, 2), rows[:, 10:].reshape(-1, 2)
-    if (rows[:, 5] != 2).any():
-        is_leg = legs[:, 0] != 0
-        legs, values, rows = legs[is_leg], values[is_leg], rows[rows[:, 5] > 0]
-    index_of: dict[SessionId, int] = {}
-    sessions = np.ascontiguousarray(rows[:, :2]).view("V16").ravel().tolist()
-    indexes = np.array([index_of.setdefault(session, len(index_of)) for session in sessions])
-    return Singles(list(index_of), *map(Column.of, (indexes, *rows[:, 2:6].T, *legs.T, *values.T)))
+    fields = np.frombuffer(rows, "<i8").reshape(-1, _ROW.size // 8).T
+    of_commits = fields[:5].copy()
+    # Account, delta, version and balance of a row's first leg. Those of the second are two fields further.
+    of_legs = [np.stack((fields[i], fields[i + 2]), axis=1).ravel() for i in (5, 6, 9, 10)]
+    sizes, accounts = of_commits[-1], of_legs[0]
+    if (sizes != 2).any():
+        of_commits, of_legs = of_commits[:, sizes > 0], [column[accounts != 0] for column in of_legs]
+    return Singles(sessions, *map(Column.of, (*of_commits, *of_legs)))
 
 
 _NO_SINGLES: Final = Singles([], *[Column(0, pack(np.zeros(0, np.int64)))] * 9)
