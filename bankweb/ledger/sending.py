@@ -144,7 +144,7 @@ async def _repeated(record: Record, claim: StoredClaim) -> Record:
 async def _as_of_now(record: Record) -> Record:
     if record.result.outcome == UNKNOWN or not undone.is_past(record.incarnation, record.bank):
         return record
-    [result] = await undone.correct([record])
+    [result] = await undone.correct([record], is_unknown_final=True)
     if result.outcome == UNKNOWN:
         detail = (
             "the bank was restored after the first request with this Idempotency-Key, and cannot tell "

@@ -138,16 +138,19 @@ def origin_problem() -> Problem:
     return Problem("unavailable", detail)
 
 
-async def correct(past: Sequence[Record]) -> list[Transaction]:
-    """Correct the stored results of a key that was used before a reset or a restore."""
+async def correct(past: Sequence[Record], *, is_unknown_final: bool = False) -> list[Transaction]:
+    """Correct the stored results of a key that was used before a reset or a restore.
+
+    With ``is_unknown_final``, it raises rather than return an ``unknown`` that a silent cluster may settle.
+    """
     origin_by_cluster = await origins()
     if {_logged_in(record.result) for record in past if record.result.positions} - {0, *origin_by_cluster}:
         raise origin_problem()
     results = await ask_again(past, origin_by_cluster)
-    if topology().cluster_by_id.keys() - origin_by_cluster.keys():
+    if is_unknown_final and topology().cluster_by_id.keys() - origin_by_cluster.keys():
         unknown = [record for record, now in zip(past, results, strict=True) if now.reason == RESTORED]
         if any(_inherited(each.result, each.bank, origin_by_cluster).complete for each in unknown):
-            raise origin_problem()  # the silent cluster may yet settle it
+            raise origin_problem()
     return results
 
 

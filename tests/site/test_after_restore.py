@@ -191,6 +191,25 @@ async def test_a_key_that_only_a_silent_cluster_can_settle_may_be_asked_again(
     assert (await pay(site)).json["reason"] == "undone"
 
 
+async def test_an_item_that_only_a_silent_cluster_can_settle_does_not_hide_its_batch(
+    site: Site, bank: FakeBank, workers: dict[int, FakeWorker]
+):
+    async def outcomes():
+        answer = await site.post("/api/transactions/batch/", [TRANSFER] * 2, headers={"Idempotency-Key": "k"})
+        assert answer.status == 200
+        return [result["outcome"] for result in answer.json["results"]]
+
+    bank.incarnation = 1
+    assert await outcomes() == ["committed", "committed"]
+    restore_to(bank, workers, (1, 1, 0))
+    origin = workers[4].answers["origin"]
+    workers[4].answers["origin"] = origin | {"origin": None}
+    bank.has_forgotten = lambda tx_id: True
+    assert await outcomes() == ["committed", "unknown"]
+    workers[4].answers["origin"] = origin
+    assert await outcomes() == ["committed", "aborted"]
+
+
 @pytest.mark.parametrize("is_batch", [False, True])
 async def test_an_answer_from_a_restored_bank_does_not_outlive_the_next_restore(
     site: Site, bank: FakeBank, workers: dict[int, FakeWorker], no_resolver, is_batch
