@@ -5,8 +5,8 @@ transactions are the hyperedges (nets). Quality is measured as km1, short for "k
 spans k clusters costs k − 1.
 
 Results are compared with those of the partitioner Mt-KaHyPar, if it is installed. It may be installed for
-this Python interpreter, or for the one that the environment variable ``MTKAHYPAR_PYTHON`` names. The exit
-status is 1 if a target is missed.
+this Python interpreter, or for the one that the environment variable ``MTKAHYPAR_PYTHON`` names, which
+also needs the project's requirements. The exit status is 1 if a target is missed.
 """
 
 from __future__ import annotations
