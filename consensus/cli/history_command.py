@@ -30,7 +30,8 @@ NAME: Final = "history"
 NICENESS: Final = 10
 SYNC_BYTES: Final = 1 << 20
 """Syncing a large file at once would stall the journals of nodes on the same disk."""
-WORK_S: Final = 0.01
+WORK_S: Final = 0.001
+"""A node may have to wait for one such stretch of work, so it is shorter than a transfer."""
 REST_FACTOR: Final = 3
 """Whatever its priority, a busy process delays the nodes on a machine with few cores. So the export rests."""
 STATUS_TIMEOUT_S: Final = 5.0

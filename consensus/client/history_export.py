@@ -7,7 +7,7 @@ import heapq
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import datetime
-from itertools import groupby
+from itertools import groupby, islice
 from operator import attrgetter
 from typing import Final
 
@@ -24,9 +24,11 @@ from consensus.protocol.types import ClusterId
 HEADER: Final = b"time,sender,receiver,amount,id\n"
 PATIENCE_S: Final = 10.0
 """How long to wait for a leader, or for nodes that have stopped answering."""
+LINES_MAX: Final = 200
+"""A bulk is written in pieces, so that the writer can rest between them."""
 
 Rows = tuple[int, bytes]
-"""A time in milliseconds, and one cluster's lines of that time."""
+"""A time in milliseconds, and some of one cluster's lines of that time."""
 
 
 class Gap(msgspec.Struct):
@@ -86,9 +88,10 @@ class Export:
                     while open_gaps:
                         open_gaps.pop().before = latest
                     when = _text_of(latest)
-                    lines = [f"{when},{t.sender},{t.receiver},{t.amount},{t.id}\n" for t in transfers]
-                    self.transfers += len(lines)
-                    yield time_ms, "".join(lines).encode()
+                    while piece := list(islice(transfers, LINES_MAX)):
+                        self.transfers += len(piece)
+                        lines = [f"{when},{t.sender},{t.receiver},{t.amount},{t.id}\n" for t in piece]
+                        yield time_ms, "".join(lines).encode()
             self._slots_done += part.span.last - part.span.first + 1
             self._on_progress(self._slots_done / self._slots)
         if open_end:

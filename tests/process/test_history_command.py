@@ -1,5 +1,6 @@
 """``paxos-bank history`` as a process, on real nodes."""
 
+import argparse
 import asyncio
 import json
 import resource
@@ -90,12 +91,13 @@ def test_an_export_is_synced_while_it_is_written(tmp_path, monkeypatch):
     assert (sizes, path.stat().st_size) == ([120, 240], 280)
 
 
-def test_an_export_rests_three_times_as_long_as_it_has_worked(monkeypatch):
-    clock, rests, chunks = SimpleNamespace(worked_s=5.0), [], []
-    clock.process_time, clock.sleep = lambda: clock.worked_s, rests.append
+async def test_an_export_rests_three_times_as_long_as_it_has_worked(bank, tmp_path, monkeypatch):
+    """The clock is read at the start, after each of the three lines, and after each rest."""
+    readings, rests = iter([5.0, 5.0006, 5.0012, 5.0012, 5.1012, 5.1012]), []
+    clock = SimpleNamespace(process_time=readings.__next__, sleep=rests.append)
     monkeypatch.setattr(history_command, "time", clock)
-    write = history_command._with_rests(chunks.append)
-    for worked_s in (0.006, 0.006, 0.006, 0.1):
-        clock.worked_s += worked_s
-        write(b"line")
-    assert (rests, len(chunks)) == (pytest.approx([0.036, 0.318]), 4)
+    monkeypatch.setattr("os.nice", lambda niceness: None)
+    history_command.add_arguments(parser := argparse.ArgumentParser())
+    options = parser.parse_args([str(tmp_path / "all.csv"), "--bank", str(bank.folder.path)])
+    assert await history_command._export(vars(options)) == 0
+    assert rests == pytest.approx([0.0036, 0.3])

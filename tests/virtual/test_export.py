@@ -8,7 +8,7 @@ import pytest
 
 from consensus.cli import history_command
 from consensus.client.errors import HistoryError, OperatorError
-from consensus.client.history_export import HEADER, Export
+from consensus.client.history_export import HEADER, LINES_MAX, Export
 from consensus.node import history as node_history
 from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank
@@ -48,6 +48,17 @@ def payments_in(rows):
 def kill(bank, *nodes):
     for node in nodes:
         bank.kill(node)
+
+
+@on_virtual_bank(TWO)
+async def test_a_bulk_is_written_whole_but_in_pieces(bank):
+    receivers, chunks = [2 + i % 9 for i in range(2 * LINES_MAX)], []
+    payments = [each for receiver in receivers for each in ((1, receiver, 1), (receiver, 1, 1))][:-1]
+    async with bank.client() as client:
+        await client.transfer_many(*zip(*payments, strict=True))
+        await Export(client, lambda share: None, False).write(chunks.append)
+    assert payments_in(csv.DictReader(b"".join(chunks).decode().splitlines())) == payments
+    assert max(chunk.count(b"\n") for chunk in chunks) == LINES_MAX
 
 
 @on_virtual_bank(TWO)
