@@ -110,6 +110,7 @@ async def work():
             await asyncio.sleep(0.01)
             open(sys.argv[1], "w").close()
 
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
 os.close(os.open(os.ttyname(0), os.O_RDWR))  # makes it the terminal of this session
 program.execute(["paxos-bank", "bench"], lambda _: sys.exit(command.run("bench", work())))
 """
