@@ -15,11 +15,11 @@ import pytest
 from consensus.core.bank.machine import Applied, Machine
 from consensus.core.proposal_queue import ProposalQueue
 from consensus.core.replica.replica import Replica
-from consensus.core.step_io import InputGroup, Receive, Requests
+from consensus.core.step_io import InputGroup, Requests
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.client import Status, Submit
 from consensus.protocol.messages.entries import CONVOY_LEVEL, Convoy, CrossPrepare, Decide
-from consensus.protocol.messages.txn import TxPending, TxPrepare, TxVote
+from consensus.protocol.messages.txn import TxPrepare, TxVote
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from tests.virtual.bank import EPOCH_S
 
@@ -36,8 +36,6 @@ class Transaction:
     age_us: int
     first_age_us: int
     ended_s: float = math.inf
-    pending_s: float = -math.inf
-    """When a participant last received the answer that it is undecided, which may be stale by then."""
     stamped_s: float = -math.inf
     """When a leader gave it its age. That of a retry or a bulk comes from the client, at an unknown time."""
     legs: tuple = ()
@@ -148,8 +146,6 @@ class Aborts:
         if node and node.membership.bank_level >= CONVOY_LEVEL:
             self._convoys_since_s.setdefault(ctx.cluster.id, time.monotonic())
         for each in input.inputs if type(input) is InputGroup else (input,):
-            if type(each) is Receive:
-                self._note_pending(each.messages)
             for message in each.messages if type(each) is Requests else ():
                 for item in message.items if type(message) is Submit else ():
                     transfer = self._note(message.session, item.number, item.age_us or ctx.wall_us, item.legs)
@@ -164,11 +160,6 @@ class Aborts:
                     if row.status in FOR_A_LOCK:
                         attempt = (row.session, row.number, row.attempt_slot)
                         self._no_votes_s.setdefault(attempt, time.monotonic())
-
-    def _note_pending(self, messages):
-        for row in (row for message in messages if type(message) is TxPending for row in message.rows):
-            if known := self._transactions.get((row.session, row.number)):
-                known.pending_s = time.monotonic()
 
     def _on_slot(self, cluster, state, batch, results):
         proposed_s = batch.stamp_us / 1e6 - EPOCH_S - self._bank.setup.skews_s.get(batch.ballot.node, 0)
@@ -298,14 +289,13 @@ class Aborts:
         is_late = other is not None and other.stamped_s > queued_s + self._lock_wait_s
         return is_late and other.age_us < transfer.age_us
 
-    def _rivals(self, transfer, from_s, to_s, as_answered=False):
+    def _rivals(self, transfer, from_s, to_s):
         """The transactions that are undecided in this time, besides its last convoy and its fellows."""
         own = {attempt.carrier for attempt in transfer.attempts[-1:]}
         return [
             other
             for other in self._transactions.values()
-            if other.began_s <= to_s and other is not transfer
-            if other.ended_s >= from_s or (as_answered and other.pending_s >= to_s)
+            if other.began_s <= to_s and other.ended_s >= from_s and other is not transfer
             if own.isdisjoint(attempt.carrier for attempt in other.attempts)
         ]
 
@@ -318,7 +308,7 @@ class Aborts:
         is_alone = transfer.attempts[-1].carrier is transfer  # then ages decide, however wrong they are
         return any(
             other.age_at(to_s) < transfer.age and (is_alone or not self._only_seems_older(other, transfer))
-            for other in self._rivals(transfer, from_s, to_s, as_answered=True)
+            for other in self._rivals(transfer, from_s, to_s)
             if not receivers.isdisjoint(other.accounts) and len(self._clusters_of(other)) > 1
         )
 

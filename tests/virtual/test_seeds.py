@@ -27,10 +27,6 @@ def test_the_answers_explain_the_bank(seed):
     assert run_seed(seed).counters["transactions_committed"]
 
 
-def test_wait_die_may_follow_an_answer_that_a_decision_has_overtaken():
-    assert run_seed(801397326).seen["abort by wait-die"]
-
-
 def test_an_unanswered_transfer_is_not_taken_for_an_evicted_bulk_of_the_same_amount():
     books = Books(Setup().topology())
     books.new_payment([(1, 2, 5)]).result = SimpleNamespace(statuses=["unknown"])
