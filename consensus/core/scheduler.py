@@ -26,6 +26,7 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 * A place is no lock. A prepare gives way only to holders, and transactions within the cluster overtake all
   places. A waiter times out only if one of its accounts was held throughout the last ``lock_wait_ms``.
   Otherwise it waits as long again, but a client's transaction then gives up its places at free accounts.
+* A prepare gives way to "pending" only if it was already waiting when the question was sent.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
 * A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
   account gather here. Places in that queue count for nothing, and nobody times out behind that claim. If the
@@ -43,7 +44,7 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 from __future__ import annotations
 
 from bisect import insort
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, KeysView, Mapping, Sequence
 from itertools import takewhile
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -396,9 +397,10 @@ class Scheduler:
         for waiter in list(self._prepares.values()) if is_new else ():
             self._judge(waiter)
 
-    def give_way_to(self, undecided: Container[TxId], only_holders: bool = False) -> None:
+    def give_way_to(self, undecided_at_us: Mapping[TxId, int], only_holders: bool = False) -> None:
         for waiter in list(self._prepares.values()):
-            if any(rival.tx in undecided for rival in self._older_rivals(waiter, only_holders)):
+            rivals = self._older_rivals(waiter, only_holders)
+            if any(undecided_at_us.get(rival.tx, -1) >= waiter.request.arrived_us for rival in rivals):
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
 
     def on_stuck(self, txs: Iterable[TxId]) -> None:
@@ -411,7 +413,7 @@ class Scheduler:
         self._has_new_waits = False
         # A stuck transaction that has given way is no longer open, but those behind it would be stuck too.
         stuck, self._stuck = self._stuck, set(filter(self._is_open, self._stuck))
-        self.give_way_to(self._stuck, only_holders=True)
+        self.give_way_to(dict.fromkeys(self._stuck, FAR_US), only_holders=True)
         for waiter in self._prepares.values():
             may_overtake = waiter.respects_places and self._is_beside_convoys(waiter)
             parties = (each.party for each in self._waits_indirectly_for(waiter))

@@ -36,7 +36,7 @@ def test_no_lock_abort(seed: int) -> None:
 
 def test_dying_without_asking_the_coordinator_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def presume_pending(self: Scheduler, *_: object, **__: object) -> None:
-        self.give_way_to(self._state().cross.prepared)
+        self.give_way_to(dict.fromkeys(self._state().cross.prepared, self._ctx.now_us))
 
     monkeypatch.setattr(Scheduler, "_judge", presume_pending)
     assert broken_invariant(scenario_config("lone-client", 1)) == INVARIANT
