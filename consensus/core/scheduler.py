@@ -172,8 +172,8 @@ class Scheduler:
         self.claims: dict[AccountId, Request] = {}
         self.waiters: dict[TxId, Waiter] = {}
         """In the order of their deadlines."""
-        self.handed_over: dict[AccountId, Slot] = {}
-        """Locked accounts that count as free, each with the proposed slot that commits its holder."""
+        self.handed_over: dict[AccountId, tuple[Slot, TxId]] = {}
+        """Locked accounts that count as free, each with a proposed slot and the holder that it commits."""
         self.bulk_slot: Slot = 0
         """The slot of the bulks in flight, or 0."""
         self.paused: frozenset[AccountId] = frozenset()
@@ -470,8 +470,9 @@ class Scheduler:
     def on_applied(self, batch: Batch, results: list[Result]) -> None:
         """Call :meth:`dispatch` once the requests that must run again have been made."""
         slot, prepared = self._state().slot, self._state().cross.prepared
-        if self.handed_over:
-            self.handed_over = {account: due for account, due in self.handed_over.items() if due > slot}
+        if self.handed_over:  # a commit that was proposed twice has ended its holder before it is due
+            handed = self.handed_over.items()
+            self.handed_over = {a: (due, tx) for a, (due, tx) in handed if due > slot and tx in prepared}
         if slot == self.bulk_slot:
             self.bulk_slot = 0
             self._wake(self.accounts_of_turns())
@@ -519,7 +520,7 @@ class Scheduler:
             for tx in commits:
                 prepared = cross.prepared.get(tx)
                 if prepared and tx not in cross.bulks and being_read.isdisjoint(prepared.legs[::2]):
-                    self.handed_over.update(dict.fromkeys(prepared.legs[::2], slot))
+                    self.handed_over.update(dict.fromkeys(prepared.legs[::2], (slot, tx)))
                     self._release(tx, self._kept.pop(tx, ()), is_commit=True)
                     self._wake(prepared.legs[::2])
             self.dispatch()

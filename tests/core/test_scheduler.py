@@ -8,9 +8,9 @@ from consensus.core import scheduler as scheduler_module
 from consensus.core.context import FAR_US, Context
 from consensus.core.scheduler import Prepare, Scheduler, Transaction, Turn
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.entries import Batch
+from consensus.protocol.messages.entries import Batch, Decide, DecideRow
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
-from tests.core.bank.batches import ALICE, BALLOT, make_machine
+from tests.core.bank.batches import ALICE, BALLOT, apply, cross_prepare_entry, make_machine, pay
 from tests.core.twophase.parties import TOPOLOGY
 
 HERE, THERE = 2, 1
@@ -23,7 +23,8 @@ class Leader:
     def __init__(self, has_convoys=False):
         self.ctx = Context(4, TOPOLOGY, seed=1)
         self.ctx.now_us, self.ctx.has_convoys = 10_000_000, has_convoys
-        state = self.state = make_machine(HERE).state
+        self.machine = make_machine(HERE)
+        state = self.state = self.machine.state
         self.requests, self.started, self.aborted, self.asked, self.blamed = {}, "", {}, "", []
         self.voted_on = ""
         self.scheduler = Scheduler(self.ctx, lambda: state, self._is_open, lambda party: False, self._ask)
@@ -191,6 +192,24 @@ def test_a_turn_that_times_out_goes_on_without_its_account(leader):
 
 
 # --- with convoys; account 1 is a receiver in another cluster ---------------------------------
+
+
+@pytest.mark.parametrize(("handed_in", "commits_in"), [((1, 2), 1), ((2,), 1), ((1, 2), 2)])
+def test_a_hand_over_ends_with_the_slot_that_commits_its_holder(handed_in, commits_in):
+    """A repeated commit is proposed twice, and one that does not fit into its batch gets the next slot."""
+    leader, turns = Leader(has_convoys=True), []
+    scheduler, state = leader.scheduler, leader.state
+    apply(leader.machine, cross_prepare_entry(1, pay(11, 1, 1)))
+    prepared_in = state.slot
+    scheduler.take_turn(TxId(b"move", -1), 11, Turn(lambda: turns.append(state.slot - prepared_in)))
+    for later in handed_in:
+        scheduler.hand_over(prepared_in + later, [TxId(ALICE, 1)], set())
+    for later in (1, 2):
+        entries = [Decide([DecideRow(ALICE, 1, 0, (1, 99, 1, 101))])] if later >= commits_in else []
+        scheduler.on_applied(Batch(BALLOT, 0, entries), apply(leader.machine, *entries))
+        scheduler.dispatch()
+        assert (11 in scheduler.handed_over) == (later < commits_in)
+    assert turns == [commits_in]
 
 
 def test_a_waiter_gives_up_a_free_account_after_one_lock_wait_and_for_good():
