@@ -1,7 +1,7 @@
 """How the bank's programs treat the signals that ask them to stop.
 
-A signal that was ignored at the start stays ignored, as ``nohup`` requires. Otherwise a closed terminal
-counts as SIGTERM, so a program needs to handle only that.
+A SIGHUP or SIGTERM that was ignored at the start stays ignored, as ``nohup`` requires. Otherwise a closed
+terminal counts as SIGTERM, so a program needs to handle only that.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ def _on_hang_up(*_: object) -> None:
 def on_stop(loop: AbstractEventLoop, stop: Callable[[], object]) -> None:
     """Call ``stop`` at Ctrl-C, at SIGTERM, and when the terminal closes."""
     hang_up_as_sigterm()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        if not is_ignored(number):
-            loop.add_signal_handler(number, stop)
+    # Also if it is ignored: a script's background job inherits that unasked, and is stopped by ``kill -INT``.
+    loop.add_signal_handler(signal.SIGINT, stop)
+    if not is_ignored(signal.SIGTERM):
+        loop.add_signal_handler(signal.SIGTERM, stop)
