@@ -39,7 +39,10 @@ class Gap(msgspec.Struct, frozen=True):
     """Versions of the account whose transfers are not known. Together they changed it by ``amount``.
 
     A gap that is older than all lines of the account is ``brought_forward``: its amount is a part of the
-    opening balance.
+    opening balance. That does not hold for a gap that may reach beyond the end of the period.
+
+    Its transfers lie between the times ``after`` and ``before``; None means that no such time is known.
+    A period from before a reset has a gap without versions, from 1 to 0.
     """
 
     cause: Cause
@@ -48,6 +51,8 @@ class Gap(msgspec.Struct, frozen=True):
     last_version: int
     brought_forward: bool
     detail: str
+    after: datetime | None = None
+    before: datetime | None = None
 
 
 class Statement(msgspec.Struct, frozen=True):
@@ -57,6 +62,10 @@ class Statement(msgspec.Struct, frozen=True):
         results: the lines, newest first.
         complete: whether this page has no gaps.
         next: the cursor of the page with older lines; None on the last page.
+        history_begins: since when the bank has a history; None if no node says so.
+        opening_known, closing_known: False if the balance at that end of the period is not known.
+        opening_time, closing_time: the time that the balance is from instead. None if it is known, and also
+            if nobody knows that time.
     """
 
     account: AccountId
@@ -66,6 +75,11 @@ class Statement(msgspec.Struct, frozen=True):
     closing_balance: int
     complete: bool
     next: str | None
+    history_begins: datetime | None = None
+    opening_known: bool = True
+    opening_time: datetime | None = None
+    closing_known: bool = True
+    closing_time: datetime | None = None
 
 
 class Cursor(NamedTuple):
