@@ -182,12 +182,14 @@ class Replicas:
                 return Sealed(chunk.span, data)
         return None
 
-    async def all_blocks(self, last: Slot, patience_s: float = 0.0) -> AsyncIterator[Block | Missing]:
-        """The slots up to ``last`` in their order, each once. Call :meth:`survey` first.
+    async def all_blocks(
+        self, last: Slot, patience_s: float = 0.0, first: Slot = 1
+    ) -> AsyncIterator[Block | Missing]:
+        """The slots from ``first`` to ``last`` in their order, each once. Call :meth:`survey` first.
 
         Busy nodes are waited for, and other silent ones until no block has come for ``patience_s``.
         """
-        slot, waited_s = 1, 0.0
+        slot, waited_s = first, 0.0
         while slot <= last:
             part: Block | Missing
             if sealed := await self.block(slot):

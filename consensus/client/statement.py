@@ -25,6 +25,7 @@ class Line(msgspec.Struct, frozen=True):
         amount: negative for a debit.
         partner: the account on the other side; None if a transaction has several there.
         version, balance: of the account after the transaction.
+        legs: how many the transaction has, which is 2 for a transfer; None from nodes of release 0.7.
     """
 
     id: str
@@ -33,6 +34,7 @@ class Line(msgspec.Struct, frozen=True):
     partner: AccountId | None
     version: int
     balance: int
+    legs: int | None = None
 
 
 class Gap(msgspec.Struct, frozen=True):

@@ -94,7 +94,7 @@ async def _read_page(changes: AccountChanges, start: Cursor, request: Request, i
         id, when = str(TxId(change.session, change.number)), time_of(change.time_ms)
         taken = change.lines[skip : None if request.whole_bulks else skip + room]
         for partner, amount in taken:
-            lines.append(Line(id, when, amount, partner or None, version, change.balance))
+            lines.append(Line(id, when, amount, partner or None, version, change.balance, change.legs))
             balance, skip = balance - amount, skip + 1
         room -= 1 if request.whole_bulks else len(taken)
         if request.whole_bulks and len(lines) >= WHOLE_BULKS_LINES:

@@ -33,6 +33,8 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     session: SessionId
     number: int
     lines: list[tuple[AccountId, int]]
+    legs: int | None = None
+    """Of each line's transaction. Release 0.7 does not say."""
 
 
 class Transfer(msgspec.Struct, frozen=True, gc=False):
@@ -109,8 +111,9 @@ class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
             all_legs = range(ends.item(row) - self.sizes[row], ends.item(row))
             partners = [self.accounts[other] for other in all_legs if self.deltas[other] * delta < 0]
             line = (partners[0] if len(partners) == 1 else NO_PARTNER, delta)
-            session = self.sessions[self.session_indexes[row]]
-            yield Change(version, self.balances[leg], self.times_ms[row], session, self.numbers[row], [line])
+            session, number = self.sessions[self.session_indexes[row]], self.numbers[row]
+            balance, time_ms = self.balances[leg], self.times_ms[row]
+            yield Change(version, balance, time_ms, session, number, [line], len(all_legs))
 
     def transfers(self) -> Iterator[Transfer]:
         """A transaction of more than two legs is cut into transfers, by pairing its legs in their order."""
@@ -151,7 +154,7 @@ class BulkCommit(msgspec.Struct, array_like=True, frozen=True, gc=False):
                 amounts = _view(self.amounts)[places // 2] * (places % 2 * 2 - 1)
                 lines = list(zip(accounts[pairs[places ^ 1]].tolist(), amounts.tolist(), strict=True))
                 balance = _view(self.balances).item(index)
-                yield Change(version, balance, self.time_ms, self.session, self.number, lines[::-1])
+                yield Change(version, balance, self.time_ms, self.session, self.number, lines[::-1], legs=2)
 
     def transfers(self) -> Iterator[Transfer]:
         parties = _view(self.accounts)[np.frombuffer(self.pairs, "<u2")]

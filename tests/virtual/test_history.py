@@ -72,6 +72,7 @@ async def test_each_kind_of_commit_is_a_line_and_nothing_else_is(bank):
     assert [(line.version, line.balance - 10**6) for line in statement.results] == [
         (5, 3), (5, 3), (5, 3), (4, 3), (3, -1), (2, 2), (1, -5),
     ]  # fmt: skip
+    assert [line.legs for line in statement.results] == [2, 2, 2, 3, 3, 2, 2]
     assert (statement.results[-1].id, statement.results[0].id) == (str(first.id), str(paid.runs[0].result.id))
     assert (statement.opening_balance, statement.closing_balance) == (10**6, 10**6 + 3)
     assert statement.complete and statement.next is None
