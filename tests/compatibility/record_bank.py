@@ -7,7 +7,7 @@ also contains ``answers.json``, the responses of the REST API about that data, a
 Each ``tests/data/release-*.tar.xz`` was recorded in this way. Release 0.1 had no backups, lessons or stored
 test-set runs, and bulks came with 0.3. Names, clips and the progress of ``transfer_many`` came with 0.4,
 and convoys with 0.6. One convoy is in the saved recording. Another is still prepared in the backup, and when
-the bank stops.
+the bank stops. The history came with 0.7.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -189,6 +190,10 @@ def fetch_convoy(bank: RunningBank, recording_id: str, members: list[str]) -> di
     return {tx: bank.rest("GET", f"recordings/{recording_id}/transactions/{tx}")[1] for tx in members}
 
 
+def fetch_statements(bank: RunningBank, accounts: Iterable[int | str]) -> dict[str, Any]:
+    return {str(each): bank.rest("GET", f"accounts/{each}/statement/?limit=500")[1] for each in accounts}
+
+
 def send_bulk(bank: RunningBank) -> dict[str, Any]:
     """Transfers within a cluster, across clusters and beyond a balance. A repeat pays nothing again."""
     columns = {"senders": [6, 7, 8], "receivers": [9, 230, 9], "amounts": [2, 3, 100_000]}
@@ -269,6 +274,9 @@ def main(archive: Path) -> None:
             responses |= fetch_names_and_clip(bank, send_by_hand(bank, data_dir))
             responses |= fetch_rest_answers(bank, tx_ids)
             responses["convoy"] = fetch_convoy(bank, responses["recording"], members)
+            # They have paid singly, in a batch, in bulks or by hand, and take no part in the prepared convoy.
+            payers = {1, 3, 6, 7, 10, 40, 41, 50} - {hub, *partners}
+            responses["statements"] = fetch_statements(bank, sorted(payers))
             prepared = asyncio.run(leave_convoy_prepared(data_dir, hub, partners))
             responses["prepared"] = {"hub": hub, "partners": partners, "amount": 2, "ids": prepared}
         environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}

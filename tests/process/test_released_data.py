@@ -21,6 +21,7 @@ from tests.compatibility.record_bank import (
     fetch_convoy,
     fetch_names_and_clip,
     fetch_rest_answers,
+    fetch_statements,
     send_bulk,
     transfer_many,
 )
@@ -86,7 +87,7 @@ def check_statements(data_dir: Path, accounts: list[dict[str, Any]], cause: str)
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6"])
+@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / "tests" / "data" / f"release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -107,6 +108,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if "many" in before:
             repeated["many"] = transfer_many(data_dir, before["many"]["progress"])
             repeated |= fetch_names_and_clip(bank, before["by hand"])
+        if "statements" in before:
+            repeated["statements"] = fetch_statements(bank, before["statements"])
         if "convoy" in before:
             repeated["convoy"] = fetch_convoy(bank, before["recording"], list(before["convoy"]))
         after = repeated | fetch_rest_answers(bank, list(before["transactions"]), before["recording"])

@@ -14,6 +14,7 @@ from random import Random
 from zlib import crc32
 
 from consensus.simulation.sandbox.exercises.files import built_in
+from consensus.simulation.sandbox.fm import practice
 from consensus.simulation.sandbox.one_value.play import SIZES, steps
 from consensus.simulation.sandbox.one_value.rules import RULES
 from consensus.simulation.sandbox.play import Request, Run
@@ -21,7 +22,7 @@ from consensus.simulation.sandbox.stories import one_value_stories, stories
 from consensus.simulation.sandbox.variants import VARIANTS
 from consensus.simulation.stepping.rules import switched_off
 from tests.simulation.one_value.runs import random_move
-from tests.simulation.sandbox_moves import random_recovery
+from tests.simulation.sandbox_moves import random_migration, random_recovery
 
 
 def state_of(bank):
@@ -56,7 +57,13 @@ def digest(state):
 
 
 def beats_of(bank, switches, moves, count=None):
-    """Three hexadecimal digits for each beat. In One value, ``bank`` is a size such as 5 or 3p2."""
+    """Three hexadecimal digits for each beat. In One value, ``bank`` is a size such as 5 or 3p2.
+
+    In a student's pass of FM, it is the graph's nets, sides and limit, with spaces between them.
+    """
+    if " " in bank:
+        made = practice.steps(*bank.split(" "), moves.split(","), is_blind=False)
+        return [digest((each.state.sides, each.state.cut, each.end)) for each in islice(made, count)]
     rule = ",".join(name for name in switches.split(",") if name not in VARIANTS)
     variant = ",".join(name for name in switches.split(",") if name in VARIANTS)
     if bank.replace("p", "").isdigit():
@@ -81,6 +88,11 @@ def random_variant_link(seed, variant):
     return request.bank, variant, ",".join(request.moves)
 
 
+def random_migration_link(seed):
+    request = random_migration(seed)
+    return request.bank, "", ",".join(request.moves)
+
+
 def read(path):
     """Each line has a bank, the rules that are off and the variants that are on, moves and beats."""
     return [tuple(line.split("\t")) for line in Path(path).read_text(encoding="utf-8").splitlines()]
@@ -89,8 +101,12 @@ def read(path):
 if __name__ == "__main__":
     links = [(story.bank, story.rule or story.variant, ",".join(story.moves)) for story in stories()]
     links += [(story.one, story.rule, ",".join(story.moves)) for story in one_value_stories()]
-    for each in (each for each in built_in().values() if not each.nets):
-        links.append((each.one or each.bank, each.rule, ",".join([*each.start, *each.solution])))
+    for each in built_in().values():
+        bank = f"{each.nets} {each.sides} {each.limit}" if each.nets else each.one or each.bank
+        answers = [each.solution, *each.must_pass, *each.must_fail] if each.nets else [each.solution]
+        switches = each.rule or ",".join(each.variant)
+        links += [(bank, switches, ",".join([*each.start, *answer])) for answer in answers]
+    links += map(random_migration_link, range(12))
     links += map(random_one_value_link, range(60))
     links += [random_one_value_link(seed, f"p{seed % 3 + 1}") for seed in range(60, 90)]
     links += [random_variant_link(seed, on) for on in (*VARIANTS, ",".join(VARIANTS)) for seed in range(8)]
