@@ -16,11 +16,9 @@ from consensus.client.results import COMMITTED, STATUS_NAMES, UNKNOWN
 from consensus.protocol.types import TransferError
 from consensus.text_files import transfer_table
 from consensus.text_files.downloads import csv_text
-from consensus.text_files.transfer_table import TableError, TransferTable
+from consensus.text_files.transfer_table import STATUS_TITLES, TableError, TransferTable
 
 MAY_BE_PAID: Final = (COMMITTED, UNKNOWN)
-_STATUS_TITLES: Final = ("status", "transfer status")
-"""The second is for a file whose own column ``status`` means something else."""
 _STATUSES: Final = {*STATUS_NAMES.values(), UNDONE, ""}
 _PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
 
@@ -49,7 +47,7 @@ def read(data: bytes, *, has_preview: bool) -> Upload:
     """
     try:
         table = transfer_table.read(data, schemas.BULK_MAX)
-        marked = _marked_as_paid(table)
+        marked = table.rows_marked_as(MAY_BE_PAID)
         if not has_preview:
             table.refuse_hidden_rows()
         if marked and (not has_preview or len(marked) == len(table.rows)):
@@ -64,11 +62,6 @@ def read(data: bytes, *, has_preview: bool) -> Upload:
         if error.line is None:
             raise Problem("invalid", f"file: {error}", "file") from error
         raise Problem("invalid", str(error), "file", extra={"line": error.line}) from error
-
-
-def _marked_as_paid(table: TransferTable) -> set[int]:
-    columns = filter(None, map(table.column, _STATUS_TITLES))
-    return {index for column in columns for index, cell in enumerate(column) if cell.lower() in MAY_BE_PAID}
 
 
 def _transfers_of(table: TransferTable, indexes: list[int]) -> Transfers:
@@ -89,7 +82,7 @@ def _sheet_of(table: TransferTable, indexes: list[int]) -> Sheet:
     kept = [
         place
         for place, title in enumerate(titles)
-        if title.strip().lower() not in _STATUS_TITLES
+        if title.strip().lower() not in STATUS_TITLES
         or not all(cells[place].strip().lower() in _STATUSES for cells in rows)
     ]
     if len(kept) < len(titles):
@@ -109,7 +102,7 @@ def sheet_of(stored: bytes | None, transfers: Transfers) -> Sheet:
 
 
 def as_csv(sheet: Sheet, statuses: list[str], indexes: Iterable[int]) -> str:
-    own_title, other_title = _STATUS_TITLES
+    own_title, other_title = STATUS_TITLES
     is_taken = own_title in (title.strip().lower() for title in sheet.header)
     rows = [[*sheet.rows[index], statuses[index]] for index in indexes]
     transfer_table.make_numbers_readable(rows, sheet.places)

@@ -27,7 +27,7 @@ from bankweb.testsets.files import Sizes, live_bank_sizes, read_sets
 from bankweb.testsets.run import FinishedSet, Run
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.agreement import deviations
-from consensus.course.testset.banks import BankSize, remarks_on
+from consensus.course.testset.banks import BankSize, on_their_banks, remarks_on
 from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
 from consensus.supervisor.folder import FolderError
@@ -113,6 +113,10 @@ class Runs:
         topology = live_topology() if on_show else sizes.topology()
         async with self._parse_semaphore:
             sets = await read_sets(data)
+        if on_show:
+            sets = [test_set.on(topology.nodes) for test_set in sets]
+        else:
+            sets = on_their_banks(sets, BankSize(sizes.clusters, sizes.nodes))
         self._make_room(sum(len(test_set.commands) for test_set in sets))
         self._last_run_number += 1
         run = Run(self._last_run_number, name, sizes, topology, sets, on_show=on_show)

@@ -332,7 +332,7 @@ def _json_document(judged: Judged) -> dict[str, Any]:
 
 def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
     topology = bank.topology(bank.size)
-    sets = read_sets(options["file"])
+    sets = read_sets(options["file"], bank.size)
     if options["seed"] is not None:
         sets += hidden_sets(options["seed"], topology)
     chosen_sets = require_sets(select_sets(sets, options["sets"]), options["file"])

@@ -19,7 +19,7 @@ from consensus.cli.shell.local import LocalBackend, local_backend
 from consensus.cli.shell.prompt import run_shell
 from consensus.cli.testset_tables import show_set
 from consensus.course.testset.agreement import Verdict, deviations
-from consensus.course.testset.banks import BankSize, bank_for, remarks_on
+from consensus.course.testset.banks import BankSize, bank_for, on_their_banks, remarks_on
 from consensus.course.testset.parser import Command, TestSet, read
 from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S, nodes_text
@@ -29,6 +29,7 @@ from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 BALANCE: Final = 10
+COURSE_SIZE: Final = BankSize(3, 3)
 DEFAULT_TEST_SETS_PATH: Final = PROJECT / "testcases" / "course-testcases.csv"
 
 _KIND_LABELS: Final = {
@@ -41,7 +42,12 @@ _MISSING_ACCOUNTS_LISTED_MAX: Final = 5
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", type=Path, metavar="FILE", help="CSV: Set Number, Transactions, Live Nodes")
+    parser.add_argument(
+        "file",
+        type=Path,
+        metavar="FILE",
+        help="CSV: Set Number, Transactions, Live Nodes; or a list of transfers",
+    )
     parser.add_argument("--sets", default="", metavar="1,3", help="only these sets, in the file's order")
     add_sizes(parser, balance=BALANCE)
     parser.add_argument("--deadline", type=float, default=DEADLINE_S, help="seconds per command (5)")
@@ -60,7 +66,6 @@ def main(options: dict[str, Any]) -> int:
 async def _main(options: dict[str, Any]) -> int:
     if not 0.1 <= options["deadline"] <= 600:
         raise UsageError(f"--deadline: must be 0.1 to 600 seconds, not {options['deadline']:g}")
-    selected_sets = require_sets(select_sets(read_sets(options["file"]), options["sets"]), options["file"])
     default_size = BankSize(options["clusters"], options["nodes"])
     # The topology is generated only for validation: an invalid size raises TopologyError.
     generate(
@@ -69,6 +74,8 @@ async def _main(options: dict[str, Any]) -> int:
         accounts=options["accounts"],
         balance=options["balance"],
     )
+    sets = read_sets(options["file"], default_size)
+    selected_sets = require_sets(select_sets(sets, options["sets"]), options["file"])
     console = table_console()
     if options["check"]:
         descriptions = describe_sets(selected_sets, default_size, options["accounts"])
@@ -118,9 +125,9 @@ async def _open_shell(sets: list[TestSet], backend: AutoSizingBackend, console: 
     return await run_shell(shell, console, greeting, history=None)
 
 
-def read_sets(path: Path) -> list[TestSet]:
+def read_sets(path: Path, default_size: BankSize = COURSE_SIZE) -> list[TestSet]:
     try:
-        return read(path)
+        return on_their_banks(read(path), default_size)
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from error
 

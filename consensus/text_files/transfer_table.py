@@ -11,7 +11,7 @@ import csv
 import io
 import itertools
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -31,6 +31,8 @@ MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)
 TEXT_CHARS_MAX: Final = 16 << 20
 LINES_MAX: Final = 1 << 20
 """As many as a sheet has. Spreadsheets also save empty rows."""
+STATUS_TITLES: Final = ("status", "transfer status")
+"""The second is for a file whose own column ``status`` means something else."""
 _SHARED_CELLS_MAX: Final = 1 << 14
 _LISTED_MAX: Final = 8
 
@@ -54,11 +56,15 @@ _PIECE_OF_NUMBER: Final = re.compile(r"\d+(\.\d+)?")
 
 
 class TableError(ValueError):
-    """A file is refused. Without a ``line``, the message goes on from the file's name: "is a PDF"."""
+    """A file is refused. Without a ``line``, the message goes on from the file's name: "is a PDF".
+
+    ``is_of_transfers`` says that its header or its first row shows the file to be a table of transfers.
+    """
 
     def __init__(self, cause: str, line: int | None = None) -> None:
         super().__init__(cause if line is None else f"line {line}: {cause}")
-        self.line = line
+        self.cause, self.line = cause, line
+        self.is_of_transfers = False
 
 
 class Remark(NamedTuple):
@@ -97,6 +103,11 @@ class TransferTable:
         place = titles.index(normalise(name))
         return [cells[place].strip() for cells in self.rows]
 
+    def rows_marked_as(self, statuses: Collection[str]) -> set[int]:
+        """The indexes of the rows that have one of these statuses, as the download of a bulk does."""
+        columns = filter(None, map(self.column, STATUS_TITLES))
+        return {index for column in columns for index, cell in enumerate(column) if cell.lower() in statuses}
+
     def refuse_hidden_rows(self) -> None:
         """For a caller that cannot ask whether what a sheet hides is meant to be paid."""
         for kind, lines, text in self.remarks:
@@ -112,6 +123,16 @@ def read(data: bytes, rows_max: int) -> TransferTable:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
     """
     rows, separator, remarks, view = _filled_rows(data, HEADER_LINES + rows_max + 1)
+    try:
+        return _table_of(rows, separator, remarks, view, rows_max)
+    except TableError as error:
+        error.is_of_transfers = _begins_like_transfers(rows)
+        raise
+
+
+def _table_of(
+    rows: list[Row], separator: str, remarks: list[Remark], view: View | None, rows_max: int
+) -> TransferTable:
     first, places = _find_columns(rows)
     header, body = rows[first - 1].cells if first else [], rows[first:]
     if not 1 <= len(body) <= rows_max:
@@ -233,6 +254,15 @@ def _find_columns(rows: list[Row]) -> tuple[int, tuple[int, int, int]]:
             raise TableError(f"the header needs one column {wanted}, but has {has}{_joined(titles)}", line)
     (sender,), (receiver,), (amount,) = candidates[index]
     return index + 1, (sender, receiver, amount)
+
+
+def _begins_like_transfers(rows: list[Row]) -> bool:
+    if any(
+        sum(bool(_columns_for(field, row.cells)) for field in _OWN_NAMES) > 1 for row in rows[:HEADER_LINES]
+    ):
+        return True
+    cells = [cell for row in rows[:1] for cell in map(str.strip, row.cells) if cell]
+    return len(cells) >= len(_FIELDS) and all(map(_NUMBER.fullmatch, cells))
 
 
 def _filled_count(row: Row) -> int:

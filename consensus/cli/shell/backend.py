@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from consensus.client.results import BulkResult
 from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
@@ -87,6 +88,11 @@ class Backend(Protocol):
     title: str
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer: ...
+
+    async def transfer_many(
+        self, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
+    ) -> BulkResult:
+        """Pay them as a bulk. The result says if some did not run, or have no known outcome."""
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

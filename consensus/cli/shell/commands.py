@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -12,11 +13,11 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Column, Table
 
+from consensus.cli.shell import payments
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
-from consensus.course.testset.errors import FaultError
-from consensus.course.testset.parser import LEVELS, TestSet, read
+from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
@@ -54,7 +55,7 @@ COMMANDS: Final[dict[str, Command]] = {
     "flush": Command(
         "", "reset: initial balances, empty logs, a new history (paxos-bank history FILE exports it)"
     ),
-    "load": Command("FILE", "read a CSV file of test sets"),
+    "load": Command("FILE", "pay a list of transfers at once, or read a file of test sets"),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
     "help": Command("[COMMAND]", "this list"),
@@ -287,12 +288,32 @@ class Shell:
     async def _load(self, arguments: list[str]) -> None:
         path = Path(arguments[0]).expanduser()
         try:
-            sets = read(path)
+            content = payments.read(path)
         except OSError as error:
             raise ShellError(f"{path}: {error.strerror}") from error
-        except FaultError as error:  # the file is malformed
+        except ValueError as error:  # the file is malformed
             raise ShellError(f"{path}: {error}") from error
-        self.load_sets(sets)
+        if isinstance(content, payments.Payments):
+            await self._pay(content)
+        else:
+            self.load_sets(content)
+
+    async def _pay(self, listed: payments.Payments) -> None:
+        for remark in listed.remarks:
+            self._console.print(f"[yellow]note:[/yellow] {escape(remark)}")
+        count = len(listed.lines)
+        self._console.print(f"paying {count:,} transfer{'s' * (count != 1)} …")
+        try:
+            result = await self._backend.transfer_many(listed.senders, listed.receivers, listed.amounts)
+        except asyncio.CancelledError as interruption:
+            if so_far := getattr(interruption, "result", None):
+                self._console.print("\n".join(payments.outcomes(listed, so_far)))
+            raise
+        self._console.print("\n".join(payments.outcomes(listed, result)))
+        if not result.complete:
+            raise ShellError(
+                f"{result.detail or result.reason}; loading the whole file again could pay twice"
+            )
 
     async def _next(self, arguments: list[str]) -> None:
         test_set = self._upcoming_set()

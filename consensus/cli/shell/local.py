@@ -20,7 +20,7 @@ from consensus.cli.shell.backend import (
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
-from consensus.client.results import VERSION_UNKNOWN
+from consensus.client.results import VERSION_UNKNOWN, BulkResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.client.statement import Statement
 from consensus.course.testset import prints
@@ -67,6 +67,14 @@ class LocalBackend:
             result_json["accounts"],
             result.latency_ms,
         )
+
+    async def transfer_many(
+        self, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
+    ) -> BulkResult:
+        with _backend_errors():
+            result = await self._client.transfer_many(senders, receivers, amounts)
+        self._seen_versions.note_versions(result.versions.items())
+        return result
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

@@ -28,9 +28,9 @@ from consensus.cli.shell.backend import (
     Transfer,
 )
 from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
-from consensus.client.errors import ClientError, UnreachableError
+from consensus.client.errors import ClientError, IncompleteError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
-from consensus.client.results import VERSION_UNKNOWN
+from consensus.client.results import VERSION_UNKNOWN, BulkResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.client.site_client import open_site
 from consensus.client.statement import Statement
@@ -67,6 +67,8 @@ class SiteBackend:
             raise BackendError(f"--site {error}") from error
         self._url, self._token = url, token
         self._seen_versions = SeenVersions()
+        self._paid_in_bulks: set[AccountId] = set()
+        """A site tells no versions of a bulk, so only a linearizable read is sure to see these writes."""
         self._run_id: int | None = None
         """The id of the last run of a test set. Commands such as ``printdb`` show the bank of that run."""
         self.title = f"bank behind {self._api.address}"
@@ -87,9 +89,23 @@ class SiteBackend:
             body["latency_ms"],
         )
 
+    async def transfer_many(
+        self, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
+    ) -> BulkResult:
+        self._paid_in_bulks.update(senders, receivers)
+        try:
+            async with await open_site(self._url, self._token, "bankshell", TIMEOUT_S) as client:
+                return await client.transfer_many(senders, receivers, amounts)
+        except IncompleteError as error:
+            return error.result
+        except ClientError as error:
+            raise BackendError(str(error)) from error
+
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0
     ) -> Balance:
+        if level == Level.RYW and account in self._paid_in_bulks:
+            level = Level.LINEARIZABLE
         query = "" if level == Level.LINEARIZABLE else f"?consistency={level.name.lower()}"
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED else ""
         (seen_version,) = self._seen_versions.versions([account])
@@ -282,6 +298,8 @@ def site_backend(options: dict[str, Any]) -> SiteBackend:
 
 
 def to_csv(test_set: TestSet) -> str:
+    if test_set.all_live:
+        return "".join(f'"{command.text}"\n' for command in test_set.commands)
     rows = ["Set Number,Transactions,Live Nodes"]
     live_nodes = ", ".join(f"n{node}" for node in test_set.live)
     rows.append(f'{test_set.number},,"[{live_nodes}]"')

@@ -66,6 +66,12 @@ def bank_for(test_set: TestSet, default_size: BankSize) -> tuple[BankSize, str]:
     return best_size, f"runs on {best_size}, because its live nodes do not fit {default_size}"
 
 
+def on_their_banks(sets: list[TestSet], default_size: BankSize) -> list[TestSet]:
+    """Where a file lists no live nodes, fill in all nodes of the bank that its set runs on."""
+    sizes = (bank_for(test_set, default_size)[0] for test_set in sets)
+    return [each.on(range(1, size.clusters * size.nodes + 1)) for each, size in zip(sets, sizes, strict=True)]
+
+
 def remarks_on(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
     """Signs that a set is written for another bank than the one that it runs on."""
     remarks = []
@@ -87,6 +93,8 @@ def _fits(test_set: TestSet, highest_node: int, size: BankSize) -> bool:
     live_per_cluster = [0] * size.clusters
     if highest_node > size.clusters * size.nodes:
         return False
+    if test_set.all_live:
+        return True
     for node in test_set.live:
         cluster_index = (node - 1) // size.nodes
         live_per_cluster[cluster_index] += 1

@@ -1,7 +1,8 @@
 """Parses a CSV file of test sets.
 
 The file has three columns, under any names: set number, commands and live nodes. A set's number and live
-nodes appear in its first row, and may be repeated in its other rows.
+nodes appear in its first row, and may be repeated in its other rows. A file with only commands is one set:
+see :mod:`~consensus.course.testset.plain_list`.
 
 :mod:`~consensus.course.testset.columns` finds the columns, and :mod:`~consensus.course.testset.commands`
 parses the commands. For speed, a row with one plain transfer or read takes a *fast path*, :class:`UsualRows`.
@@ -10,7 +11,7 @@ parses the commands. For speed, a row with one plain transfer or read takes a *f
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from pathlib import Path
 from typing import Final
@@ -18,6 +19,7 @@ from typing import Final
 import msgspec
 
 from consensus import project
+from consensus.course.testset import plain_list
 from consensus.course.testset.columns import (
     COLUMNS,
     HEAD_ROWS,
@@ -42,6 +44,7 @@ from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
 from consensus.protocol.types import NodeId
 from consensus.spreadsheets import whole_number
 from consensus.text_files import read_start
+from consensus.text_files.transfer_table import TableError
 
 __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command", "read"]
 
@@ -56,7 +59,8 @@ class TestSet(msgspec.Struct, frozen=True):
 
     ``line`` and ``live_column`` locate the list of live nodes in the file. ``one_cluster`` is true if the
     file is written for a bank of one cluster. ``leaders`` are those that the file names in an extra column,
-    and ``highest_account`` is that of the whole file; both serve only for remarks.
+    and ``highest_account`` is that of the whole file; both serve only for remarks. ``all_live`` is true if
+    the file lists no live nodes; ``live`` is then empty until :meth:`on` has been given those of a bank.
     """
 
     __test__ = False  # for pytest: not a class of tests
@@ -69,14 +73,23 @@ class TestSet(msgspec.Struct, frozen=True):
     one_cluster: bool = False
     leaders: tuple[NodeId, ...] = ()
     highest_account: int = 0
+    all_live: bool = False
+
+    def on(self, nodes: Iterable[NodeId]) -> TestSet:
+        """The set as it runs on a bank of these nodes."""
+        return msgspec.structs.replace(self, live=tuple(nodes)) if self.all_live else self
 
 
 def read(path: Path) -> list[TestSet]:
+    return parse(read_data(path))
+
+
+def read_data(path: Path) -> bytes:
     """Where ``testcases/NAME`` does not exist, it means the file of that name that comes with the bank."""
     shipped = project.folder() / path
     if path.parent == Path("testcases") and not path.exists() and shipped.exists():
         path = shipped
-    return parse(read_start(path, BYTES_MAX))
+    return read_start(path, BYTES_MAX)
 
 
 def parse(data: bytes) -> list[TestSet]:
@@ -92,7 +105,37 @@ def parse(data: bytes) -> list[TestSet]:
         padding = "\n" * (first_rows[0][0].line - 1)  # keeps the line numbers in errors right
         table = Table(padding + "\n".join(row[0].text for row in chain(first_rows, table)))
         first_rows = list(islice(table, HEAD_ROWS))
-    columns = find_columns(first_rows)
+    try:
+        columns = find_columns(first_rows)
+    except FaultError:
+        commands = None if plain_list.names_sets(first_rows) else _plain_commands(data, first_rows, table)
+        if commands is None:
+            raise
+        sets = [TestSet(1, (), commands, commands[0].line, 1, all_live=True)]
+    else:
+        sets = _read_sets(first_rows, table, columns)
+    accounts = (account for each in sets for command in each.commands for account in command.accounts)
+    highest_account = max(accounts, default=0)
+    return _mark_one_cluster(
+        [msgspec.structs.replace(each, highest_account=highest_account) for each in sets]
+    )
+
+
+def _plain_commands(data: bytes, first_rows: list[Row], other_rows: Table) -> list[Command] | None:
+    if (first := plain_list.first_command_row(first_rows)) is not None:
+        listed = plain_list.listed_commands(chain(first_rows[first:], other_rows))
+        commands = list(islice(listed, COMMANDS_MAX + 1))
+        if len(commands) > COMMANDS_MAX:
+            raise FaultError(commands[-1].line, commands[-1].column, TOO_MANY_MESSAGE)
+        return commands
+    try:
+        transfers = plain_list.table_of_transfers(data, COMMANDS_MAX)
+    except TableError as error:
+        raise FaultError(error.line or 1, 1, error.cause if error.line else f"the file {error}") from error
+    return None if transfers is None else list(plain_list.commands_of(transfers))
+
+
+def _read_sets(first_rows: list[Row], table: Table, columns: Columns) -> list[TestSet]:
     reader = _Reader(columns)
     for row in first_rows[columns.first :]:  # the rows below the header
         reader.read(row)
@@ -102,11 +145,7 @@ def parse(data: bytes) -> list[TestSet]:
     for row in table:
         reader.read(row)
         reader.read_fast_path(fast_path)
-    accounts = (account for each in reader.sets for command in each.commands for account in command.accounts)
-    highest_account = max(accounts, default=0)
-    return _mark_one_cluster(
-        [msgspec.structs.replace(each, highest_account=highest_account) for each in reader.sets]
-    )
+    return reader.sets
 
 
 def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:

@@ -84,6 +84,7 @@ class SetRunner:
 
     async def run(self, test_set: TestSet) -> SetReport:
         """Reset the bank, run one set and return its report. Nodes that are down at the end stay down."""
+        test_set = test_set.on(self.topology.nodes)
         async with AdminClient(self.topology, self._secret) as admin:
             try:
                 await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=ELECTION_HOLD_S)
