@@ -48,6 +48,8 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     * An htmx request without ``?part=`` is a poll. It returns 204 if ``?seen=`` is still the digest, or else
       ``partials/account_now.html`` with the header ``HX-Trigger: account-changed``.
     * ``?part=history`` returns ``partials/account_history.html``. The page loads it after that trigger.
+    * ``?part=owners`` returns ``partials/account_homes.html``. The page loads it after the trigger
+      ``account-moved``, which a poll also gets if its ``?epoch=`` is no longer the account's.
     * ``?part=home`` returns a sentence about the account's cluster. It is loaded separately because it
       needs traffic counts from all nodes.
     """
@@ -59,6 +61,8 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         ) from problem
     if request.GET.get("part") == "home":
         return HttpResponse(escape(await describe_placement(account)))
+    if request.GET.get("part") == "owners":
+        return render(request, "partials/account_homes.html", await _owners_context(current_state))
     dates = DatesForm(request.GET)
     is_htmx = bool(request.headers.get("HX-Request"))
     if is_htmx and request.GET.get("part") == "history":
@@ -71,11 +75,16 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     context = {"account": account, "now": current_state, "missed_by_replica": missed, "seen": digest}
     if is_htmx:
         response = render(request, "partials/account_now.html", context)
-        response["HX-Trigger"] = "account-changed"
+        has_moved = request.GET.get("epoch", str(current_state.epoch)) != str(current_state.epoch)
+        response["HX-Trigger"] = "account-changed, account-moved" if has_moved else "account-changed"
         return response
     context |= await _statement_context(current_state, dates, request.GET.get("cursor"))
-    context["moves"] = await moves_of(account) if current_state.epoch else []  # epoch 0: never moved
-    return render(request, "account.html", context)
+    return render(request, "account.html", context | await _owners_context(current_state))
+
+
+async def _owners_context(now: AccountReplicas) -> dict[str, Any]:
+    moves = await moves_of(now.account) if now.epoch else []  # epoch 0: never moved
+    return {"account": now.account, "now": now, "moves": moves}
 
 
 async def _statement_context(now: AccountReplicas, dates: DatesForm, cursor: str | None) -> dict[str, Any]:

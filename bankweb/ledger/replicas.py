@@ -105,8 +105,10 @@ def _freshness(replica: AccountReplica) -> tuple[bool, int, int]:
 
 def _explain_difference(replica: AccountReplica, newest: AccountReplica) -> str:
     if not replica.reachable:
-        reason = node_row(replica.node).reason or "no answer came in time"
-        return _NO_ANSWER_TEXTS.get(replica.state) or f"It does not answer: {reason}."
+        reason = node_row(replica.node).reason
+        return _NO_ANSWER_TEXTS.get(replica.state) or (
+            f"It is down: {reason}." if reason else "It did not answer in time."
+        )
     if replica.role == "learner":
         return "It lost its data and is being rebuilt from the others; it does not vote until then."
     if replica.version is None or newest.version is None:

@@ -5,7 +5,8 @@ distinguishes it from other banks that are served at the same address.
 
 An htmx request gets an HTML fragment instead of the whole page. Fragments also get ``messages``, so that htmx
 can update the toasts with an out-of-band swap. If the request changed something, the response has the header
-``HX-Trigger``: ``transaction-kept`` for the list of transactions, ``nodes-changed`` for nodes and links.
+``HX-Trigger``, such as ``nodes-changed``. A request with ``X-Refresh`` (``static/js/shell/fresh.js``) gets
+the whole page, but leaves the ``messages`` for a page that shows them.
 """
 
 from __future__ import annotations

@@ -83,7 +83,7 @@ def _buttons(row: Redistribution | None) -> list[Button]:
     elif row.ended is None:
         shown = COMMANDS_BY_STATUS.get(row.status, ())
     else:
-        shown = ("rollback",) if row.moved else ("redistribute",)
+        shown = ("rollback", "redistribute") if row.moved else ("redistribute",)
     if row is not None and is_outlived(row):
         del labels["rollback"], labels["apply"]
     return [
@@ -100,19 +100,15 @@ def _buttons(row: Redistribution | None) -> list[Button]:
 
 @require_safe
 async def shards(request: HttpRequest) -> HttpResponse:
-    """``/shards/``: the map of the bank now. With ``HX-Request``, only the tables below it.
-
-    The page does not wait for slow nodes, so ``stats`` may lack their latest answers.
-    """
-    if request.headers.get("HX-Request"):
-        return render(request, "partials/shard_tables.html", await _tables(timeout_s=None))
+    """``/shards/``: the map of the bank now."""
     return await _map_page(request)
 
 
-async def _tables(timeout_s: float | None) -> dict[str, Any]:
+async def _tables() -> dict[str, Any]:
+    """The page does not wait for slow nodes, so ``stats`` may lack their latest answers."""
     traffic = gatherer()
     gather_task = start(traffic.gather())
-    await asyncio.wait((gather_task,), timeout=timeout_s)
+    await asyncio.wait((gather_task,), timeout=TRAFFIC_TIMEOUT_S)
     return {
         "stats": await traffic.stats(),
         "moved": len(traffic.placement.epochs),
@@ -122,7 +118,7 @@ async def _tables(timeout_s: float | None) -> dict[str, Any]:
 async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> HttpResponse:
     settings = await records.trigger()
     context = {
-        **await _tables(TRAFFIC_TIMEOUT_S),
+        **await _tables(),
         **place_of("shards"),
         "page": "shards",
         "buttons": _buttons(None),

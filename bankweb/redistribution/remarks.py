@@ -41,10 +41,10 @@ def _newcomers(predicted: dict[str, Any]) -> list[str]:
 def _payback(predicted: dict[str, Any], moves: int) -> str:
     if predicted["paid_after"] is None:
         return "The moves only even out the load: no fewer transfers will cross."
-    subject = "the move has" if moves == 1 else f"the {moves:,} moves have"
+    subject = "the move pays" if moves == 1 else f"the {moves:,} moves pay"
     return (
         f"At a price of {predicted['price']:g} a move, counted in transfers across clusters, {subject}"
-        f" paid after {predicted['paid_after']:,} transfers."
+        f" off after {predicted['paid_after']:,} transfers."
     )
 
 

@@ -22,6 +22,7 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import SecretError
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.routing import Directory
+from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
@@ -203,8 +204,8 @@ class Load:
                 if any(getattr(stream.bank_client, "secret_refused", False) for stream in batch):
                     raise SecretError(SECRET_REFUSED)
                 raise TimeoutError(
-                    f"clusters {unready_clusters} opened no session within {READY_TIMEOUT_S:g} s; "
-                    "is the bank up?"
+                    f"{numbered('cluster', unready_clusters)} opened no session within {READY_TIMEOUT_S:g} s;"
+                    " is the bank up?"
                 )
 
     async def measure(self, begin_s: float) -> Window:

@@ -7,7 +7,7 @@
  */
 
 import { writeToUrl } from "./base/query.js";
-import { find, show } from "./base/dom.js";
+import { find, show, text } from "./base/dom.js";
 import { withCurrentLevel, startLevels } from "./shell/level.js";
 import { RECORDED_MARKS_MAX } from "./feed/landmarks.js";
 import { PlaybackControls, numberParam } from "./feed/playback.js";
@@ -15,6 +15,7 @@ import { withNodeNames, narrator, notability } from "./feed/narrate.js";
 import { startDrafts } from "./shell/drafts.js";
 import { closeDrawer } from "./shell/drawer.js";
 import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startFrame } from "./shell/frame.js";
+import { FreshParts } from "./shell/fresh.js";
 import { startKeyboard } from "./shell/keyboard.js";
 import { startPending } from "./shell/pending.js";
 import { startTheme } from "./shell/theme.js";
@@ -51,7 +52,7 @@ const { page, live: livePath, replay: replayUrl, moment: momentPageUrl } = docum
 const openingQuery = new URLSearchParams(location.search);
 const store = new Store();
 const playback = new PlaybackControls(store, {
-  page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (text) => toast(text),
+  page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
 });
 
 /** Load sentences.json. Returns `narrate`, and `isNotable`, which tests whether an event belongs in event lists. */
@@ -162,6 +163,7 @@ async function startCopy() {
 }
 
 async function start() {
+  const freshParts = new FreshParts();
   startFrame();
   startToasts();
   startPending();
@@ -197,6 +199,7 @@ async function start() {
   });
   if (livePath) {
     live = connection.startLive(livePath, { store, playback, narrate: narrateBriefly, openingQuery });
+    freshParts.start(store, () => live.status() === "live");
     await connection.firstDrawing(store);
     return;
   }
@@ -204,6 +207,7 @@ async function start() {
     await startReplay(replayUrl, narrateBriefly);
   } catch (error) {
     find("[data-live=where]").textContent = `It cannot be played: ${error.message}`;
+    text(find("[data-loading]"), "The recording cannot be played.");
   }
 }
 

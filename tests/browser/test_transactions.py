@@ -111,7 +111,7 @@ def test_transfer_sent_by_hand_plays_whole_after_a_restart_without_its_recording
         expect(page.locator(".pill[data-message=accept]")).to_have_count(2)
         for link, heading in (
             ("21", "Statement of account 21"),
-            ("Show all transfers", "Play any transfer again."),
+            ("Show all transfers", "Transfers sent through this site"),
         ):
             page.goto("/recordings/")
             page.locator("main").get_by_role("link", name=link, exact=True).click()

@@ -189,7 +189,7 @@ test("only batches that have flipped change an owner", () => {
   assert.deepEqual(sizesAfter(PICTURE, BATCHES), PICTURE.clusters.map((id) => PICTURE.targets.filter((owner) => owner === id).length));
 });
 
-test("a take-back leaves the homes of its original, and its own take-back returns there", () => {
+test("a rollback leaves the homes of its original, and its own rollback returns there", () => {
   const run = { ...RUN, origin: "rollback" };
   assert.deepEqual(originalOf({ run, picture: { ...PICTURE, owners: PICTURE.targets, targets: PICTURE.owners } }).targets, PICTURE.targets);
   assert.equal(originalOf({ run, picture: PICTURE }), null);

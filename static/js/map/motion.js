@@ -10,7 +10,7 @@
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
  * @property {object[]} [flows] arrows between the clusters, in place of the ties
- * @property {object} [seating] the picture to lay out, if it is another: a take-back leaves the homes of its original
+ * @property {object} [seating] the picture to lay out, if it is another: a rollback leaves the homes of its original
  */
 
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";

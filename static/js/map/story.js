@@ -137,7 +137,7 @@ export function replayOf(batches) {
   return { from, to, ms: Math.max(REPLAY_MS.least, Math.min(REPLAY_MS.most, (to - from) / 1_000)) };
 }
 
-/** A take-back leaves the homes that its original has filled, so it is laid out as that one. Null for other tales. */
+/** A rollback leaves the homes that its original has filled, so it is laid out as that one. Null for other tales. */
 export function originalOf({ picture, run }) {
   if (run?.origin !== "rollback" || !picture.targets || crossing(picture.ties, picture.targets) < crossing(picture.ties, picture.owners)) return null;
   return { ...picture, owners: picture.targets, targets: picture.owners, order: undefined };
@@ -175,7 +175,7 @@ function predictionLabel({ low_pct: low, high_pct: high }) {
   return `would cross clusters${certainty}`;
 }
 
-/** What the prediction cannot know, and when the moves have paid. */
+/** What the prediction cannot know, and when the moves pay off. */
 function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } }) {
   if (unseen >= UNSEEN_TOLD_PCT) return `${percent(unseen)} of the newest transfers had an account not seen before`;
   return paidAfter ? `the moves pay off after ${count(paidAfter)} transfers` : "";

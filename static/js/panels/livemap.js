@@ -31,7 +31,7 @@ function buttonsFor(run, now) {
   if (run.step === "measuring") return [];
   if (!isOver(run)) return { running: ["pause"], paused: ["abort", "resume"] }[run.status] ?? [];
   if (run.status === "refused" && !run.own_traffic && run.cause !== "down") return ["save", "again", "own"];
-  return ["save", "again", run.progress.moved > 0 ? "rollback" : "redistribute"];
+  return ["save", "again", run.progress.moved > 0 && "rollback", "redistribute"];
 }
 
 export class LiveMap extends EventTarget {
@@ -68,7 +68,7 @@ export class LiveMap extends EventTarget {
   }
 
   #pollMs() {
-    return this.tale.run ? POLL_MS : REST_POLL_MS;
+    return this.tale.run && !isOver(this.tale.run) ? POLL_MS : REST_POLL_MS;
   }
 
   /** The index of the beat at which the page opens. */
@@ -78,8 +78,9 @@ export class LiveMap extends EventTarget {
 
   async #poll() {
     const now = await read("map/now/");
+    if (!this.isPlanPage) this.#keepUp(now);
     const before = this.tale.run;
-    if (!this.key && now.redistribution) this.key = now.redistribution.id;
+    if (isOver(before) && this.hasPolled && !this.isPlanPage) return true;
     const { run = null, batches = [] } = this.key ? await this.#readRun(now) : {};
     const hasStepped = !this.hasPolled || run?.step !== before?.step || run?.status !== before?.status || run?.state !== before?.state;
     const tale = { ...this.tale, run, batches, now: isOver(run) ? null : now };
@@ -88,9 +89,20 @@ export class LiveMap extends EventTarget {
     // The picture stays the same object, so that nothing is laid out again.
     if (isOver(run) && run.observed && !isOver(before)) tale.picture.ties_after = (await read(`redistributions/${this.key}/picture/`)).ties_after;
     Object.assign(this, { tale, hasPolled: true });
-    if (tale.picture) this.#show(run && !before);
+    if (tale.picture) this.#show((run?.id ?? "") !== (this.map.tale?.run?.id ?? ""));
     if (hasStepped) this.dispatchEvent(new Event("step"));
-    return !isOver(run);
+    return !isOver(run) || !this.isPlanPage;
+  }
+
+  /** The Shards page follows each new redistribution, and shows its result until an account moves again. */
+  #keepUp({ redistribution, epoch }) {
+    const isShown = isOver(this.tale.run);
+    if (redistribution && redistribution.id !== this.key) this.#turnTo(redistribution.id);
+    else if (isShown && epoch !== (this.endedEpoch ??= epoch)) this.#turnTo("");
+  }
+
+  #turnTo(key) {
+    Object.assign(this, { key, next: 0, endedEpoch: null, pictureOf: "", tale: { ...this.tale, run: null, batches: [], series: [] } });
   }
 
   async #readRun(now) {

@@ -18,6 +18,13 @@ const isError = (element) => /toast-(bad|error)/.test(element.className);
 export function startToasts() {
   const box = find("#toasts");
   const prune = () => {
+    // An error stays until it is dismissed, so once is enough.
+    const said = new Set();
+    for (const element of [...box.children]) {
+      const message = find("p", element)?.textContent;
+      if (isError(element) && said.has(message)) element.remove();
+      said.add(message);
+    }
     const toasts = [...box.children];
     for (const oldToast of toasts.slice(0, Math.max(0, toasts.length - TOASTS_MAX))) oldToast.remove();
     for (const element of box.children) {
