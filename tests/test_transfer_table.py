@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import io
+import random
 
 import openpyxl
 import pytest
@@ -299,6 +300,52 @@ def test_row_of_totals_is_refused(data, line):
 )
 def test_row_that_only_resembles_a_total_is_paid(text):
     assert len(transfers(text)) == 3
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "3,7,50,4700\n3,7,50,",
+        "3,7,123457,4700\n3,7,123457,n/a",
+        "1,2,5,\n1,9,1,4701\n1,8,4,4702",
+        "1,2,100,4700\n3,4,200,4701\n4,6,300,",
+    ],
+)
+def test_an_empty_cell_and_sums_that_chance_gives_are_no_total(rows):
+    assert len(transfers(f"from,to,amount,invoice\n{rows}\n")) == rows.count("\n") + 1
+
+
+def test_a_row_without_a_label_is_a_total_if_it_sums_many_small_numbers():
+    rows = "1,2,5,4700\n3,4,1,4701\n2,1,2,4702\n4,3,2,4703\n10,10,10,"
+    with pytest.raises(TableError, match=r"line 6: .*totals"):
+        transfers(f"from,to,amount,invoice\n{rows}\n")
+
+
+def ordinary_file(rng):
+    optional = {
+        "invoice": lambda: rng.choice([str(rng.randrange(4700, 4800))] * 5 + ["n/a"]),
+        "date": lambda: f"2027-01-{rng.randint(1, 28):02}",
+        "memo": lambda: rng.choice(["rent", "food", "flat 3", "Ann", "a gift", "drinks for all"]),
+        "reference": lambda: f"INV-{rng.randrange(99)}",
+    }
+    names = rng.sample(list(optional), rng.randint(1, 4))
+    amount_max, step, empty_share = rng.choice([3, 5, 10, 50]), rng.choice([1, 1, 50]), rng.random() / 2
+    rows = [["from", "to", "amount", *names]]
+    for _ in range(rng.randint(2, 20)):
+        others = ["" if rng.random() < empty_share else optional[name]() for name in names]
+        rows.append([*rng.sample(range(1, 11), 2), step * rng.randint(1, amount_max), *others])
+    return "".join(",".join(map(str, row)) + "\n" for row in rows)
+
+
+@pytest.mark.long
+def test_at_most_one_of_ten_thousand_ordinary_files_is_refused():
+    rng, refused = random.Random(1), []
+    for text in (ordinary_file(rng) for _ in range(10_000)):
+        try:
+            transfers(text)
+        except TableError:
+            refused.append(text)
+    assert len(refused) <= 1
 
 
 @pytest.mark.parametrize(

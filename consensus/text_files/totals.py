@@ -1,11 +1,13 @@
 """Finds a row of totals among transfers. A spreadsheet also sums the accounts, so such a row could be paid.
 
 Numbers may be sums by chance, and a memo may say "total". A row counts only if it sums the others and also
-looks unlike them.
+looks unlike them. An optional column often makes a row look unlike the others, so a row without a label
+needs sums that chance rarely gives.
 """
 
 from __future__ import annotations
 
+import math
 import re
 import unicodedata
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -22,6 +24,8 @@ _LABEL: Final = re.compile(
 )
 """Needed only in a column of other words, such as names. Among dates or numbers, any word stands out."""
 _NUMBER: Final = re.compile(r"[+-]?\d[\d\s']*(?:[.,]\d{3})*(?:[.,]\d+)?")
+ODDS_MIN: Final = 100_000
+"""Without a label, the odds against a row's sums being chance must be at least this to one."""
 _Kind = Literal["empty", "words", "code", "number", "date"]
 
 
@@ -33,7 +37,8 @@ def row_of_totals(
     for index, others in _sums_among(amounts):
         table = zip_longest(rows[index], *rows[others], fillvalue="")
         cells = [[*map(str.strip, column)] for place, column in enumerate(table) if place not in places]
-        if _is_total(cells, [(column[index], column[others]) for column in accounts]):
+        compared = [(column[index], column[others]) for column in accounts]
+        if _is_total(cells, compared, is_rare=_odds_against(amounts[others], compared) >= ODDS_MIN):
             return index
     return None
 
@@ -51,7 +56,22 @@ def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
         yield 0, slice(1, None)
 
 
-def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]]) -> bool:
+def _odds_against(amounts: Sequence[int], accounts: list[tuple[int, Sequence[int]]]) -> int:
+    """Estimate the odds against a transfer having the sum of these amounts, and the sums of accounts it has.
+
+    A random number up to n is the sum of k others about once in n · k! tries. Round amounts have fewer values
+    to take, so n counts steps of their common divisor. An amount that merely repeats one other has odds of 1.
+    """
+    factorial = math.factorial(min(len(amounts), 20))
+    odds = sum(amounts) // (math.gcd(*amounts) or 1) * factorial
+    highest_account = max(max(own, *others) for own, others in accounts)
+    for own, others in accounts:
+        if own == sum(others) and len(others) > 1:
+            odds *= highest_account * factorial
+    return odds
+
+
+def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]], *, is_rare: bool) -> bool:
     """For a row whose amount is a sum. Each list of ``cells`` is a column, with that row's cell first.
 
     The more of its numbers come from the other rows, the smaller the difference that gives the row away.
@@ -65,11 +85,11 @@ def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]])
         lacks_figure = kind in ("empty", "words") and kinds <= {"number", "date"}
         is_unlike = kind not in kinds and not (kind == "code" and "words" in kinds)
         is_joined = own == "".join(others) and own not in others  # how pandas sums text
-        if (
-            (sums_accounts and (has_label or is_unlike or is_joined))
-            or (has_no_new_account and (is_only_label or lacks_figure))
-            or (has_label and lacks_figure)
-        ):
+        is_labelled = (has_label and (sums_accounts or lacks_figure)) or (
+            is_only_label and has_no_new_account
+        )
+        stands_out = (sums_accounts and is_unlike) or (has_no_new_account and lacks_figure)
+        if is_labelled or (sums_accounts and is_joined) or (stands_out and is_rare):
             return True
     return False
 
