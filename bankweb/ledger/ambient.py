@@ -79,7 +79,7 @@ class Range(NamedTuple):
 
 
 def ranges() -> list[Range]:
-    return [_ambient_range(cluster) for cluster in topology().clusters]
+    return [_ambient_range(cluster) for cluster in topology().clusters if not cluster.begins_empty]
 
 
 def _ambient_range(cluster: Cluster) -> Range:
