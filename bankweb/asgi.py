@@ -43,6 +43,7 @@ from bankweb.ledger import bulks, gateway, resolver, steps, unstored
 from bankweb.ledger.ambient import ambient
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
+from bankweb.orchestration import growth
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
 from bankweb.orchestration.node_connections import run_at_first_connection
@@ -50,6 +51,7 @@ from bankweb.redistribution import owners
 from bankweb.redistribution.partitions import partitions
 from bankweb.redistribution.partitions import records as partition_records
 from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.traffic import gatherer
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.body_limit import BodyLimit
 from bankweb.sockets import Paced
@@ -121,6 +123,7 @@ sys.setswitchinterval(0.001)
 live_feed()
 steps.steps()
 owners.watch()
+growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
 
 redistributions().start()
 runs.runs().restore()

@@ -16,12 +16,10 @@ from collections.abc import Coroutine, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
-from django.conf import settings
 from django.db import Error as DatabaseError
-from django.http import HttpRequest
 from msgspec import structs
 
-from bankweb.identity import action_log
+from bankweb.identity.request_keys import owner_of as owner_of
 from bankweb.ledger import records, undone
 from bankweb.ledger.gateway import Legs, Reservation, gateway, identity
 from bankweb.ledger.records import BatchEnded, Claiming, Record, StoredClaim, spans_of
@@ -59,15 +57,6 @@ class Key(NamedTuple):
 
 _running: dict[tuple[str, str], tuple[str, asyncio.Task[Any]]] = {}
 """The requests in flight in this process: (owner, Idempotency-Key) -> (hash of the request, its task)."""
-
-
-def owner_of(request: HttpRequest) -> str:
-    """Whose Idempotency-Keys a request uses: the user's id, since a name can change or be reused.
-
-    The bank's own token has a fixed name, and no row until it signs in.
-    """
-    actor = action_log.actor_of(request)
-    return actor if actor == settings.BANK_ACTOR else f"#{request.user.pk}"
 
 
 async def run_once(key: Key | None, work: Coroutine[Any, Any, T]) -> T:

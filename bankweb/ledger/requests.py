@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import re
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from django.http import HttpRequest
 
+from bankweb.identity.request_keys import KEY_BYTES_MAX as KEY_BYTES_MAX
+from bankweb.identity.request_keys import idempotency_key as idempotency_key
 from bankweb.ledger import keys, records, schemas
 from bankweb.ledger.gateway import Legs
 from bankweb.ledger.models import Bulk
@@ -20,8 +22,6 @@ from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.store import read
 from consensus.protocol.types import TransferError, transfer_legs
-
-KEY_BYTES_MAX: Final = 200
 
 
 def check_transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
@@ -74,17 +74,6 @@ def check_batch(body: Any) -> list[Legs]:
         # The first pass does not build a path for each item. Repeat it with paths, so that the error names
         # the invalid item.
         return [check_transaction(item, f"items[{index}]") for index, item in enumerate(items)]
-
-
-def idempotency_key(header: str | None) -> str:
-    """Check the Idempotency-Key header and return its value; "" if the header is missing."""
-    if header is None:
-        return ""
-    if not 1 <= len(header) <= KEY_BYTES_MAX or not header.isascii() or not header.isprintable():
-        raise invalid(
-            "Idempotency-Key", f"must be 1..{KEY_BYTES_MAX} printable ASCII characters, not {brief(header)}"
-        )
-    return header
 
 
 async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:

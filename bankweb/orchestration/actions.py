@@ -53,7 +53,7 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
     else:
         operation = partial(connections().call, node, action)
     asked_us = _now_us()
-    await _run_logged(actor, action, {"node": node}, operation, scenario)
+    await run_logged(actor, action, {"node": node}, operation, scenario)
     if action in ("kill", "restart"):
         faults.forget_links(node)
     _show_effect(node, NODE_ACTIONS[action], asked_us)
@@ -79,7 +79,7 @@ async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> 
     logged_links = [
         {"source": link.source, "target": link.target, **link.fault.arguments()} for link in wanted
     ]
-    await _run_logged(actor, "link", {"links": logged_links}, partial(_set_links, wanted), scenario)
+    await run_logged(actor, "link", {"links": logged_links}, partial(_set_links, wanted), scenario)
     description = "; ".join(link.sentence() for link in wanted)
     return f"{description}.".capitalize()
 
@@ -111,7 +111,7 @@ def _link_event(link: FaultyLink, asked_us: int) -> dict[str, Any]:
 async def heal(actor: str, scenario: str = "") -> str:
     """End every fault: heal links, and recover, resume or restart the nodes that need it."""
     await processes.refresh()
-    await _run_logged(actor, "heal", {}, _heal, scenario)
+    await run_logged(actor, "heal", {}, _heal, scenario)
     return "Every fault is healed."
 
 
@@ -180,7 +180,7 @@ async def _claim_and_reset(actor: str, scenario: str) -> str:
         async with Claim(connections().ask).held(running_nodes, "A reset from the site") as present:
             incarnation = max(present, reported) + 1
             operation = partial(_reset, running_nodes, incarnation)
-            await _run_logged(actor, "reset", {"incarnation": incarnation}, operation, scenario)
+            await run_logged(actor, "reset", {"incarnation": incarnation}, operation, scenario)
     except BankBusyError as error:
         raise Problem("conflict", str(error)) from None
     return f"The bank was reset (incarnation {incarnation})."
@@ -206,7 +206,7 @@ async def reset_counters(actor: str) -> str:
     """Zero the counters of every node that is connected and not paused."""
     await processes.refresh()
     nodes = [node for node in connections().connected() if state_of(node) != "paused"]
-    await _run_logged(actor, "reset-counters", {"nodes": nodes}, partial(_reset_counters, nodes))
+    await run_logged(actor, "reset-counters", {"nodes": nodes}, partial(_reset_counters, nodes))
     return f"The counters of {len(nodes)} nodes are at zero."
 
 
@@ -214,7 +214,7 @@ async def _reset_counters(nodes: list[NodeId]) -> None:
     await _confirm_all(connections().call(node, "counters", reset=True) for node in nodes)
 
 
-async def _run_logged(
+async def run_logged(
     actor: str,
     command: str,
     arguments: dict[str, Any],

@@ -15,6 +15,7 @@ from typing import Any, Final
 from channels.exceptions import StopConsumer
 from django.conf import settings
 
+from bankweb.orchestration.bank import topology_in_file
 from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
 from consensus.protocol import codec
@@ -98,6 +99,12 @@ class WorkerConsumer(BusySocket):
         if not isinstance(message, Hello):
             await self._refuse(CLOSE_BAD_HELLO, f"{type(message).__name__} came before a hello")
             return False
+        if message.node not in connections().nodes and message.node in topology_in_file().nodes:
+            # Until it is formed, an added cluster would only make the bank look broken. Its nodes dial again.
+            if not message.incarnation:
+                await self._close_if_open(CLOSE_BAD_HELLO)
+                return False
+            connections().follow_topology()
         if (
             message.version != PROTOCOL_VERSION
             or message.role != Role.OPERATOR

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import state_of
@@ -41,6 +42,9 @@ def exposed_nodes() -> list[NodeId]:
 
 
 def waiting_nodes() -> list[NodeId]:
+    """The nodes that wait for the operator's ``init``. A supervisor forms the cluster that it adds."""
+    if _unfinished_adding():
+        return []
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
 
 
@@ -50,6 +54,8 @@ def older_nodes() -> list[NodeId]:
 
 def topology_conflict() -> str:
     """Advice for the operator if the site and a node disagree on the number of clusters; otherwise ""."""
+    if adding := _unfinished_adding():
+        return adding
     site_cluster_count = len(topology().clusters)
     cluster_counts = {
         node: view.status.get("clusters", site_cluster_count) for node, view in connections().nodes.items()
@@ -61,3 +67,10 @@ def topology_conflict() -> str:
         names = ", ".join(f"n{node}" for node in outdated_nodes)
         return f"a cluster is missing in the topology of {names}; copy the new file there and run rollout"
     return ""
+
+
+def _unfinished_adding() -> str:
+    status = processes.growth()
+    if status is None or not status.cluster:
+        return ""
+    return status.failure or f"cluster {status.cluster} is being added: {status.step}"

@@ -16,7 +16,7 @@ from functools import cache
 from typing import Any, Final
 
 from bankweb.orchestration import processes
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import take_added_clusters, topology
 from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
 from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import start
@@ -59,6 +59,9 @@ class Listener:
 
     def on_event(self, event: dict[str, Any]) -> None:
         """The site itself has emitted a trace event. The event has no sequence number yet."""
+
+    def on_topology(self) -> None:
+        """The site's topology has just gained a cluster."""
 
 
 class Connection:
@@ -108,6 +111,15 @@ class NodeConnections:
         self._member_steps = MemberSteps()
         self._report_hz = IDLE_HZ
         self._detail: dict[str, int] = {"level": 0}
+
+    def follow_topology(self) -> None:
+        """Take up the clusters that were added to the topology file since the site has read it."""
+        if not take_added_clusters():
+            return
+        # A new dictionary, since a task may be waiting in the middle of a loop over the old one.
+        self.nodes = {node: self.nodes.get(node) or NodeView(node) for node in topology().nodes}
+        for listener in self.listeners:
+            listener.on_topology()
 
     # --- connections, as opened and closed by the websocket consumer --------
 

@@ -13,6 +13,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 from django.conf import settings
 
 from bankweb.orchestration.bank import topology
@@ -20,6 +21,7 @@ from bankweb.rest.problems import Problem, Unanswered
 from consensus.protocol.faults import NODE_ACTIONS
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
+from consensus.supervisor.growth import GrowthStatus
 from consensus.supervisor.supervisor import DISK_FAILURE
 
 _log = logging.getLogger(__name__)
@@ -41,6 +43,7 @@ _last_exits: dict[NodeId, tuple[int | None, str]] = {}
 
 An entry is removed once the restarted process has run for STEADY_S, or when it is killed on purpose.
 """
+_growth: GrowthStatus | None = None
 _asked_at = 0.0
 _action_count: Counter[NodeId] = Counter()
 """The completed actions on each node. A status that was requested before one of them is out of date."""
@@ -48,6 +51,10 @@ _action_count: Counter[NodeId] = Counter()
 
 def _socket_path() -> Path:
     return Path(settings.BANK_DATA) / "supervisor.sock"
+
+
+def has_supervisor() -> bool:
+    return _socket_path().exists()
 
 
 def is_offered(action: str) -> bool:
@@ -77,17 +84,29 @@ def disk_failure(node: NodeId) -> str:
     return exit_reason or "its disk failed"
 
 
+def growth() -> GrowthStatus | None:
+    """What the supervisor says about adding a cluster; None without a supervisor."""
+    return _growth
+
+
+async def fresh_growth() -> GrowthStatus:
+    """Like :func:`growth`, but never an earlier answer."""
+    global _growth  # noqa: PLW0603
+    status = _growth = msgspec.convert((await ask_supervisor("status"))["growth"], GrowthStatus)
+    return status
+
+
 async def refresh() -> None:
     """Request the state of the processes from the supervisor, unless the cached answer is fresh.
 
     If the nodes run on other machines, this machine has no supervisor. The states are then unknown, which is
     not an error.
     """
-    global _asked_at  # noqa: PLW0603  (a site has only one supervisor)
+    global _asked_at, _growth  # noqa: PLW0603  (a site has only one supervisor)
     if time.monotonic() - _asked_at < FRESH_S:
         return
     _asked_at = time.monotonic()
-    if not _socket_path().exists():
+    if not has_supervisor():
         _clear()
         return
     action_count_before = _action_count.copy()
@@ -98,6 +117,7 @@ async def refresh() -> None:
         if not isinstance(error.__cause__, TimeoutError):  # under a slow supervisor, killed nodes stay killed
             _clear()
         return
+    _growth = msgspec.convert(reply.get("growth"), GrowthStatus | None)
     for node, status in reply["nodes"].items():
         if _action_count[int(node)] == action_count_before[int(node)]:
             _update(int(node), status)
@@ -105,22 +125,26 @@ async def refresh() -> None:
 
 async def act(operation: str, node: NodeId) -> None:
     """Kill, restart, pause or resume a node's process."""
-    if not _socket_path().exists():
+    if not has_supervisor():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
         is_multi_host = topology().init  # true if the command `init` forms the bank
         if is_multi_host and operation == "restart" and not is_on_kubernetes():
             text += f"; on {topology().nodes[node].host}: {start_command([node])}"
         raise Problem("unavailable", text)
+    status = await ask_supervisor(operation, node)
+    _action_count[node] += 1
+    _update(node, status)
+
+
+async def ask_supervisor(operation: str, node: NodeId | None = None, *, key: str = "") -> Any:
     try:
-        status = await control_socket.ask(_socket_path(), operation, node)
+        return await control_socket.ask(_socket_path(), operation, node, key=key)
     except control_socket.NoResponseError as error:
         if isinstance(error.__cause__, FileNotFoundError | ConnectionRefusedError):
             raise Problem("unavailable", str(error)) from error
         raise Unanswered(str(error)) from error
     except control_socket.ControlError as error:
         raise Problem("conflict", str(error)) from error
-    _action_count[node] += 1
-    _update(node, status)
 
 
 def is_on_kubernetes() -> bool:
@@ -143,6 +167,8 @@ def _update(node: NodeId, status: dict[str, Any]) -> None:
 
 
 def _clear() -> None:
+    global _growth  # noqa: PLW0603
+    _growth = None
     _states.clear()
     _last_exits.clear()
 

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from consensus import project
 from consensus.cli import command, topology_edit
-from consensus.protocol import topology_file
-from consensus.protocol.topology import Cluster, Node, Topology
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.topology_hosts import with_new_cluster as with_new_cluster
 from consensus.protocol.topology_keys import TopologyError
 
 NAME: Final = "grow"
@@ -61,22 +58,3 @@ def main(options: dict[str, Any]) -> int:
     instructions = topology_edit.next_steps(path, topology, steps)
     sys.stdout.write(f"{path}: cluster {new_cluster.id} with {nodes_text}\n{instructions}")
     return 0
-
-
-def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
-    first_id = max(topology.nodes) + 1
-    first_port = 1 + max(node.port for node in topology.nodes.values())
-    # The new nodes copy the TLS setting of an existing node. They also copy its listen address, unless that
-    # is the node's host. An empty address makes each node listen on its own host.
-    existing_node = next(iter(topology.nodes.values()))
-    listen_address = existing_node.listen if existing_node.listen != existing_node.host else ""
-    nodes = [
-        Node(first_id + index, host, first_port + index, listen_address, existing_node.tls)
-        for index, host in enumerate(hosts)
-    ]
-    # With ``init=True``, the new nodes wait until ``paxos-bank init`` bootstraps their cluster, even if the
-    # bank was first started with --bootstrap. Nodes that already have data ignore this flag.
-    new_topology = msgspec.structs.replace(topology, init=True)
-    new_topology = new_topology.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
-    topology_file.validate(new_topology)
-    return new_topology

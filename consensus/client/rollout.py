@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from consensus.client.admin_client import AdminClient, Status, leaders_in
 from consensus.client.errors import OperatorError
+from consensus.protocol.naming import numbered
 from consensus.protocol.types import NodeId
 
 TITLE: Final = "A restart of all nodes"
@@ -33,9 +34,13 @@ class RolloutError(Exception):
 
 
 async def rollout(
-    admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float = RESTART_TIMEOUT_S
+    admin: AdminClient,
+    report: Callable[[str], None],
+    restart_timeout_s: float = RESTART_TIMEOUT_S,
+    *,
+    only: Collection[NodeId] | None = None,
 ) -> None:
-    """Restart every node. After a failure, it is safe to call this function again.
+    """Restart every node, or ``only`` these. After a failure, it is safe to call this function again.
 
     ``report`` is called with a line of progress before each restart.
 
@@ -44,13 +49,15 @@ async def rollout(
         BankBusyError: another operator's command is using the bank.
     """
     async with admin.exclusive(TITLE):
-        await _restart_all(admin, report, restart_timeout_s)
+        await _restart_all(admin, admin.topology.nodes if only is None else only, report, restart_timeout_s)
 
 
-async def _restart_all(admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float) -> None:
+async def _restart_all(
+    admin: AdminClient, nodes: Collection[NodeId], report: Callable[[str], None], restart_timeout_s: float
+) -> None:
     statuses = await _require_all_voting(admin)
     leaders = set(leaders_in(statuses).values())
-    restart_order = sorted(admin.topology.nodes, key=lambda node: (node in leaders, node))
+    restart_order = sorted(nodes, key=lambda node: (node in leaders, node))
     for number, node in enumerate(restart_order, 1):
         await _require_all_voting(admin)
         report(f"node {node} restarts ({number} of {len(restart_order)})")
@@ -80,7 +87,9 @@ async def _require_all_voting(admin: AdminClient) -> dict[NodeId, Status]:
         if node not in statuses or statuses[node]["role"] == "learner" or statuses[node]["state"] != "up"
     ]
     if non_voting_nodes:
-        raise RolloutError(f"nodes {non_voting_nodes} do not vote; a restart of others could stop the bank")
+        raise RolloutError(
+            f"no vote from {numbered('node', non_voting_nodes)}; a restart of others could stop the bank"
+        )
     return statuses
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from consensus.protocol.topology import Topology
+from consensus.protocol.topology import Node, Topology
 from consensus.protocol.topology_file import generate, validate, with_tls
 from consensus.protocol.topology_keys import BASE_PORT, TopologyError
 from consensus.protocol.types import NodeId
@@ -78,6 +78,25 @@ def generate_hosts(
     topology = with_tls(topology, tls)
     validate(topology)
     return topology
+
+
+def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
+    first_id = max(topology.nodes) + 1
+    first_port = 1 + max(node.port for node in topology.nodes.values())
+    # The new nodes copy the TLS setting of an existing node. They also copy its listen address, unless that
+    # is the node's host. An empty address makes each node listen on its own host.
+    existing_node = next(iter(topology.nodes.values()))
+    listen_address = existing_node.listen if existing_node.listen != existing_node.host else ""
+    nodes = [
+        Node(first_id + index, host, first_port + index, listen_address, existing_node.tls)
+        for index, host in enumerate(hosts)
+    ]
+    # With ``init=True``, the new nodes wait until ``paxos-bank init`` bootstraps their cluster, even if the
+    # bank was first started with --bootstrap. Nodes that already have data ignore this flag.
+    new_topology = msgspec.structs.replace(topology, init=True)
+    new_topology = new_topology.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
+    validate(new_topology)
+    return new_topology
 
 
 def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:

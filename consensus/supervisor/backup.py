@@ -34,6 +34,7 @@ from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
 from consensus.protocol.messages.control import FEATURE_LEVEL, RESTORES_FROM
+from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor import backup_file
@@ -251,7 +252,9 @@ async def _common_incarnation(fleet: AdminClient) -> int:
     topology = fleet.topology
     replies = await fleet.ask(topology.nodes, "formation", timeout_s=CALL_TIMEOUT_S)
     if silent_nodes := sorted(topology.nodes.keys() - replies.keys()):
-        raise BackupError(f"nodes {silent_nodes} do not reply; start them, since a restore needs every node")
+        raise BackupError(
+            f"no reply from {numbered('node', silent_nodes)}; a restore needs every node to run"
+        )
     for node, status in (await fleet.statuses(timeout_s=CALL_TIMEOUT_S)).items():
         if status["clusters"] != len(topology.clusters):
             raise BackupError(
@@ -274,7 +277,7 @@ async def _common_incarnation(fleet: AdminClient) -> int:
         await fleet.wait(behind, have_followed, RESET_TIMEOUT_S)
     except TimeoutError:
         raise BackupError(
-            f"nodes {behind} have missed a reset, and cannot follow it; connect them to the others"
+            f"{numbered('node', behind)} missed a reset and cannot follow it; restore the links to the others"
         ) from None
     return incarnation
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from consensus import renamed
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.supervisor import ports
+from consensus.supervisor import added_clusters, ports
 from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.launcher import PROJECT
 
@@ -67,6 +67,9 @@ def _require_same_sizes(folder: DataFolder, stored_topology: Topology, sizes: Si
         accounts=stored_topology.accounts,
         balance=stored_topology.initial_balance,
     )
+    # The command that created the bank must still start it after clusters were added.
+    if sizes.clusters == len(stored_topology.clusters) - len(added_clusters.load(folder, stored_topology)):
+        sizes = sizes._replace(clusters=None)
     for name, given_size, stored_size in zip(Sizes._fields, sizes, stored_sizes, strict=True):
         if given_size is not None and given_size != stored_size:
             raise FolderError(

@@ -3,6 +3,7 @@
 Each request and each response is one line of JSON:
 
 * A request is ``{"op": "kill|restart|pause|resume", "node": 3}`` or ``{"op": "status"}``.
+  ``{"op": "grow", "key": "…"}`` begins to add a cluster (:mod:`~consensus.supervisor.growth`).
 * A response is ``{"ok": true, "body": …}`` or ``{"ok": false, "error": "<the reason>"}``.
 
 The socket has mode 0600, so only the owner of the bank's data folder can use it.
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import json
 import os
 import socket
@@ -25,7 +27,10 @@ _PATH_BYTES_MAX: Final = 100
 """Longer socket paths are reached through a symlink: sockaddr_un holds only 104 bytes on macOS."""
 
 Handler = Callable[[dict[str, Any]], Any]
-"""Executes a request and returns the response body. LookupError and ValueError become error responses."""
+"""Executes a request, and returns the response body or an awaitable of it.
+
+LookupError and ValueError become error responses.
+"""
 
 
 class ControlError(RuntimeError):
@@ -54,14 +59,16 @@ async def serve(path: Path, handler: Handler) -> asyncio.Server:
         raise
 
 
-async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float = 15.0) -> Any:
+async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float = 15.0, key: str = "") -> Any:
     """Send one request to the supervisor that listens on ``path``; returns the body of its response.
 
     Raises:
         NoResponseError: no supervisor responds.
         ControlError: the supervisor has refused the request.
     """
-    request = {"op": op} if node is None else {"op": op, "node": node}
+    request: dict[str, object] = {"op": op} if node is None else {"op": op, "node": node}
+    if key:
+        request["key"] = key
     try:
         async with asyncio.timeout(timeout_s):
             with _short_path(path) as address:
@@ -85,7 +92,7 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
 async def _serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, handler: Handler) -> None:
     try:
         while line := await reader.readline():
-            writer.write(json.dumps(_execute_request(line, handler)).encode() + b"\n")
+            writer.write(json.dumps(await _execute_request(line, handler)).encode() + b"\n")
             await writer.drain()
     except ValueError:  # the line is too long, so the start of the next request cannot be found
         writer.write(b'{"ok": false, "error": "line too long"}\n')
@@ -97,12 +104,13 @@ async def _serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
             await writer.wait_closed()
 
 
-def _execute_request(line: bytes, handler: Handler) -> dict[str, Any]:
+async def _execute_request(line: bytes, handler: Handler) -> dict[str, Any]:
     try:
         request = json.loads(line)
         if not isinstance(request, dict):
             raise ValueError("a request is a JSON object")
-        return {"ok": True, "body": handler(request)}
+        body = handler(request)
+        return {"ok": True, "body": await body if inspect.isawaitable(body) else body}
     except (LookupError, ValueError, OSError) as error:
         # Prefer the plain message, because str() of a KeyError would put quotes around it.
         text = error.args[0] if error.args and isinstance(error.args[0], str) else str(error)

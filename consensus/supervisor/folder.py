@@ -15,6 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from msgspec.structs import replace
+
 from consensus import bank_folder
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
@@ -115,15 +117,11 @@ class DataFolder:
         """Write ``nodes.yaml``.
 
         Raises:
-            FolderError: the bank in this folder has different members or accounts, or the file cannot be
-                written.
+            FolderError: the bank in this folder has different members or accounts, apart from added
+                clusters; or the file cannot be written.
         """
         old_topology = self.stored_topology()
-        if (
-            old_topology is not None
-            and self.created_nodes()
-            and _fixed_parts(old_topology) != _fixed_parts(topology)
-        ):
+        if old_topology is not None and self.created_nodes() and not _fits(old_topology, topology):
             raise FolderError(
                 f"the bank in {self.path} was created as {_describe_size(old_topology)}, "
                 f"not {_describe_size(topology)}; "
@@ -222,6 +220,21 @@ def replaced_durably(path: Path, mode: int = 0o644) -> Iterator[BinaryIO]:
         temporary_path.unlink(missing_ok=True)
         raise
     files.sync_folder(path.parent)
+
+
+def _fits(stored: Topology, wanted: Topology) -> bool:
+    """Without ``init``, the nodes of an added cluster would take themselves for a new bank."""
+    return _fixed_parts(stored) == _fixed_parts(wanted) or (wanted.init and has_grown(stored, wanted))
+
+
+def has_grown(before: Topology, after: Topology) -> bool:
+    """Whether ``after`` is the bank ``before`` with further clusters, which begin without accounts."""
+    count = len(before.clusters)
+    return (
+        len(after.clusters) > count
+        and after.accounts == before.accounts
+        and _fixed_parts(replace(after, clusters=after.clusters[:count])) == _fixed_parts(before)
+    )
 
 
 def _fixed_parts(topology: Topology) -> object:

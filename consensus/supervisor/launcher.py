@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 from consensus import project
 from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
+from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import ports
@@ -181,15 +182,19 @@ class LocalBank:
                 # Wait for the thread even after a cancellation, so that stop() finds the new process.
                 await asyncio.wait([spawn_future])
 
+    def child(self, node_id: NodeId) -> Child:
+        """The node's process, which need not have been started."""
+        if node_id not in self.children:
+            name = f"node-{node_id}"
+            # The command and the environment are set anew for every start.
+            log_path = self.folder.log_path(name)
+            self.children[node_id] = Child(name, command=(), env={}, cwd=PROJECT, log_path=log_path)
+        return self.children[node_id]
+
     def spawn(self, node_id: NodeId) -> None:
         node = self.topology.nodes[node_id]
         may_bootstrap = node_id not in self.folder.created_nodes()
-        child = self.children.get(node_id)
-        if child is None:
-            name = f"node-{node_id}"
-            # The command and the environment are set below, anew for every start.
-            child = Child(name, command=(), env={}, cwd=PROJECT, log_path=self.folder.log_path(name))
-            self.children[node_id] = child
+        child = self.child(node_id)
         child.command = list(
             self._build_command(node, self.folder.topology_path, self.data_dir, may_bootstrap)
         )
@@ -293,9 +298,9 @@ class LocalBank:
     ) -> str:
         parts = [f"not ready after {timeout_s:g} s"]
         if silent_nodes:
-            parts.append(f"nodes {sorted(silent_nodes)} do not answer")
+            parts.append(f"no answer from {numbered('node', silent_nodes)}")
         if leaderless_clusters:
-            parts.append(f"clusters {sorted(leaderless_clusters)} have no leader")
+            parts.append(f"no leader in {numbered('cluster', leaderless_clusters)}")
         return f"{'; '.join(parts)}; see {self.data_dir / 'logs'}"
 
     # --- control ------------------------------------------------------------

@@ -10,13 +10,18 @@ import asyncio
 import contextlib
 import sys
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from consensus import renamed
+from consensus.protocol.naming import numbered
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder, FolderError
+from consensus.supervisor.growth import Growth
 from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError
 from consensus.supervisor.process import Child, Report, StartupProgress, never_raising
 
@@ -62,6 +67,8 @@ class SupervisedProcess:
         self.restarts = 0
         self.reason = ""
         """Why the process is down although it should be up."""
+        self.stops_on_request = False
+        """True during a rolling restart, in which an orderly exit is not a crash."""
         self._spawn = spawn
         self._report = never_raising(report)
         self._backoff_s = BACKOFF_FIRST_S
@@ -81,7 +88,7 @@ class SupervisedProcess:
             self._command_received.clear()
             if not self.should_run:
                 await self._command_received.wait()
-            elif not self._restart_requested:
+            elif not self._restart_requested and not (self.stops_on_request and self.child.exit_status == 0):
                 await self._handle_crash()
 
     def _try_start(self) -> bool:
@@ -227,15 +234,25 @@ class Supervisor:
         bank: the bank, not started yet.
         report: called with a line of text for each step of the startup and for each crash. If it raises,
             the error is only logged.
+        topology_file: the user's file from which the bank's topology was read. Such a bank gains a cluster
+            only through that file.
     """
 
     @renamed.arguments(told="report")
-    def __init__(self, bank: LocalBank, site: Site | None = None, *, report: Report | None = None) -> None:
+    def __init__(
+        self,
+        bank: LocalBank,
+        site: Site | None = None,
+        *,
+        report: Report | None = None,
+        topology_file: Path | None = None,
+    ) -> None:
         self.bank = bank
         self.processes: dict[NodeId, SupervisedProcess] = {}
         self.site_process: SupervisedProcess | None = None
         self._site = site
         self._report = never_raising(report)
+        self._growth = Growth(bank, self, self._report, topology_file)
         self._background_tasks: list[asyncio.Task[None]] = []
         self._control_server: asyncio.Server | None = None
 
@@ -254,9 +271,11 @@ class Supervisor:
         """
         self.bank.prepare()
         try:
+            self._growth.review()
             self._control_server = await control_socket.serve(self.bank.folder.socket_path, self.handle)
             self._spawn_site()  # first, because its imports take longest
             await self._start_nodes()
+            self._growth.resume()
             if self._site is not None and self.site_process is not None:
                 await self._site.wait_for(self.site_process.child, timeout_s, self._report)
             await self._wait_for_leaders(timeout_s)
@@ -271,10 +290,32 @@ class Supervisor:
 
     async def _start_nodes(self) -> None:
         await self.bank.spawn_all()
-        for node, child in self.bank.children.items():
-            process = SupervisedProcess(child, lambda node=node: self.bank.spawn(node), self._report)  # type: ignore[misc]
-            self.processes[node] = process
-            self._start_watching(process)
+        for node in self.bank.children:
+            self._supervise(node)
+
+    def _supervise(self, node: NodeId) -> None:
+        process = SupervisedProcess(self.bank.child(node), lambda: self.bank.spawn(node), self._report)
+        self.processes[node] = process
+        self._start_watching(process)
+
+    def run_node(self, node: NodeId) -> None:
+        """Have a node run that is new, or that has stayed down."""
+        if node not in self.processes:
+            self._supervise(node)
+        elif not self.processes[node].child.running:
+            self.processes[node].restart()
+
+    @contextlib.contextmanager
+    def expecting_stops(self) -> Iterator[None]:
+        """Within the block, a node that stops in an orderly way is started again at once."""
+        processes = list(self.processes.values())
+        for process in processes:
+            process.stops_on_request = True
+        try:
+            yield
+        finally:
+            for process in processes:
+                process.stops_on_request = False
 
     def _start_watching(self, process: SupervisedProcess) -> None:
         self._background_tasks.append(
@@ -310,17 +351,16 @@ class Supervisor:
                 if leaderless_clusters:
                     log_folder = self.bank.data_dir / "logs"
                     self._report(
-                        f"clusters {leaderless_clusters} have no leader; "
+                        f"no leader in {numbered('cluster', leaderless_clusters)}; "
                         f"see the site and {log_folder} for the reason"
                     )
                 self._background_tasks.append(
                     asyncio.create_task(self._record_folders_when_created(), name="note created nodes")
                 )
                 return
-            progress_line = (
-                f"{len(statuses)} of {len(self.processes)} nodes respond; "
-                f"no leader yet in clusters {leaderless_clusters}"
-            )
+            progress_line = f"{len(statuses)} of {len(self.processes)} nodes respond"
+            if leaderless_clusters:
+                progress_line += f"; no leader yet in {numbered('cluster', leaderless_clusters)}"
             if progress_line != last_progress_line:
                 self._report(progress_line)
                 last_progress_line = progress_line
@@ -365,6 +405,7 @@ class Supervisor:
         return reason
 
     async def stop(self) -> None:
+        await self._growth.interrupt()
         for task in self._background_tasks:
             task.cancel()
         if self._background_tasks:
@@ -381,8 +422,10 @@ class Supervisor:
 
     # --- control ------------------------------------------------------------
 
-    def handle(self, request: dict[str, Any]) -> dict[str, Any]:
+    def handle(self, request: dict[str, Any]) -> Any:
         """Execute a request from the control socket; returns the status of the node, or of all processes.
+
+        For ``grow``, it returns an awaitable of :meth:`Growth.begin`.
 
         Raises:
             ValueError: the operation does not exist.
@@ -391,6 +434,8 @@ class Supervisor:
         op = request.get("op")
         if op == "status":
             return self.status()
+        if op == "grow":
+            return self._growth.begin(str(request.get("key", "")))
         actions: dict[str, Callable[[SupervisedProcess], None]] = {
             "kill": SupervisedProcess.kill,
             "restart": SupervisedProcess.restart,
@@ -399,7 +444,7 @@ class Supervisor:
         }
         action = actions.get(op) if isinstance(op, str) else None
         if action is None:
-            raise ValueError(f"op: must be one of {', '.join(actions)} or status, not {op!r}")
+            raise ValueError(f"op: must be one of {', '.join(actions)}, grow or status, not {op!r}")
         node = request.get("node")
         if not isinstance(node, int) or node not in self.processes:
             raise LookupError(f"node: must be one of {sorted(self.processes)}, not {node!r}")
@@ -410,6 +455,7 @@ class Supervisor:
         return {
             "nodes": {str(node): process.status() for node, process in self.processes.items()},
             "site": None if self.site_process is None else self.site_process.status(),
+            "growth": msgspec.to_builtins(self._growth.status()),
         }
 
 

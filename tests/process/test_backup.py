@@ -83,7 +83,7 @@ async def test_restore_is_refused_while_a_node_is_down(
             assert (await client.transfer(1, 2, 7)).outcome == "committed"
             await backup.save(admin, backup_path, lambda text: None)
             bank.children[3].kill()
-            with pytest.raises(backup.BackupError, match=r"nodes \[3\] do not reply"):
+            with pytest.raises(backup.BackupError, match=r"no reply from node 3;"):
                 await backup.restore(admin, backup_path, lambda text: None)
             _version, balance = (await client.read([1])).values[1]
             assert balance == 93

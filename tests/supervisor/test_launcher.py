@@ -137,7 +137,7 @@ async def test_node_that_exits_before_the_wait_begins_is_reported_too(
 
 async def test_cluster_without_a_leader_is_reported(make_bank: MakeBank) -> None:
     bank = make_bank(mode="headless")
-    with pytest.raises(StartError, match=r"clusters \[1\] have no leader; see .*logs"):
+    with pytest.raises(StartError, match=r"no leader in cluster 1; see .*logs"):
         await bank.start(timeout_s=1.0)
     assert not any(child.running for child in bank.children.values())
 

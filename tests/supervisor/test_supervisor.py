@@ -176,7 +176,7 @@ async def test_leaderless_cluster_is_reported_but_does_not_abort_the_start(make_
     supervisor = Supervisor(make_bank(mode="headless"), report=messages.append)
     await supervisor.start(timeout_s=1.0)
     await supervisor.stop()
-    assert any(line.startswith("clusters [1] have no leader") for line in messages)
+    assert any(line.startswith("no leader in cluster 1") for line in messages)
 
 
 async def test_node_folders_that_appear_late_are_recorded(make_bank: MakeBank) -> None:
@@ -231,7 +231,7 @@ BAD_REQUESTS = (
     (b"[1]\n", "a request is a JSON object"),
     (
         b'{"op": "explode", "node": 1}\n',
-        "op: must be one of kill, restart, pause, resume or status, not 'explode'",
+        "op: must be one of kill, restart, pause, resume, grow or status, not 'explode'",
     ),
     (b'{"op": ["kill"], "node": 1}\n', "op: must be one of"),
     (b'{"op": "kill", "node": 7}\n', "node: must be one of [1, 2, 3], not 7"),

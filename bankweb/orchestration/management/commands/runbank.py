@@ -135,7 +135,7 @@ class Command(LightCommand):
         # "fresh": the traffic runs unless a user has switched it off earlier.
         ambient = {None: "fresh", True: "on", False: "off"}[options["ambient"]]
         site = _describe_site_process(bank.folder, options["host"], options["port"], connect_host, ambient)
-        return Supervisor(bank, site, report=self._report)
+        return Supervisor(bank, site, report=self._report, topology_file=options["config"])
 
     def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_browser: bool) -> None:
         try:

@@ -1,0 +1,104 @@
+"""Adds a cluster to the live bank. The supervisor does the work, so that it goes on if the site dies.
+
+The site takes up the cluster when its nodes report as formed (:mod:`bankweb.orchestration.consumers`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from django.http import HttpRequest
+from drf_spectacular.utils import OpenApiParameter
+
+from bankweb.identity.action_log import actor_of
+from bankweb.identity.request_keys import KEY_BYTES_MAX, idempotency_key, owner_of
+from bankweb.orchestration import processes
+from bankweb.orchestration.actions import run_logged
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.nodes import state_of
+from bankweb.rest.problems import Problem
+from consensus.protocol.types import ClusterId, NodeId
+from consensus.supervisor.growth import commands_for_hosts
+
+POLL_S: Final = 0.2
+REPORTS_WAIT_S: Final = 5.0
+"""How long the answer waits for restarted nodes to report to the site again."""
+KEY: Final = OpenApiParameter(
+    "Idempotency-Key",
+    {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX, "pattern": r"^[ -~]+$"},
+    OpenApiParameter.HEADER,
+    description="Makes the request safe to repeat: the same key is always answered with the same cluster.",
+)
+_ON_KUBERNETES: Final = (
+    "on Kubernetes, a cluster is added with Helm: raise `clusters` in values.yaml, and run "
+    "`paxos-bank secret --values values.yaml`, `sh config/kubernetes/rollout.sh pause`, "
+    "`helm upgrade bank config/kubernetes/chart --values values.yaml`, `kubectl rollout status deploy/site`, "
+    "`kubectl exec deploy/site -- pod init` and `sh config/kubernetes/rollout.sh resume`"
+)
+
+before_restarts: list[Callable[[], Awaitable[None]]] = []
+"""Each of these saves something that the nodes keep only in memory."""
+
+
+def refusal() -> str:
+    """Why the site cannot give this bank a cluster, as of the last ``processes.refresh``; "" if it can."""
+    if processes.has_supervisor():
+        status = processes.growth()
+        return status.refusal if status else ""
+    return _ON_KUBERNETES if processes.is_on_kubernetes() else commands_for_hosts(topology())
+
+
+def progress() -> str | None:
+    """What the adding does, as of the last ``processes.refresh``; None if none is at work."""
+    status = processes.growth()
+    return (status and status.step) or None
+
+
+async def add_for(request: HttpRequest) -> ClusterId:
+    key = idempotency_key(request.headers.get("Idempotency-Key"))
+    # The IETF draft writes the key k as "k".
+    return await add_cluster(actor_of(request), key.strip('"') or key, owner_of(request))
+
+
+async def add_cluster(actor: str, key: str = "", owner: str = "") -> ClusterId:
+    """Add a cluster, or complete the one that is half added. ``key`` is an Idempotency-Key of ``owner``."""
+    hashed_key = hashlib.sha256(f"{owner}\n{key}".encode()).hexdigest()[:32] if key else ""
+    arguments: dict[str, ClusterId] = {}
+
+    async def add() -> None:
+        if not processes.has_supervisor():
+            raise Problem("conflict", refusal())
+        for save in before_restarts:
+            await save()
+        arguments["cluster"] = await processes.ask_supervisor("grow", key=hashed_key)
+        await _wait_until_complete(arguments["cluster"])
+
+    await run_logged(actor, "add-cluster", arguments, add)
+    return arguments["cluster"]
+
+
+async def _wait_until_complete(cluster: ClusterId) -> None:
+    while True:
+        try:
+            status = await processes.fresh_growth()
+        except Problem as problem:
+            raise Problem("unconfirmed", f"cluster {cluster} may be half added: {problem}") from problem
+        if status.cluster != cluster:
+            break
+        if status.failure:
+            raise Problem("unconfirmed", status.failure)
+        await asyncio.sleep(POLL_S)
+    connections().follow_topology()
+    for _ in range(round(REPORTS_WAIT_S / POLL_S)):
+        if all(map(_has_reported, connections().nodes)):
+            return
+        await asyncio.sleep(POLL_S)
+
+
+def _has_reported(node: NodeId) -> bool:
+    status = connections().nodes[node].status
+    return state_of(node) != "down" and "role" in status and status["clusters"] == len(topology().clusters)
