@@ -118,7 +118,7 @@ def test_released_exercise_files_with_events_and_points_are_still_read_and_solve
 @pytest.mark.long
 def test_released_exercise_files_with_graphs_and_variants_are_still_read_and_solved():
     graph, bank = exercises_in(RELEASED / "0.7" / "exercises.yaml")
-    assert (graph.nets, list(bank.variant)) == ("A-Cx3,B-D,A-B", ["cooperative"])
+    assert (graph.nets, bank.variant) == ("A-Cx3,B-D,A-B", "cooperative")
 
 
 # The remaining tests use made-up lines to check that the comparisons detect breaking changes.

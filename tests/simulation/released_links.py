@@ -104,7 +104,7 @@ if __name__ == "__main__":
     for each in built_in().values():
         bank = f"{each.nets} {each.sides} {each.limit}" if each.nets else each.one or each.bank
         answers = [each.solution, *each.must_pass, *each.must_fail] if each.nets else [each.solution]
-        switches = each.rule or ",".join(each.variant)
+        switches = each.rule or each.variant
         links += [(bank, switches, ",".join([*each.start, *answer])) for answer in answers]
     links += map(random_migration_link, range(12))
     links += map(random_one_value_link, range(60))
