@@ -52,7 +52,7 @@ def replica_texts(page: str) -> dict[int, str]:
 
 def table_rows(page: str) -> list[str]:
     rows = re.findall(r"<tr.*?</tr>", page.split("<tbody>")[1], re.DOTALL)
-    return [" ".join(re.sub(r"<time.*?</time>|<[^>]*>", " ", row).split()) for row in rows]
+    return [" ".join(re.sub(r"<time.*?</time>|<code.*?</code>|<[^>]*>", " ", row).split()) for row in rows]
 
 
 async def send_transfer(site: Site, sender: int, receiver: int, amount: int) -> str:
