@@ -1,4 +1,4 @@
-"""``paxos-bank history FILE``: exports all transfers of a running bank as a table."""
+"""``paxos-bank history FILE``: exports the transfers of a running bank as a table."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import lzma
 import os
 import sys
 import time
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Any, BinaryIO, Final
 
 import msgspec
 from rich.console import Console
@@ -23,8 +23,9 @@ from consensus import project
 from consensus.cli import command, target_bank
 from consensus.client.admin_client import AdminClient, Status
 from consensus.client.bank import BankClient
-from consensus.client.history_export import Export
+from consensus.client.history_export import BEGAN_ANEW, Export, Position
 from consensus.supervisor.folder import replaced_durably
+from consensus.supervisor.position_file import Piece, PositionError, PositionFile
 
 NAME: Final = "history"
 NICENESS: Final = 10
@@ -52,6 +53,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     target_bank.add_arguments(parser)
     parser.add_argument(
+        "--position",
+        type=Path,
+        metavar="POSITION",
+        help="export only what came after the export that wrote this file, and update or create it",
+    )
+    parser.add_argument(
         "--partial", action="store_true", help="write the file even if a cluster is down or has no leader"
     )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
@@ -67,27 +74,95 @@ async def _export(options: dict[str, Any]) -> int:
     command.require_writable("FILE", path)
     if str(path) == "-" or (path.exists() and not path.is_file()) or path.suffix in (".zip", ".xlsx"):
         raise command.UsageError(f"FILE: must be a regular file for CSV, such as history.csv.gz, not {path}")
-    topology, secret = target_bank.locate(options)
-    os.nice(NICENESS)  # nodes on this machine come first
-    with Progress(console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
-        task = bar.add_task("Exporting", total=1)
-        async with BankClient(topology, secret, name=NAME) as client:
-            export = Export(client, lambda share: bar.update(task, completed=share), options["partial"])
-            compressed = COMPRESSORS.get(path.suffix, nullcontext)
-            try:
-                with replaced_durably(path.resolve()) as file, compressed(file) as stream:
-                    await export.write(_with_rests(_with_syncs(stream.write, file)))
-            except OSError as error:
-                raise OSError(f"{path} cannot be written: {error.strerror or error}") from error
+    if options.get("position"):
+        return await _export_piece(options, path, options["position"])
+    export = await _write(options, replaced_durably(path.resolve()), start=None)
     for gap in export.gaps:
         command.print_error(NAME, gap)
     if options["json"]:
         gaps = msgspec.to_builtins(export.gaps)
         command.print_json({"transfers": export.transfers, "complete": not gaps, "gaps": gaps})
     else:
-        verdict = "with gaps" if export.gaps else "complete"
-        sys.stdout.write(f"{project.shell_path(path)}: {export.transfers:,} transfers, {verdict}\n")
+        sys.stdout.write(f"{_summary(path, export)}\n")
     return 0
+
+
+async def _export_piece(options: dict[str, Any], path: Path, position_path: Path) -> int:
+    command.require_writable("--position", position_path)
+    if path.resolve() == position_path.resolve() or (position_path.exists() and not position_path.is_file()):
+        raise command.UsageError(f"--position: must be a regular file other than FILE, not {position_path}")
+    if "\ufffd" in os.fsencode(path.resolve()).decode(errors="replace"):  # the position holds it as JSON
+        raise command.UsageError(f"FILE: with --position, its path must be UTF-8, not {str(path)!r}")
+    with PositionFile(position_path) as position:
+        earlier = _complete_earlier(position)
+        if earlier and Path(earlier.file) == path.resolve():  # the same command is run again
+            piece, earlier = earlier, None
+        elif path.exists():
+            raise command.UsageError(f"FILE: {path} exists, and an export with --position never replaces one")
+        else:
+            export = await _write(options, position.hidden_file(path), position.reached)
+            piece = position.note_pending(path, export)
+            if not position.complete(_warn):
+                raise PositionError(f"{path} was made meanwhile, and stays. The position has not moved")
+    if options["json"]:
+        command.print_json(_document(piece) | {"earlier": earlier and _document(earlier)})
+    else:
+        sys.stdout.write(f"{_summary(path, piece)}\n")
+    return 0
+
+
+def _complete_earlier(position: PositionFile) -> Piece | None:
+    if (piece := position.pending) is None:
+        return None
+    if position.complete(_warn):
+        command.print_error(NAME, f"completed the interrupted export {_summary(Path(piece.file), piece)}")
+        return piece
+    command.print_error(
+        NAME,
+        f"the interrupted export {piece.file} was deleted, or its name is taken; this one has its transfers",
+    )
+    return None
+
+
+async def _write(
+    options: dict[str, Any], opened: AbstractContextManager[BinaryIO], start: Position | None
+) -> Export:
+    path: Path = options["file"]
+    topology, secret = target_bank.locate(options)
+    os.nice(NICENESS)  # nodes on this machine come first
+    with _progress_bar() as on_progress:
+        async with BankClient(topology, secret, name=NAME) as client:
+            export = Export(client, on_progress, options["partial"], start)
+            compressed = COMPRESSORS.get(path.suffix, nullcontext)
+            try:
+                with opened as file, compressed(file) as stream:
+                    await export.write(_with_rests(_with_syncs(stream.write, file)))
+            except OSError as error:
+                raise OSError(f"{path} cannot be written: {error.strerror or error}") from error
+    return export
+
+
+@contextmanager
+def _progress_bar() -> Iterator[Callable[[float], None]]:
+    with Progress(console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
+        task = bar.add_task("Exporting", total=1)
+        yield lambda share: bar.update(task, completed=share)
+
+
+def _warn(piece: Piece) -> None:
+    if piece.began_anew:
+        command.print_error(NAME, f"{BEGAN_ANEW}. Earlier exports may have transfers that are now undone")
+    for gap in piece.gaps:
+        command.print_error(NAME, gap)
+
+
+def _summary(path: Path, result: Export | Piece) -> str:
+    verdict = "with gaps" if result.gaps else "complete"
+    return f"{project.shell_path(path)}: {result.transfers:,} transfers, {verdict}"
+
+
+def _document(piece: Piece) -> dict[str, Any]:
+    return {**msgspec.to_builtins(piece), "complete": not piece.gaps}
 
 
 def _with_syncs(write: Callable[[bytes], object], file: IO[bytes]) -> Callable[[bytes], None]:
@@ -118,6 +193,8 @@ def _with_rests(write: Callable[[bytes], None]) -> Callable[[bytes], None]:
 
 
 async def _status(options: dict[str, Any]) -> int:
+    if options.get("position"):
+        raise command.UsageError("--position: goes with FILE, not with --status")
     async with AdminClient(*target_bank.locate(options)) as admin:
         statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
     nodes = admin.topology.nodes

@@ -1,4 +1,4 @@
-"""Reads all transfers of a bank as CSV, with the clusters merged by time. Internal."""
+"""Reads the transfers of a bank as CSV, with the clusters merged by time. Internal."""
 
 from __future__ import annotations
 
@@ -18,14 +18,16 @@ from consensus.client.errors import HistoryError, OperatorError
 from consensus.client.history import PAUSE_S, Missing, Replicas, replicas_of
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.statement import time_of
-from consensus.history.holdings import CAUSES, Cause
-from consensus.protocol.types import ClusterId
+from consensus.history.blocks import Block, Transfer
+from consensus.history.holdings import CAUSES, Cause, Span
+from consensus.protocol.types import ClusterId, Slot
 
 HEADER: Final = b"time,sender,receiver,amount,id\n"
 PATIENCE_S: Final = 10.0
 """How long to wait for a leader, or for nodes that have stopped answering."""
 LINES_MAX: Final = 200
 """A bulk is written in pieces, so that the writer can rest between them."""
+BEGAN_ANEW: Final = "the bank was reset or restored, and its history has begun anew"
 
 Rows = tuple[int, bytes]
 """A time in milliseconds, and some of one cluster's lines of that time."""
@@ -46,24 +48,71 @@ class Gap(msgspec.Struct):
         return f"transfers of cluster {self.cluster}{when} may be missing: {self.detail}"
 
 
-class Export:
-    """``on_progress`` gets the share that is done. ``partial`` accepts gaps that may yet close."""
+class Bookmark(msgspec.Struct, frozen=True):
+    """A cluster was read up to ``slot``, and ``last`` is the last of its transfers that was exported.
 
-    def __init__(self, client: BankClient, on_progress: Callable[[float], None], partial: bool) -> None:
+    Slot numbers do not prove that a log is the same, because a copy that was put back uses them again. So the
+    next export looks for ``last``, and goes on after that. ``slot`` only tells which gaps are new.
+    """
+
+    slot: Slot = 0
+    last: Transfer | None = None
+
+    @property
+    def first_to_read(self) -> Slot:
+        return self.last.slot if self.last else 1
+
+    @property
+    def time(self) -> datetime | None:
+        return time_of(self.last.time_ms) if self.last else None
+
+
+class Position(msgspec.Struct, frozen=True):
+    """How far exports have read. ``bank`` is empty if the bank had no identity yet."""
+
+    bank: str = ""
+    incarnation: int = 0
+    clusters: dict[ClusterId, Bookmark] = {}
+
+
+class Export:
+    """``on_progress`` gets the share that is done. ``partial`` accepts gaps that may yet close.
+
+    With a ``start``, it exports only what follows, and leaves to the next export what follows such a gap.
+    That one starts at ``end``.
+    """
+
+    def __init__(
+        self,
+        client: BankClient,
+        on_progress: Callable[[float], None],
+        partial: bool,
+        start: Position | None = None,
+    ) -> None:
         self.transfers = 0
         self.gaps: list[Gap] = []
+        self.began_anew = False
+        self.end = Position()
         self._client, self._on_progress, self._partial = client, on_progress, partial
+        self._start, self._is_continued = start or Position(), start is not None
         self._slots = self._slots_done = 0
 
     async def write(self, write: Callable[[bytes], object]) -> None:
-        """Raises ClientError if the bank is reset meanwhile, or a part of it does not answer."""
+        """Raises ClientError if the bank is reset meanwhile, does not answer, or does not fit ``start``."""
         client, until_s = self._client, time.monotonic() + PATIENCE_S
         await client.ready(PATIENCE_S)  # opening a session shows that a leader still has its majority
         if not client.incarnation:
             raise OperatorError(SECRET_REFUSED if client.secret_refused else "no node of the bank answers")
+        _require_same_bank(self._start, client)
+        self.began_anew = 0 < self._start.incarnation < client.incarnation
+        bookmarks = {} if self.began_anew else dict(self._start.clusters)
+        self.end = Position(client.identity.name, client.incarnation, bookmarks)
         async with replicas_of(client) as clusters:
             await asyncio.gather(*(_await_leader(replicas, until_s) for replicas in clusters))
-            self._slots = sum(replicas.applied for replicas in clusters)
+            for replicas in clusters:
+                cluster = replicas.source.cluster
+                bookmarks[cluster] = _fitted(bookmarks.get(cluster, Bookmark()), replicas)
+                self._slots += max(0, replicas.applied - bookmarks[cluster].first_to_read + 1)
             write(HEADER)
             await _merge([self._rows_of(replicas) for replicas in clusters], write)
         self.gaps.sort(key=attrgetter("cluster"))
@@ -72,38 +121,97 @@ class Export:
         cluster, open_end = replicas.source.cluster, _open_end(replicas)
         if open_end:
             self._require_acceptable(open_end, replicas)
-        latest: datetime | None = None
+        start = reached = self.end.clusters[cluster]
         open_gaps: list[Gap] = []
-        async for part in replicas.all_blocks(replicas.applied, PATIENCE_S):
+        if self.began_anew:
+            earlier = self._start.clusters.get(cluster, Bookmark())
+            self._note(Gap(cluster, "restore", BEGAN_ANEW, earlier.time), open_gaps)
+        async for part in replicas.all_blocks(replicas.applied, PATIENCE_S, start.first_to_read):
+            last = reached.last
             if isinstance(part, Missing):
-                gap = Gap(cluster, part.cause, CAUSES[part.cause], latest)
+                gap = Gap(cluster, part.cause, CAUSES[part.cause], reached.time)
                 if gap.cause == "unreachable":
                     self._require_acceptable(gap, replicas)
-                if gap not in open_gaps:
-                    open_gaps.append(gap)
-                    self.gaps.append(gap)
+                    if self._is_continued:
+                        open_end = gap
+                        break
+                is_named = part.span.last <= start.slot or (self.began_anew and gap.cause == "restore")
+                if not is_named:
+                    self._note(gap, open_gaps)
             else:
-                for time_ms, transfers in groupby(part.transfers(), attrgetter("time_ms")):
-                    latest = time_of(time_ms)
+                new_transfers = _after(start.last, part, cluster).transfers()
+                for time_ms, transfers in groupby(new_transfers, attrgetter("time_ms")):
+                    moment = time_of(time_ms)
                     while open_gaps:
-                        open_gaps.pop().before = latest
-                    when = _text_of(latest)
+                        open_gaps.pop().before = moment
+                    when = _text_of(moment)
                     while piece := list(islice(transfers, LINES_MAX)):
-                        self.transfers += len(piece)
+                        self.transfers, last = self.transfers + len(piece), piece[-1]
                         lines = [f"{when},{t.sender},{t.receiver},{t.amount},{t.id}\n" for t in piece]
                         yield time_ms, "".join(lines).encode()
+            reached = self.end.clusters[cluster] = Bookmark(max(start.slot, part.span.last), last)
             self._slots_done += part.span.last - part.span.first + 1
             self._on_progress(self._slots_done / self._slots)
         if open_end:
-            self.gaps.append(msgspec.structs.replace(open_end, after=latest))
+            remedy = "; a later export will have them" if self._is_continued else ""
+            detail = open_end.detail + (remedy if open_end.cause == "unreachable" else "")
+            self.gaps.append(Gap(cluster, open_end.cause, detail, reached.time))
+
+    def _note(self, gap: Gap, open_gaps: list[Gap]) -> None:
+        if gap not in open_gaps:
+            open_gaps.append(gap)
+            self.gaps.append(gap)
 
     def _require_acceptable(self, gap: Gap, replicas: Replicas) -> None:
         """After a reset, the nodes refuse to answer about the earlier history."""
         client, source = self._client, replicas.source
         if client.incarnation != source.incarnation or source.bank not in (None, client.identity.name):
-            raise HistoryError("the bank was reset or restored, and its history has begun anew", "reset")
+            raise HistoryError(BEGAN_ANEW, "reset")
         if not self._partial:
             raise OperatorError(f"cluster {gap.cluster}: {gap.detail}. To export the rest, add --partial")
+
+
+def _require_same_bank(start: Position, client: BankClient) -> None:
+    if start.bank not in ("", client.identity.name):
+        this = client.identity.name or "a bank that has no identity yet"
+        raise OperatorError(f"the position is of bank {start.bank}, but this is {this}; each needs its own")
+    if client.incarnation < start.incarnation:
+        raise _mismatch(f"it is in incarnation {start.incarnation}, and the bank in {client.incarnation}")
+    if unknown := start.clusters.keys() - client.topology.cluster_by_id.keys():
+        raise OperatorError(
+            f"the position has read cluster {min(unknown)}, which this topology lacks. Use the bank's "
+            "present topology or, if a copy of the bank was put back, a new position"
+        )
+
+
+def _fitted(bookmark: Bookmark, replicas: Replicas) -> Bookmark:
+    """A log that has become shorter still matches if it has lost no exported transfer."""
+    if not replicas.has_leader or bookmark.slot <= replicas.applied:
+        return bookmark
+    if bookmark.last and bookmark.last.slot > replicas.applied:
+        raise _undone(bookmark.last, replicas.source.cluster)
+    return Bookmark(replicas.applied, bookmark.last)
+
+
+def _after(last: Transfer | None, block: Block, cluster: ClusterId) -> Block:
+    """The block without the slot that must end with ``last``."""
+    if last is None or not block.span.has(last.slot):
+        return block
+    if list(block.within(Span(last.slot, last.slot)).transfers())[-1:] != [last]:
+        raise _undone(last, cluster)
+    return block.within(Span(last.slot + 1, block.span.last))
+
+
+def _undone(last: Transfer, cluster: ClusterId) -> OperatorError:
+    when = _text_of(time_of(last.time_ms))
+    return _mismatch(f"cluster {cluster} lacks the transfer {last.id} of {when}, which was exported")
+
+
+def _mismatch(finding: str) -> OperatorError:
+    return OperatorError(
+        f"the position no longer matches the history: {finding}. If a copy of the bank was put back, earlier "
+        "exports have transfers that are now undone. A new position exports all that the bank has"
+    )
 
 
 async def _await_leader(replicas: Replicas, until_s: float) -> None:
