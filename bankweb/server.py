@@ -166,6 +166,9 @@ class BoundedRequest(http_protocol.WebRequest):
     # --- the response --------------------------------------------------------------
 
     def handle_reply(self, message: dict[str, Any]) -> None:
+        if self.method == b"HEAD" and message["type"] == "http.response.body":
+            # Twisted leaves out only the first piece of a body, so the response must end with that piece.
+            message = {"type": message["type"]}
         if message.get("more_body") and self._outflow is None and not (self.finished or self._is_lost):
             self._outflow = Outflow(self.transport)
             self.registerProducer(self._outflow, streaming=True)
@@ -187,8 +190,8 @@ class BoundedRequest(http_protocol.WebRequest):
         """Wait until the client has read enough of the response to make room in the send buffer.
 
         Raises:
-            CancelledError: the client has disconnected, or has stalled and is being disconnected. The rest of
-                the response is not needed.
+            CancelledError: the client has disconnected, or has stalled and is being disconnected, or has
+                asked only for the headers. The rest of the response is not needed.
         """
         if self._outflow is not None and not self._is_lost:
             try:
@@ -197,7 +200,7 @@ class BoundedRequest(http_protocol.WebRequest):
                 _log.info("a client that does not read is disconnected: %s", self.client_addr)
                 self.transport.abortConnection()
                 raise asyncio.CancelledError from None
-        if self._is_lost:
+        if self._is_lost or self.finished:
             raise asyncio.CancelledError
 
     def connectionLost(self, reason: Any) -> None:

@@ -195,6 +195,27 @@ def test_client_that_reads_slowly_stays_connected(address: Address) -> None:
         get(address, "/test/patience?s=60").read()
 
 
+@pytest.mark.parametrize(
+    "path", ["/test/stream?pieces=3", "/api/schema/", "/static/vendor/plotly/plotly-basic.min.js"]
+)
+def test_head_gets_no_body_so_the_connection_can_be_used_again(address: Address, path: str) -> None:
+    with (
+        closing(send_head(address, path, TOKEN_HEADER, method="HEAD")) as client,
+        client.makefile("rb") as answers,
+    ):
+        assert b" 200 " in answers.readline()
+        http.client.parse_headers(answers)
+        client.sendall(b"GET /api/health/live/ HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert answers.readline(100) == b"HTTP/1.1 200 OK\r\n"
+
+
+def test_head_does_not_produce_the_rest_of_a_stream(address: Address) -> None:
+    sent_before = int(get(address, "/test/sent").read())
+    with closing(send_head(address, "/test/stream?pieces=1000", method="HEAD")) as client:
+        assert client.recv(100)
+        assert int(get(address, "/test/sent").read()) == sent_before
+
+
 def send_until_closed(client: socket.socket, data: bytes) -> int:
     """Send ``data`` repeatedly until the connection breaks.
 
