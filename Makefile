@@ -141,7 +141,7 @@ bench-redistribution: $(RUN) ## Throughput, unavailability and outcomes while ac
 bench-sandbox: $(RUN) ## How long a class waits for the sandbox, and what that costs the bank: ARGS="--visitors 60"
 	@exec $(PY) -m consensus.cli.sandbox_bench $(ARGS)
 
-bench-ui: $(DEV) ## Frame rate and memory of the live pages at 20,000 events a second: ARGS="--heap 300"
+bench-ui: $(DEV) ## Frame rate and memory of the live pages at 4,000 events a second: ARGS="--heap 300"
 	@scripts/setup.sh chromium
 	@exec $(PY) scripts/bench_ui.py $(ARGS)
 

@@ -1,8 +1,9 @@
 """``make bench-ui``: measure the frame rate, script time and memory of the live pages against their budgets.
 
 The script first captures trace events from a real bank that is under load while one of its leaders fails.
-A proxy (:mod:`retelling`) then replays them to each page at 20,000 events per second, in 20 websocket
-messages per second. Then it redistributes, and measures the map while it plays some 6,000 moves again.
+A proxy (:mod:`retelling`) then replays them to each page at 4,000 events per second, in 20 websocket messages
+per second; a real page gets at most 1,200. Then it redistributes, and measures the map while it plays some
+6,000 moves again.
 The browser is headless and has no GPU, so expect better results in a desktop browser.
 """
 
@@ -27,7 +28,7 @@ from retelling import ReplayProxy  # noqa: E402
 from tests.browser.bank import chromium, running_bank  # noqa: E402
 
 WEBSOCKET_MESSAGES_PER_S = 20
-EVENTS_PER_S = 20_000
+EVENTS_PER_S = 4_000
 CAPTURED_EVENTS_MIN = 100
 CAPTURED_EVENTS_MAX = 20_000
 LOAD_DURATION_S = 8.0
@@ -242,14 +243,22 @@ def main() -> int:
         choices=[*(title for _, title in PAGES), FLIGHT],
         help="measure only this page",
     )
+    parser.add_argument(
+        "--events",
+        type=int,
+        default=EVENTS_PER_S,
+        help="events a second for each page (default: %(default)s)",
+    )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     options = parser.parse_args()
+    if options.events < WEBSOCKET_MESSAGES_PER_S:
+        parser.error(f"--events: must be at least {WEBSOCKET_MESSAGES_PER_S}, one for each websocket message")
     measurements: list[Measurement] = []
     pages = [(path, title) for path, title in PAGES if not options.page or title in options.page]
     with tempfile.TemporaryDirectory() as folder, chromium() as browser:
         if pages:
             with running_bank(Path(folder) / "bank") as url:
-                events, per_message = capture_events(browser, url), EVENTS_PER_S // WEBSOCKET_MESSAGES_PER_S
+                events, per_message = capture_events(browser, url), options.events // WEBSOCKET_MESSAGES_PER_S
                 proxy = ReplayProxy(url, events, per_message, WEBSOCKET_MESSAGES_PER_S)
                 with proxy.running():
                     sign_in_url = proxy.url + url[url.index("/?") :]  # the same token, at the proxy's address
@@ -263,7 +272,7 @@ def main() -> int:
         rows = [{**measurement._asdict(), "met": measurement.meets_target} for measurement in measurements]
         print(json.dumps({"rows": rows}))
         return 0
-    print(f"{EVENTS_PER_S:,} events a second in {WEBSOCKET_MESSAGES_PER_S} websocket messages")
+    print(f"{options.events:,} events a second in {WEBSOCKET_MESSAGES_PER_S} websocket messages")
     for measurement in measurements:
         bound = f"{'≥' if measurement.least else '≤'} {measurement.target:g}"
         missed_note = "" if measurement.meets_target else "  missed"
