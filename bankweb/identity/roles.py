@@ -3,7 +3,7 @@
 * A **viewer** sees everything and changes nothing.
 * An **operator** may also use the bank: make transfers, inject faults, redistribute accounts, make
   recordings, and run benchmarks, test sets and lab experiments.
-* An **admin** may do everything, including managing users in ``/admin/``.
+* An **admin** may do everything, including adding, draining and rejoining clusters, and managing users.
 
 Viewers and operators are the members of the Django groups ``viewer`` and ``operator``. Superusers are admins,
 and so is anyone who has the bank's shared token.
@@ -73,6 +73,16 @@ def open_to_viewers(view: Any) -> Any:
 def open_to_operators(view: Any) -> Any:
     """Let operators use ``view``; viewers cannot even read it."""
     return _mark_view(view, RequiredRoles(Role.OPERATOR, Role.OPERATOR))
+
+
+def changed_by_admins(view: Any) -> Any:
+    """Let viewers read ``view``; methods that may change something need an admin."""
+    return _mark_view(view, RequiredRoles(Role.VIEWER, Role.ADMIN))
+
+
+def is_admin(request: Any) -> bool:
+    """For a view in which the data decides whether an operator will do."""
+    return bool(request.role == Role.ADMIN)
 
 
 def required_roles_of(view: Any) -> RequiredRoles:

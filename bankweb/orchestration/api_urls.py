@@ -1,4 +1,4 @@
-"""URLs under ``/api/`` for nodes, clusters, faults, performance and health."""
+"""URLs under ``/api/`` for nodes, faults, performance and health."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from bankweb.identity.roles import open_to_all, open_to_operators, open_to_viewe
 from bankweb.orchestration import bank_api, health, nodes_api
 
 urlpatterns = [
-    path("clusters/", open_to_viewers(nodes_api.Clusters.as_view()), name="api-clusters"),
     path("nodes/", open_to_viewers(nodes_api.Nodes.as_view()), name="api-nodes"),
     path("nodes/<int:node>/", open_to_viewers(nodes_api.NodeDetail.as_view()), name="api-node"),
     path("nodes/<int:node>/db/", open_to_viewers(nodes_api.NodeDatabase.as_view()), name="api-node-db"),

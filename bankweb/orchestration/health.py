@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
 from django.conf import settings
 from django.db import Error as DatabaseError
 from django.db import connection
+from django.dispatch import Signal
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 from prometheus_client import CollectorRegistry, generate_latest
@@ -32,6 +33,9 @@ from consensus.protocol.messages.node_status import FIGURES
 from consensus.protocol.types import majority
 
 _log = logging.getLogger(__name__)
+
+measuring = Signal()
+"""Sent for each request for the metrics. A receiver in a higher app returns a list of its own."""
 
 _GAUGE_FIELDS = (*(figure.name for figure in FIGURES if figure.is_gauge), "uptime_s")
 _HISTORY_GAUGES = {
@@ -113,11 +117,18 @@ class Metrics(BankView):
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Node counters as `bank_…_total{node,cluster}`, node state as gauges, and the site's counters."""
         await processes.refresh()
-        return HttpResponse(generate_latest(_registry), CONTENT_TYPE_LATEST)
+        further = [metric for _, metrics in await measuring.asend(None) for metric in metrics]
+        registry = CollectorRegistry()
+        registry.register(_BankCollector(further))
+        return HttpResponse(generate_latest(registry), CONTENT_TYPE_LATEST)
 
 
 class _BankCollector(Collector):
+    def __init__(self, further: Sequence[Metric] = ()) -> None:
+        self._further = further
+
     def collect(self) -> Iterator[Metric]:
+        yield from self._further
         row_by_node = {row.id: row for row in node_rows()}
         up_gauge = GaugeMetricFamily("bank_node_up", "1: the node takes part.", labels=("node", "cluster"))
         leader_gauge = GaugeMetricFamily(
@@ -188,7 +199,3 @@ def _counter_metrics(row_by_node: dict[int, schemas.Node]) -> Iterator[Metric]:
 
 def _label_values(row: schemas.Node) -> tuple[str, str]:
     return str(row.id), str(row.cluster)
-
-
-_registry = CollectorRegistry()
-_registry.register(_BankCollector())

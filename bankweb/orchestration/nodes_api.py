@@ -1,4 +1,4 @@
-"""REST views that list clusters and nodes, show a node's data, and fail, kill or restart a node."""
+"""REST views that list nodes, show a node's data, and fail, kill or restart a node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import actions, processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import CALL_DEADLINE_S, connections
-from bankweb.orchestration.nodes import cluster_rows, node_row, node_rows
+from bankweb.orchestration.nodes import node_row, node_rows
 from bankweb.rest.bodies import Answer
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query
@@ -35,17 +35,6 @@ EXPORT_PAGE_SIZE: Final = 1_000
 def _require_node(node: int) -> None:
     if node not in topology().nodes:
         raise Problem("not_found", f"there is no node {node}")
-
-
-class Clusters(BankView):
-    @documented("List clusters with their nodes")
-    async def get(self, request: HttpRequest) -> schemas.ClusterPage:
-        """Each cluster is listed with the range of accounts that it owned initially.
-
-        If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
-        """
-        await processes.refresh()
-        return schemas.ClusterPage(results=cluster_rows(), next=None)
 
 
 class Nodes(BankView):

@@ -83,6 +83,20 @@ class Cluster(Body):
     ]
 
 
+ClusterState = Literal["active", "draining", "drained"]
+
+
+class ClusterStanding(Cluster):
+    accounts: Annotated[int, about("How many accounts it owns now.")]
+    state: Annotated[
+        ClusterState,
+        about(
+            "The site moves accounts only into `active` clusters. A `drained` one owns nothing, and no other"
+            " cluster waits for its decision."
+        ),
+    ]
+
+
 class StoredAccount(Body):
     id: int
     balance: int
@@ -235,7 +249,7 @@ class Experiments(Body):
 class NodePage(Page[Node]): ...
 
 
-class ClusterPage(Page[Cluster]): ...
+class ClusterPage(Page[ClusterStanding]): ...
 
 
 class LogEntryPage(Page[LogEntry]): ...

@@ -27,6 +27,11 @@ PLANS_MAX: Final = 50
 UNNAMED_ACTORS: Final = ("", "local")
 PHASE_LABELS: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
 """Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
+CAUSES: Final = {
+    records.MOVE: "It was moved by hand. A later plan may move it again.",
+    records.DRAIN: "Cluster {source} was drained.",
+    records.FILL: "It was among the accounts that filled cluster {target}.",
+}
 
 
 class _PlanMoves(msgspec.Struct):
@@ -114,6 +119,8 @@ def _reason_text(
 ) -> str:
     if redistribution.undoes:
         return f"An earlier move was undone, returning it to cluster {target}."
+    if redistribution.purpose != records.PLAN:
+        return CAUSES[redistribution.purpose].format(source=source, target=target)
     effect = (
         f"After the move, {tx_saved:,} fewer transactions cross clusters."
         if tx_saved > 0

@@ -6,7 +6,8 @@ from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
-from bankweb.redistribution import documents, exchange, pictures, records, schemas
+from bankweb.identity.roles import is_admin
+from bankweb.redistribution import documents, exchange, pictures, records, schemas, steering
 from bankweb.redistribution.documents import CELLS_MAX
 from bankweb.redistribution.models import Trigger
 from bankweb.redistribution.reasons import explain_move
@@ -62,6 +63,21 @@ class Redistributions(BankView):
         return documents.detail(await plan(options, actor_of(request), apply=not body.dry_run))
 
 
+class MoveAccounts(BankView):
+    @documented("Move accounts", body=schemas.AccountsToMove, errors=(409, 503))
+    async def post(self, request: HttpRequest) -> schemas.RedistributionDetail:
+        """Moves these accounts, without a planner. `predicted` says what that does to the recent traffic.
+
+        The move is no pin: a later plan may move the accounts again.
+        """
+        body = read_body(request, schemas.AccountsToMove)
+        return documents.detail(
+            await steering.move(
+                body.accounts, body.to, actor_of(request), ranges=body.ranges, dry_run=body.dry_run
+            )
+        )
+
+
 class UploadedPartition(BankView):
     @documented(
         "Make a plan of your own partition",
@@ -95,11 +111,11 @@ class RedistributionCommand(BankView):
         """Applies, pauses, resumes, aborts or rolls back a redistribution.
 
         `apply` starts to move the accounts of the plan. `rollback` starts a new redistribution that moves
-        them back.
+        them back. Rolling back a drain also rejoins its cluster, and needs an admin.
         """
         record = await records.find(redistribution)
         if command == "rollback":
-            record = await redistributions().rollback(record, actor_of(request))
+            record = await redistributions().rollback(record, actor_of(request), is_admin=is_admin(request))
         else:
             await redistributions().run_command(record, command, actor_of(request))
         return documents.summary(record)

@@ -1,16 +1,33 @@
-"""Routes under ``/api/`` for redistributions, the map, the traffic and partitions."""
+"""Routes under ``/api/`` for clusters, redistributions, the map, the traffic and partitions."""
 
 from __future__ import annotations
 
 from django.urls import path
 
-from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.redistribution import api, epochs, partition_api
+from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
+from bankweb.redistribution import api, clusters_api, epochs, partition_api
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
 COMMANDS = ("apply", "pause", "resume", "abort", "rollback")
 
 urlpatterns = [
+    path("clusters/", changed_by_admins(clusters_api.Clusters.as_view()), name="api-clusters"),
+    path(
+        "clusters/<int:cluster>/drain/",
+        changed_by_admins(clusters_api.Drain.as_view()),
+        name="api-cluster-drain",
+    ),
+    path(
+        "clusters/<int:cluster>/rejoin/",
+        changed_by_admins(clusters_api.Rejoin.as_view()),
+        name="api-cluster-rejoin",
+    ),
+    path(
+        "clusters/<int:cluster>/fill/",
+        open_to_operators(clusters_api.Fill.as_view()),
+        name="api-cluster-fill",
+    ),
+    path("redistributions/move/", open_to_operators(api.MoveAccounts.as_view()), name="api-move"),
     path("redistributions/", open_to_viewers(api.Redistributions.as_view()), name="api-redistributions"),
     path("redistributions/automatic/", open_to_viewers(api.Automatic.as_view()), name="api-automatic"),
     path(

@@ -34,9 +34,9 @@ def expected_tps(now_tps: float, before_pct: float, after_pct: float) -> float:
     return round(now_tps * _mean_cost(before_pct) / _mean_cost(after_pct), 1)
 
 
-def would_slow(before: dict[str, Any], predicted: dict[str, Any]) -> bool:
+def would_slow(before_pct: float, after_pct: float) -> bool:
     """Whether :func:`expected_tps` would fall. This is also known while no load runs."""
-    return _mean_cost(predicted["cross_shard_pct"]) > _mean_cost(before["cross_shard_pct"])
+    return _mean_cost(after_pct) > _mean_cost(before_pct)
 
 
 def _mean_cost(cross_cluster_pct: float) -> float:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from msgspec.structs import asdict
 
@@ -29,6 +29,7 @@ def summary(row: Redistribution) -> schemas.Redistribution:
     mover = execution.mover if execution else None
     traffic_wait = planning.observing if planning else None
     state, step = _state_and_step(row, planning, execution)
+    figures = records.figures(row)
     return schemas.Redistribution(
         id=row.key,
         plan=row.digest,
@@ -36,6 +37,8 @@ def summary(row: Redistribution) -> schemas.Redistribution:
         reason=row.reason or (execution.obstacle if execution else "") or None,
         origin=row.origin,
         undoes=row.undoes or None,
+        purpose="undo" if row.undoes else cast("schemas.Purpose", row.purpose),
+        cluster=None if row.undoes else row.cluster,
         actor=row.actor,
         created=row.created.isoformat(),
         started=row.started.isoformat() if row.started else None,
@@ -47,17 +50,17 @@ def summary(row: Redistribution) -> schemas.Redistribution:
             total=row.total,
             eta_s=mover.eta_s if mover is not None else None,
         ),
-        before=None if row.before is None else schemas.Figures(**row.before),
-        predicted=None if row.predicted is None else schemas.Prediction(**row.predicted),
-        observed=None if row.observed is None else schemas.Figures(**row.observed),
+        before=figures.before,
+        predicted=figures.predicted,
+        observed=figures.observed,
         state=state,
         step=step,
         continues=is_active and row.status == PLANNED,
         own_traffic=row.own_traffic or (planning is not None and planning.load.is_running),
         method=row.method or None,
         cause=row.cause or None,
-        ours=None if row.ours is None else schemas.OurFigures(**row.ours),
-        remarks=remarks(row),
+        ours=figures.ours,
+        remarks=remarks(row, figures),
     )
 
 

@@ -40,7 +40,7 @@ async def read_partition(data: bytes) -> Ids:
     """Raises a Problem if it is no partition of this bank (400), or no traffic could judge it (409)."""
     from consensus.redistribution.partitioner.hgr import HmetisError, parse_partition
 
-    placement = gatherer().placement
+    placement = gatherer().serving()
     accounts, k = placement.accounts, len(placement.clusters)
     try:
         blocks = await asyncio.to_thread(parse_partition, data, "file", accounts, k, bytes_max=TEXT_BYTES_MAX)

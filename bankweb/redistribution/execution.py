@@ -21,7 +21,7 @@ from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.planning import trace
-from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED, RUNNING
+from bankweb.redistribution.records import ABORTED, DONE, DRAIN, FAILED, FILL, MOVE, PAUSED, PLAN, RUNNING
 from bankweb.redistribution.traffic import ask, gatherer, loads, now_ms, without_ambient
 from bankweb.runs.jobs import CRASHED
 from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
@@ -31,6 +31,8 @@ SERIES_MAX: Final = 600
 TIES_AFTER_MAX: Final = 500
 VERIFY_S: Final = 5.0
 """The time after the last move over which the observed figures are measured."""
+FLOWING_S: Final = 2.0
+"""A drain or a fill is measured only if there was traffic this shortly before its end."""
 LEAD_IN_S: Final = 2.0
 """The own load runs this long before the first move, so that the mover knows the usual latency."""
 LOOKBACK_S: Final = 10
@@ -38,6 +40,12 @@ LOOKBACK_S: Final = 10
 ROW_REACH_S: Final = 1.0 + 2 / IDLE_HZ
 """A row covers a second. That ends at a node's last report, and may begin within an earlier one."""
 OUTLIVED: Final = "the bank was reset or restored after this redistribution began"
+TITLES: Final = {
+    PLAN: "Redistribution {row.key:.8}",
+    MOVE: "Moving accounts to cluster {row.cluster}",
+    DRAIN: "Draining cluster {row.cluster}",
+    FILL: "Filling cluster {row.cluster}",
+}
 
 
 def is_outlived(row: Redistribution) -> bool:
@@ -48,7 +56,7 @@ def is_outlived(row: Redistribution) -> bool:
 
 
 def experiment(row: Redistribution) -> Experiment:
-    title = f"Taking back {row.undoes[:8]}" if row.undoes else f"Redistribution {row.key[:8]}"
+    title = f"Taking back {row.undoes[:8]}" if row.undoes else TITLES[row.purpose].format(row=row)
     return Experiment(REDISTRIBUTION, title, reverse("redistribution", args=[row.key]))
 
 
@@ -67,7 +75,7 @@ class Execution:
         self._clusters = {cluster for move in moves for cluster in (move.source, move.target)}
         self.mover = Mover(
             topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0,
-            load="expected" if row.own_traffic else "unknown",
+            load="expected" if row.own_traffic else "unknown", drained=gatherer().emptied() - self._clusters,
         )  # fmt: skip
         if row.status == PAUSED:
             self.mover.pause()
@@ -114,16 +122,25 @@ class Execution:
             final_state = await mover.run()
             finished_ms = now_ms()
             self.phase = "verify"
-            if final_state != ABORTED and mover.moved and self._transfers is None:
+            is_measured = await self._has_effect_to_measure()
+            if is_measured and final_state != ABORTED and mover.moved:
                 self.load.count_anew()
                 await asyncio.sleep(VERIFY_S)
             measuring_task.cancel()
         await gatherer().gather(fresh_s=0.0)
+        measured = self._measured(finished_ms) if is_measured or self._transfers is not None else {}
         reason = ""
         if mover.given_up:
             examples = ", ".join(f"{account} ({why})" for account, why in list(mover.given_up.items())[:5])
             reason = f"left where they are: {len(mover.given_up)}, among them {examples}"
-        await self._end(ABORTED if final_state == ABORTED else DONE, reason, **self._measured(finished_ms))
+        await self._end(ABORTED if final_state == ABORTED else DONE, reason, **measured)
+
+    async def _has_effect_to_measure(self) -> bool:
+        """Measuring holds the bank for seconds, which would keep a user from the next move by hand."""
+        if self.row.purpose == PLAN:
+            return self._transfers is None
+        await gatherer().gather()
+        return self.row.purpose != MOVE and gatherer().figures(FLOWING_S) is not None
 
     async def _end(self, status: str, reason: str, **measured: Any) -> None:
         await self.load.stop()

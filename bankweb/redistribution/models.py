@@ -25,6 +25,10 @@ class Redistribution(models.Model):
     """What started it: ``hand`` (a user), ``automatic`` (the trigger), or ``rollback``."""
     undoes = models.CharField(max_length=32, default="")
     """For a rollback: the key of the redistribution that it undoes."""
+    purpose = models.CharField(max_length=8, default="plan", db_default="plan")
+    """``plan`` (the planner's, or an upload), ``move``, ``drain`` or ``fill``."""
+    cluster = models.IntegerField(null=True)
+    """The one that is drained or filled, or that a move goes to. A rollback copies these two."""
     actor = models.CharField(max_length=150)
     created = models.DateTimeField()
     started = models.DateTimeField(null=True)
@@ -62,6 +66,10 @@ class Redistribution(models.Model):
 
     def __str__(self) -> str:
         return f"{self.key} {self.status}"
+
+    @property
+    def drained_cluster(self) -> int | None:
+        return self.cluster if self.purpose == "drain" and not self.undoes else None
 
 
 class Part(models.Model):
@@ -107,6 +115,17 @@ class Trigger(models.Model):
 
     def __str__(self) -> str:
         return "on" if self.on else "off"
+
+
+class Drain(models.Model):
+    """A cluster that gets no accounts, for as long as the bank ``bank`` is in this incarnation."""
+
+    cluster = models.IntegerField(primary_key=True)
+    incarnation = models.BigIntegerField()
+    bank = models.TextField()
+
+    def __str__(self) -> str:
+        return f"cluster {self.cluster} in incarnation {self.incarnation}"
 
 
 class Reset(models.Model):

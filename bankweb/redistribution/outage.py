@@ -5,11 +5,18 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from bankweb.orchestration.nodes import cluster_rows
+from bankweb.redistribution.drains import drains
+from bankweb.redistribution.traffic import gatherer
 from consensus.protocol.types import ClusterId, majority
 
 
 def outage(among: Collection[ClusterId] | None = None) -> str:
-    """Such as "cluster 2 is down", if it has no majority; otherwise "". An election is no outage."""
+    """Such as "cluster 2 is down", if it has no majority; otherwise "". An election is no outage.
+
+    By default it looks at all clusters but those that a drain has emptied.
+    """
+    if among is None and drains().closed:
+        among = gatherer().serving().clusters
     down = [
         str(row.id)
         for row in cluster_rows()

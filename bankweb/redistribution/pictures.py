@@ -7,7 +7,11 @@ import time
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from bankweb.redistribution import documents, records, schemas
+import msgspec
+
+from bankweb.orchestration import growth, processes
+from bankweb.orchestration.schemas import ClusterState
+from bankweb.redistribution import clusters, documents, records, schemas
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
@@ -16,7 +20,7 @@ from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
-from consensus.protocol.types import AccountId
+from consensus.protocol.types import AccountId, ClusterId
 
 if TYPE_CHECKING:
     from consensus.redistribution.picture import PictureMembers
@@ -49,7 +53,14 @@ class _LivePicture:
         async with self._lock:
             await traffic.gather()
             few = traffic.few_transfers()
-            subject = (traffic, traffic.incarnation, _epoch(), few.count, loads().began_ms)
+            subject = (
+                traffic,
+                traffic.incarnation,
+                _epoch(),
+                few.count,
+                loads().began_ms,
+                placement.clusters,
+            )
             if subject != self._subject or time.monotonic() > self._reused_until:
                 began, blocks = time.monotonic(), placement.blocks.copy()
                 window = await traffic.window()
@@ -78,7 +89,18 @@ def _epoch() -> int:
 
 
 async def live() -> schemas.Picture:
-    return schemas.Picture(**await _live_picture().document())
+    picture = msgspec.convert(await _live_picture().document(), schemas.Picture)
+    picture.states = await _states(picture.clusters)
+    return picture
+
+
+async def _states(cluster_ids: list[ClusterId]) -> list[ClusterState]:
+    standings = await clusters.standings()
+    return [standings[cluster].state for cluster in cluster_ids]
+
+
+def _unstored(picture: PictureMembers) -> schemas.StoredPicture:
+    return msgspec.convert({**picture, "search": []}, schemas.StoredPicture)
 
 
 async def of(row: Redistribution) -> schemas.StoredPicture:
@@ -90,9 +112,9 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
     if row.picture is None and planning is not None and planning.row.key == row.key:
         row = planning.row
         if row.picture is None:
-            return schemas.StoredPicture(**(planning.picture or await _live_picture().document()), search=[])
+            return _unstored(planning.picture or await _live_picture().document())
     if row.picture is not None:
-        return schemas.StoredPicture(**records.unpacked(row.picture))
+        return msgspec.json.decode(records.inflated(row.picture), type=schemas.StoredPicture)
     # It has no plan, or one of an earlier release, of which only the moves are known.
     await gatherer().gather()
     placement = gatherer().placement
@@ -101,7 +123,7 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
     for account, source, *_ in moves or ():
         blocks[account - 1] = placement.block_of[source]
     picture = Picture(Sample.of(placement.accounts, []), blocks, placement.clusters)
-    return schemas.StoredPicture(**await asyncio.to_thread(picture.document, moves), search=[])
+    return _unstored(await asyncio.to_thread(picture.document, moves))
 
 
 async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
@@ -128,11 +150,11 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
 
 
 async def now() -> schemas.TrafficNow:
-    import numpy as np
-
     traffic, service = gatherer(), redistributions()
     await traffic.gather()
+    await processes.refresh()
     placement = traffic.placement
+    standings = await clusters.standings()
     ended_ago_s = (now_ms() - loads().ended_ms) / 1_000
     span_s, longer_span_s = SPANS_S
     sample = newest = traffic.traffic.since(now_ms(), span_s)
@@ -161,7 +183,10 @@ async def now() -> schemas.TrafficNow:
         throughput_tps=watch().tps(span_s),
         source=source,
         own_window=loads().is_own,
-        sizes=np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist(),
+        clusters=list(standings),
+        adding=growth.progress(),
+        sizes=[standing.accounts for standing in standings.values()],
+        states=[standing.state for standing in standings.values()],
         epoch=_epoch(),
         few={"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
         redistribution=documents.summary(service.active) if service.active else None,

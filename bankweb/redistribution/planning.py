@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec import UNSET
+
 from bankweb.ledger.spared import spared
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
@@ -162,6 +164,7 @@ class Planning:
                 plan["reason"] = _why_it_would_not_pay(plan, cause)
         # A reset ends the names, but not this plan.
         plan["names"] = {str(move[0]): name_of[move[0]] for move in plan["moves"] if move[0] in name_of}
+        plan["clusters"] = gatherer().serving().clusters
         is_refused = plan["status"] == "refused"
         set_throughput(plan["before"], plan["predicted"], current_tps)
         plan["before"] |= current_conditions
@@ -187,7 +190,7 @@ class Planning:
         from consensus.redistribution.partitioner.request import PRICE  # they need NumPy
         from consensus.redistribution.reservations import has_drifted, is_steady, reservations
 
-        placement, asked = gatherer().placement, self.row.options
+        placement, asked = gatherer().serving(), self.row.options
         options = {name: asked[name] for name in PARTITIONER_OPTIONS if name in asked}
         locked = self._locked | (spared().accounts() if self.row.own_traffic else set())
         options["locked"] = sorted(account - 1 for account in locked)
@@ -208,7 +211,7 @@ class Planning:
     async def _plan_given(self, sample: Sample, given: Ids) -> Plan:
         """Judge the given partition and ours on the transactions that neither has seen."""
         traffic = gatherer()
-        placement = traffic.placement
+        placement = traffic.serving()
         shown, held_back = await traffic.shown_and_held_back()
         plan = await adopt(sample, placement, given)
         ours, _ = await make_plan(shown, placement, {"period": shown.count} if refusal_of(shown) else {})
@@ -236,7 +239,7 @@ class Planning:
 async def _plan_few(sample: Sample) -> Plan:
     """Bring together exactly the accounts of ``sample``, as PrintReshard does."""
     traffic, transfers = gatherer(), sample.transactions()
-    placement = traffic.placement
+    placement = traffic.serving()
     if not transfers:
         reason = "there are no few transfers to plan from: either none since the last load, or too many"
         return _refused_plan(reason, traffic.figures_of(sample))
@@ -250,10 +253,11 @@ async def _plan_few(sample: Sample) -> Plan:
 
 async def _misses() -> list[float]:
     """By how many points the last plans for the user's traffic were off."""
+    rows = [row for row in await records.newest(MISSES_MAX) if not (row.own_traffic or row.undoes)]
     return [
-        row.observed["cross_shard_pct"] - row.predicted["cross_shard_pct"]
-        for row in await records.newest(MISSES_MAX)
-        if row.observed and "low_pct" in (row.predicted or {}) and not (row.own_traffic or row.undoes)
+        figures.observed.cross_shard_pct - figures.predicted.cross_shard_pct
+        for figures in map(records.figures, rows)
+        if figures.observed and figures.predicted and figures.predicted.low_pct is not UNSET
     ]
 
 

@@ -30,7 +30,7 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
     if index is None:
         raise Problem("not_found", f"plan {row.key[:8]} does not move account {account}")
     plan = records.unpacked(row.plan)
-    move = moves[index]
+    move, before = moves[index], records.figures(row).before
     batch = await records.find_batch_of_account(row, account)
     return MoveReason(
         account=account,
@@ -43,7 +43,7 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
         partners_here=move.partners_here,
         partners_there=move.partners_there,
         load=move.load,
-        window=(row.before or {}).get("window"),
+        window=before.window if before else None,
         partners=await _describe_partners(plan, moves, index),
         from_plan=index < len(plan.get("partners", ())),
         load_pct=_load_shares(plan, moves, index),
@@ -163,8 +163,10 @@ def _load_shares(plan: dict[str, Any], moves: list[Move], index: int) -> list[di
     """
     if "weights" not in plan:
         return None
-    clusters = gatherer().placement.clusters
     initial_loads, _account_counts = plan["weights"]
+    clusters = (
+        plan.get("clusters") or gatherer().placement.clusters[: len(initial_loads)]
+    )  # without later ones
     load_by_cluster = dict(zip(clusters, initial_loads, strict=True))
     total_load = max(1.0, float(sum(load_by_cluster.values())))
     move = moves[index]

@@ -12,6 +12,7 @@ from django.db.models import Q
 from bankweb import store
 from bankweb.decisions import write_and_confirm
 from bankweb.redistribution.models import Part, Redistribution, Reset, Trigger
+from bankweb.redistribution.schemas import Figures, OurFigures, Prediction
 from bankweb.runs.records import FINISHED, Quota, Records
 from consensus.protocol.types import AccountId
 from consensus.redistribution import mover
@@ -25,6 +26,12 @@ PAUSED: Final = "paused"
 DONE: Final = "done"
 ABORTED: Final = "aborted"
 FAILED: Final = "failed"
+
+# Its purposes.
+PLAN: Final = "plan"
+MOVE: Final = "move"
+DRAIN: Final = "drain"
+FILL: Final = "fill"
 
 LARGE_FIELDS: Final = ("plan", "events", "series", "picture")
 
@@ -62,6 +69,17 @@ def unpacked(data: bytes | memoryview | None) -> Any:
 def inflated(data: bytes | memoryview) -> bytes:
     """The JSON of a :func:`packed` document."""
     return zlib.decompress(bytes(data))
+
+
+class StoredFigures(msgspec.Struct, frozen=True):
+    before: Figures | None
+    predicted: Prediction | None
+    observed: Figures | None
+    ours: OurFigures | None
+
+
+def figures(row: Redistribution) -> StoredFigures:
+    return msgspec.convert(row, StoredFigures, from_attributes=True)
 
 
 ActionLogEntry = tuple[store.Handler, Any]
@@ -117,6 +135,12 @@ def _update_unless_ended(changes: list[tuple[int, dict[str, Any]]]) -> list[None
 async def newest_automatic() -> Redistribution | None:
     query = Redistribution.objects.filter(AUTOMATIC).order_by("-id")
     return await store.read(lambda: query.defer(*LARGE_FIELDS).first())
+
+
+async def newest_planner_picture(incarnation: int | None) -> bytes | None:
+    """That of the last plan that has brought groups together."""
+    query = Redistribution.objects.filter(purpose=PLAN, undoes="", moved__gt=0, incarnation=incarnation)
+    return await store.read(query.order_by("-id").values_list("picture", flat=True).first)
 
 
 async def unfinished() -> list[Redistribution]:

@@ -2,35 +2,55 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
+
+from msgspec import UNSET
 
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.conditions import would_slow
 from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.records import MOVE, PLAN, StoredFigures
+from bankweb.redistribution.schemas import Figures, Prediction
 
 UNEVEN_POINTS: Final = 10.0
 """An uploaded partition is no fair rival if it is so much less even than ours."""
 SLOWER: Final = "More transfers will cross clusters than before, which is expected to slow the bank."
+NO_PIN: Final = "A move by hand is no pin: a later plan, also an automatic one, may move the accounts again."
+NO_TRAFFIC: Final = (
+    "No traffic is recorded, so this evens out the counts. Groups of an earlier plan stay whole."
+)
 
 
-def remarks(row: Redistribution) -> list[str]:
-    predicted = row.predicted or {}
-    if row.ours:
-        return _unevenness(predicted, row.ours)
-    if "low_pct" not in predicted or row.undoes:
+def remarks(row: Redistribution, figures: StoredFigures) -> list[str]:
+    before, predicted = figures.before, figures.predicted
+    if row.undoes:
+        count = row.options.get("kept_out")
+        return [f"Accounts that stay, because their former cluster is closed: {count:,}."] if count else []
+    if before is None or predicted is None:
         return []
-    effect = SLOWER if row.before and would_slow(row.before, predicted) else _payback(predicted, row.total)
-    return [_certainty(predicted), *_newcomers(predicted), effect]
+    if row.purpose == MOVE:
+        return [NO_PIN] if row.total else []
+    if row.purpose != PLAN:
+        return [NO_TRAFFIC] if row.total and not before.window else []
+    if figures.ours:
+        return _unevenness(predicted, figures.ours)
+    if predicted.low_pct is UNSET:
+        return []
+    is_slower = would_slow(before.cross_shard_pct, predicted.cross_shard_pct)
+    return [
+        _certainty(predicted),
+        *_newcomers(predicted),
+        SLOWER if is_slower else _payback(predicted, row.total),
+    ]
 
 
-def _certainty(predicted: dict[str, Any]) -> str:
-    low, high = predicted["low_pct"], predicted["high_pct"]
-    return f"If the traffic stays as it is, {low:.0f} to {high:.0f} % will cross."
+def _certainty(predicted: Prediction) -> str:
+    return f"If the traffic stays as it is, {predicted.low_pct:.0f} to {predicted.high_pct:.0f} % will cross."
 
 
-def _newcomers(predicted: dict[str, Any]) -> list[str]:
-    bank, seen = topology(), predicted["accounts_seen"]
-    known = f"Of the newest transfers, {predicted['unseen_pct']:.0f} % had an account not seen before."
+def _newcomers(predicted: Prediction) -> list[str]:
+    bank, seen = topology(), predicted.accounts_seen or 0
+    known = f"Of the newest transfers, {predicted.unseen_pct:.0f} % had an account not seen before."
     unknown = (
         f"The plan has seen {seen:,} of {bank.accounts:,} accounts. It cannot know the others: wherever they"
         f" begin to trade, about {100 - 100 / len(bank.clusters):.0f} % of their transfers will cross."
@@ -38,20 +58,23 @@ def _newcomers(predicted: dict[str, Any]) -> list[str]:
     return [known, unknown] if seen < 0.95 * bank.accounts else [known]
 
 
-def _payback(predicted: dict[str, Any], moves: int) -> str:
-    if predicted["paid_after"] is None:
+def _payback(predicted: Prediction, moves: int) -> str:
+    if predicted.paid_after is None:
         return "The moves only even out the load: no fewer transfers will cross."
     subject = "the move pays" if moves == 1 else f"the {moves:,} moves pay"
     return (
-        f"At a price of {predicted['price']:g} a move, counted in transfers across clusters, {subject}"
-        f" off after {predicted['paid_after']:,} transfers."
+        f"At a price of {predicted.price:g} a move, counted in transfers across clusters, {subject}"
+        f" off after {predicted.paid_after:,} transfers."
     )
 
 
-def _unevenness(yours: dict[str, Any], ours: dict[str, Any]) -> list[str]:
+def _unevenness(yours: Figures, ours: Figures) -> list[str]:
     return [
-        f"Your partition is not balanced, so its share across is no win: one cluster has {yours[name]:.0f} %"
-        f" more {what} than the mean, against {ours[name]:.0f} % with ours."
-        for name, what in (("load_imbalance_pct", "load"), ("account_imbalance_pct", "accounts"))
-        if yours[name] > ours[name] + UNEVEN_POINTS
+        f"Your partition is not balanced, so its share across is no win: one cluster has {yours_pct:.0f} %"
+        f" more {what} than the mean, against {ours_pct:.0f} % with ours."
+        for what, yours_pct, ours_pct in (
+            ("load", yours.load_imbalance_pct, ours.load_imbalance_pct),
+            ("accounts", yours.account_imbalance_pct, ours.account_imbalance_pct),
+        )
+        if yours_pct > ours_pct + UNEVEN_POINTS
     ][:1]

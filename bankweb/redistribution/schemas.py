@@ -6,6 +6,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType, field
 
+from bankweb.orchestration.schemas import ClusterState
 from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, example
 from bankweb.runs.records import Status
 
@@ -14,6 +15,7 @@ WAIT_MAX_S: Final = 80.0
 
 State = Literal["traffic", "groups", "plan", "move", "result"]
 Step = Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
+Purpose = Literal["plan", "move", "drain", "fill", "undo"]
 Source = Literal["own", "load", "ambient", "other", "none"]
 
 
@@ -55,6 +57,20 @@ class PlanOptions(RequestBody):
         ]
         | UnsetType
     ) = UNSET
+
+
+class FillOptions(RequestBody):
+    dry_run: Annotated[bool, about("Only make the plan, which `apply/` carries out."), example(True)] = False
+
+
+class AccountsToMove(FillOptions, kw_only=True):
+    """Name accounts in `accounts`, in `ranges`, or in both."""
+
+    accounts: Annotated[list[int], example([21, 22])] = field(default_factory=list)
+    ranges: Annotated[
+        list[Annotated[list[int], Meta(min_length=2, max_length=2)]], about("[first, last], both included.")
+    ] = field(default_factory=list)
+    to: Annotated[int, about("The cluster that gets them."), example(2)]
 
 
 class TriggerSettings(RequestBody):
@@ -143,6 +159,8 @@ class Redistribution(Body):
     reason: Annotated[str | None, about("Why it was refused, or failed, or cannot go on.")]
     origin: Literal["hand", "automatic", "rollback"]  # "hand": requested by a user
     undoes: Annotated[str | None, about("Id of the redistribution that a rollback undoes.")]
+    purpose: Annotated[Purpose, about("`plan`: that of the planner, or an uploaded one.")]
+    cluster: Annotated[int | None, about("The one that is drained or filled, or that a move goes to.")]
     actor: str
     created: IsoTime
     started: IsoTime | None
@@ -213,6 +231,7 @@ class Picture(Body, kw_only=True):
     accounts: int
     clusters: list[int]
     sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
+    states: Annotated[list[ClusterState], about("Of each cluster; only in `/api/map/`.")] | UnsetType = UNSET
     dots: Annotated[list[int], about("The account of each dot; at most 20,000.")]
     per_dot: Annotated[int, about("How many accounts a dot with a load stands for.")]
     per_idle_dot: int
@@ -274,7 +293,10 @@ class TrafficNow(Body):
     throughput_tps: float
     source: Annotated[Source, about("Who sends the traffic.")]
     own_window: Annotated[bool, about("The last load was the site's own, so `auto` would send it again.")]
+    clusters: list[int]
     sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
+    states: Annotated[list[ClusterState], about("The state of each cluster.")]
+    adding: Annotated[str | None, about("What the adding of a cluster is doing, if one is under way.")]
     epoch: Annotated[int, about("The number of moves since the last reset.")]
     few: Annotated[Document | None, about("The `transfers` since the last load, if few and some `crossing`.")]
     redistribution: Annotated[Redistribution | None, about("The one that is being planned or carried out.")]

@@ -23,6 +23,7 @@ from bankweb.orchestration.hosts import topology_conflict
 from bankweb.orchestration.node_connections import run_at_first_connection
 from bankweb.redistribution import exchange, records
 from bankweb.redistribution.conditions import would_slow
+from bankweb.redistribution.drains import drains
 from bankweb.redistribution.execution import OUTLIVED, Execution, experiment, is_outlived
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
@@ -36,7 +37,7 @@ from bankweb.runs.jobs import CRASHED, Jobs
 from consensus.redistribution.mover import MoveBatch
 from consensus.redistribution.plans import warm
 
-__all__ = ["Redistributions", "is_outlived", "redistributions"]
+__all__ = ["Redistributions", "is_outlived", "new_row", "redistributions", "require_feasible"]
 
 _log = logging.getLogger(__name__)
 
@@ -85,7 +86,7 @@ class Redistributions:
         Raises:
             Problem: the bank is in use (409), or planning failed (503).
         """
-        planning = Planning(_new_row(options, actor, origin), locked)
+        planning = Planning(new_row(options, actor, origin), locked)
         await asyncio.shield(await self._begin_plan(planning, rest_s=0.0 if apply else None))
         return planning.row
 
@@ -96,7 +97,7 @@ class Redistributions:
 
         With ``unless_slower``, a plan that is expected to slow the bank waits for :meth:`apply`.
         """
-        planning = Planning(_new_row(options, actor))
+        planning = Planning(new_row(options, actor))
         await self._begin_plan(planning, rest_s=REST_S if apply else None, unless_slower=unless_slower)
         return planning.row
 
@@ -106,8 +107,9 @@ class Redistributions:
         Raises:
             Problem: it is no partition of this bank (400), there is no traffic or the bank is in use (409).
         """
+        await _learn_drains()
         blocks = await exchange.read_partition(data)
-        planning = Planning(_new_row({"partition": name[-80:]}, actor), given=blocks)
+        planning = Planning(new_row({"partition": name[-80:]}, actor), given=blocks)
         await asyncio.shield(await self._begin_plan(planning, rest_s=None))
         return planning.row
 
@@ -115,11 +117,13 @@ class Redistributions:
         self, planning: Planning, rest_s: float | None, *, unless_slower: bool = False
     ) -> asyncio.Task[None]:
         """Store the row and start to plan. After ``rest_s`` the plan is applied; with None it is not."""
-        self._require_idle()
+        await _learn_drains()
+        self.require_idle()
         row = planning.row
         traffic = row.options.get("traffic", RECORDED)
         if traffic != RECORDED and len(topology().clusters) == 1:
             raise Problem("conflict", "this bank has one cluster, so no transfer crosses clusters")
+        _require_finished_drains()
         if (traffic in (AUTO, OWN) or rest_s is not None) and (down := outage()):
             raise Problem("unavailable", f"{down}, and a redistribution needs every cluster")
         if traffic in (AUTO, OWN) or rest_s:  # before any load is sent, and while there is someone to tell
@@ -148,7 +152,7 @@ class Redistributions:
                 await _store_plan(row, {"status": FAILED, "reason": reason, "ended": records.now()})
                 raise
             may_apply = values["status"] == PLANNED and rest_s is not None
-            if may_apply and not (unless_slower and would_slow(values["before"], values["predicted"])):
+            if may_apply and not (unless_slower and _would_slow(values)):
                 self.planning, self.resting = None, planning
                 planning.load.resume()
             else:
@@ -172,39 +176,40 @@ class Redistributions:
 
     async def apply(self, row: Redistribution, actor: str) -> None:
         """Carry out a plan exactly as stored. Raises a Problem (409) if that is not possible now."""
-        self._require_idle(unless_resting=row)
+        self.require_idle(unless_resting=row)
         if row.status != PLANNED:
             raise Problem(
                 "conflict", f"this redistribution is {row.status}; only a planned one can be applied"
             )
         await hear_of(row.incarnation)
+        await drains().read()
         await gatherer().refresh_placement()
-        if is_outlived(row):
-            raise Problem(
-                "conflict", "the bank was reset or restored after this plan was made; make a new one"
-            )
-        moves = records.unpacked(row.plan)["moves"]
-        if not _starts_from_here(moves):
-            raise Problem("conflict", "accounts have moved since this plan was made; make a new one")
-        _require_clusters(moves)
-        self._require_idle(unless_resting=row)
+        require_feasible(row, records.unpacked(row.plan)["moves"])
         entry = action_log.entry(actor, "redistribution-apply", {"id": row.key, "moves": row.total}, "begun")
-        await carry_out_decision(self._begin(row, partial(records.begin, row, entry)), row.key)
+        await self.carry_out(row, partial(records.begin, row, entry))
 
-    async def rollback(self, row: Redistribution, actor: str) -> Redistribution:
+    async def rollback(self, row: Redistribution, actor: str, *, is_admin: bool = False) -> Redistribution:
         """Move back the accounts that are where ``row`` put them, latest first, as a new redistribution.
 
+        None goes back into a closed cluster, unless ``row`` is its drain, which then ends.
+
         Raises:
-            Problem: ``row`` is still running or has no such account, or the bank is in use (409); a cluster
-                is down (503).
+            Problem: that needs an admin (403); ``row`` is still running or has no such account, or the bank
+                is in use (409); a cluster is down (503).
         """
         from consensus.redistribution.picture import taken_back  # it needs NumPy
 
-        self._require_idle()
+        self.require_idle()
         if row.status not in (DONE, ABORTED, FAILED) or row.ended is None or not row.moved:
             raise Problem("conflict", "only a finished redistribution that has moved accounts can be undone")
         if is_outlived(row):
             raise Problem("conflict", f"{OUTLIVED}, so it cannot be taken back")
+        await drains().read()
+        rejoining = row.drained_cluster if row.drained_cluster in drains().closed else None
+        if rejoining is not None and not is_admin:
+            raise Problem(
+                "forbidden", f"undoing this drain rejoins cluster {rejoining}, which needs an admin"
+            )
         batches = await records.parts_of(row)
         await gatherer().gather(fresh_s=0.0)
         placement = gatherer().placement
@@ -216,6 +221,11 @@ class Redistributions:
         ]
         if not moves:
             raise Problem("conflict", "already taken back: none of its accounts is still where it put them")
+        closed = drains().closed - {rejoining}
+        if all(move[2] in closed for move in moves):
+            drains().require_open(closed & {move[2] for move in moves})
+        staying_count = sum(move[2] in closed for move in moves)
+        moves = [move for move in moves if move[2] not in closed]
         _require_clusters(moves)
         plan = {
             "moves": moves,
@@ -225,21 +235,27 @@ class Redistributions:
         }
         if transfers := records.unpacked(row.plan).get("transfers"):
             plan["transfers"] = transfers
-        back = _new_row({}, actor, "rollback")
+        back = new_row({"kept_out": staying_count} if staying_count else {}, actor, "rollback")
         back.status, back.started, back.undoes = RUNNING, records.now(), row.key
         back.total, back.plan, back.method = len(moves), records.packed(plan), "rollback"
-        back.own_traffic = row.own_traffic
+        back.own_traffic, back.purpose, back.cluster = row.own_traffic, row.purpose, row.cluster
         if len(moves) == row.moved:
             back.before, back.predicted = row.observed, row.before
         earlier = None if row.picture is None else records.unpacked(row.picture)
         if earlier and len(earlier["clusters"]) == len(placement.clusters):  # it lacks an added cluster
             back.picture = records.packed(taken_back(earlier, placement.blocks, moves, back.before))
-        self._require_idle()
-        entry = action_log.entry(
-            actor, "redistribution-rollback", {"id": row.key, "moves": len(moves)}, "begun"
-        )
-        await carry_out_decision(self._begin(back, partial(records.add, back, entry)), back.key)
+        logged = {"id": row.key, "moves": len(moves)} | ({} if rejoining is None else {"rejoins": rejoining})
+        entry = action_log.entry(actor, "redistribution-rollback", logged, "begun")
+        if rejoining is None:
+            await self.carry_out(back, partial(records.add, back, entry))
+        else:
+            await self.carry_out(back, partial(drains().end, rejoining, partial(records.add, back), entry))
         return back
+
+    async def carry_out(self, row: Redistribution, store_as_running: Callable[[], Awaitable[None]]) -> None:
+        """Start the moves of ``row``, unless the bank has come into use since they were checked (409)."""
+        self.require_idle(unless_resting=row)
+        await carry_out_decision(self._begin(row, store_as_running), row.key)
 
     async def _begin(self, row: Redistribution, store_as_running: Callable[[], Awaitable[None]]) -> None:
         """Reserve the bank, store that ``row`` is running, and start to move its accounts."""
@@ -319,7 +335,7 @@ class Redistributions:
         elif must_reserve_bank and mover.state == RUNNING:
             execution.start_load()
 
-    def _require_idle(self, unless_resting: Redistribution | None = None) -> None:
+    def require_idle(self, unless_resting: Redistribution | None = None) -> None:
         row = self.active
         if row is not None and not (self.resting and unless_resting and row.key == unless_resting.key):
             detail = f"redistribution {row.key} is {row.status}; one at a time"
@@ -354,6 +370,7 @@ class Redistributions:
         run_at_first_connection(loads().load_last_reset)
 
     async def resume_unfinished(self) -> None:
+        await drains().read()
         for row in await records.unfinished():
             if self.active is not None and self.active.key == row.key:  # begun since the site started
                 continue
@@ -370,7 +387,7 @@ class Redistributions:
         await self.jobs.close()
 
 
-def _new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
+def new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
     key = secrets.token_hex(16)
     return Redistribution(
         key=key,
@@ -383,9 +400,38 @@ def _new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redis
     )
 
 
-def _starts_from_here(moves: list[list[int]]) -> bool:
+def _would_slow(plan: dict[str, Any]) -> bool:
+    return would_slow(plan["before"]["cross_shard_pct"], plan["predicted"]["cross_shard_pct"])
+
+
+async def _learn_drains() -> None:
+    await drains().read()
+    if drains().closed:
+        await gatherer().refresh_placement()
+
+
+def _require_finished_drains() -> None:
+    """The planner knows only the active clusters, so they must own all accounts."""
+    if not (closed := drains().closed):
+        return
+    if unfinished := closed - gatherer().emptied():
+        detail = (
+            f"cluster {min(unfinished)} is draining but still owns accounts; drain it again, or rejoin it"
+        )
+        raise Problem("conflict", detail)
+    if len(topology().clusters) - len(closed) == 1:
+        raise Problem("conflict", "only one cluster is active, so no transfer crosses clusters")
+
+
+def require_feasible(row: Redistribution, moves: list[list[int]]) -> None:
+    """Raises a Problem if the bank has changed since ``row`` was planned (409), or lacks a cluster (503)."""
+    if is_outlived(row):
+        raise Problem("conflict", "the bank was reset or restored after this plan was made; make a new one")
+    drains().require_open({move[2] for move in moves})
     placement = gatherer().placement
-    return all(placement.owner(account) == source for account, source, *_ in moves)
+    if any(placement.owner(account) != source for account, source, *_ in moves):
+        raise Problem("conflict", "accounts have moved since this plan was made; make a new one")
+    _require_clusters(moves)
 
 
 def _require_clusters(moves: list[list[int]]) -> None:

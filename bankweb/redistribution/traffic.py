@@ -6,6 +6,7 @@ A plan's window leaves out the traffic from before the newest load or reset, and
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
 import time
 from functools import cache
@@ -17,11 +18,12 @@ from bankweb.orchestration.experiments import BENCHMARK, REDISTRIBUTION
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import best_node
 from bankweb.redistribution import records
+from bankweb.redistribution.drains import drains
 from bankweb.redistribution.models import Reset
 from bankweb.redistribution.schemas import AccessStats
 from bankweb.rest.problems import Problem
 from consensus.node.clock import read_us
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.redistribution import plans
 from consensus.redistribution.plans import Placement
 
@@ -58,7 +60,7 @@ _CLOCK_OFFSET_MS: Final = time.time() * 1_000 - read_us() / 1_000
 """Keeps :func:`now_ms` far from 0, which stands for never."""
 
 
-class Gatherer:
+class Gatherer(Listener):
     """The traffic and the account placement of the site's bank, updated on request."""
 
     def __init__(self) -> None:
@@ -74,8 +76,13 @@ class Gatherer:
         self._gathered_at = -1e9  # never
         self._incarnation = -1
         self._map_versions: list[Any] | None = None
-        """Each node's incarnation and shard map epoch at the last read; None if that read was incomplete."""
+        """Each node's incarnation and shard map epoch at the last read; None if a node did not answer it."""
+        self._is_from_all = False
         self._lock = asyncio.Lock()
+
+    def on_topology(self) -> None:
+        for cluster in topology().clusters[len(self.placement.clusters) :]:
+            self.placement.add_cluster(cluster.id)
 
     async def gather(self, *, fresh_s: float = FRESH_S) -> None:
         """Read new traffic from every connected node. Concurrent calls run one after the other.
@@ -112,7 +119,7 @@ class Gatherer:
         """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
         async with self._lock:
             await self._read_placement(force=False)
-            return self._map_versions is not None
+            return self._is_from_all
 
     @property
     def incarnation(self) -> int:
@@ -131,18 +138,18 @@ class Gatherer:
             self._incarnation = incarnation
             self.placement.clear()
         map_versions = [
-            (view.status.get("incarnation"), view.status.get("epoch"))
+            (view.status.get("incarnation"), view.status.get("epoch"), view.connection is None)
             for view in connections().nodes.values()
         ]
         if map_versions == self._map_versions and not force:
             return
-        all_answered = True
+        nodes = []
         for cluster in self.placement.clusters:
-            try:
-                all_answered &= await self.placement.read(best_node(cluster), ask)
-            except Problem:
-                all_answered = False
+            with contextlib.suppress(Problem):  # the cluster is read as soon as one of its nodes connects
+                nodes.append(best_node(cluster))
+        all_answered = all([await self.placement.read(node, ask) for node in nodes])
         self._map_versions = map_versions if all_answered else None
+        self._is_from_all = all_answered and len(nodes) == len(self.placement.clusters)
 
     def cross_shard_share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
         """The percentage of cross-cluster transactions in an interval, and the count of all its transactions.
@@ -176,7 +183,21 @@ class Gatherer:
         return ties
 
     def figures_of(self, sample: Sample) -> dict[str, Any]:
-        return sample.figures(self.placement.blocks, len(self.placement.clusters))
+        placement = self.serving()
+        return sample.figures(placement.blocks, len(placement.clusters))
+
+    def emptied(self) -> set[ClusterId]:
+        """The closed clusters that own nothing. No plan counts them, and none waits for them."""
+        placement = self.placement
+        return {
+            cluster
+            for cluster in drains().closed & placement.block_of.keys()
+            if not (placement.blocks == placement.block_of[cluster]).any()
+        }
+
+    def serving(self) -> Placement:
+        """The placement among the other clusters."""
+        return self.placement.without(emptied) if (emptied := self.emptied()) else self.placement
 
     async def window(self, seed: int = 0, *, with_ambient: bool = False) -> Sample:
         """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
@@ -387,4 +408,6 @@ def now_ms() -> float:
 
 @cache
 def gatherer() -> Gatherer:
-    return Gatherer()
+    listener = Gatherer()
+    connections().listeners.append(listener)
+    return listener

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from collections.abc import Collection
 from typing import Final, Literal
 
 from consensus.client.admin_client import Ask
@@ -22,8 +23,10 @@ Load = Literal["unknown", "ended", "expected"]
 
 
 class IdlePace:
-    def __init__(self, topology: Topology, ask: Ask, load: Load) -> None:
-        self._topology, self._ask = topology, ask
+    def __init__(self, topology: Topology, ask: Ask, load: Load, drained: Collection[ClusterId] = ()) -> None:
+        """The ``drained`` clusters take no part, and may be down."""
+        self._ask = ask
+        self._clusters = [cluster for cluster in topology.clusters if cluster.id not in drained]
         self._load_ended_s = time.monotonic() if load == "ended" else -math.inf
         self._next_look_s = math.inf if load == "expected" else -math.inf
         self._size_max = math.inf
@@ -48,7 +51,8 @@ class IdlePace:
     async def _room(self) -> int:
         quiet_ms = 1_000 * min(QUIET_S, time.monotonic() - self._load_ended_s)
         rooms: dict[ClusterId, int] = {}
-        questions = [asyncio.ensure_future(self._ask(node, "move_room")) for node in self._topology.nodes]
+        nodes = [node for cluster in self._clusters for node in cluster.members]
+        questions = [asyncio.ensure_future(self._ask(node, "move_room")) for node in nodes]
         try:
             for next_answer in asyncio.as_completed(questions, timeout=ANSWER_S):
                 answer = await next_answer
@@ -58,7 +62,7 @@ class IdlePace:
                     return 0
                 if answer["leads"]:
                     rooms[answer["cluster"]] = answer["accounts"]
-                if len(rooms) == len(self._topology.clusters):
+                if len(rooms) == len(self._clusters):
                     return min(rooms.values())
         except TimeoutError:
             return 0

@@ -7,10 +7,11 @@ Numba compiles the partitioner once per installation, which is called *warming*.
 from __future__ import annotations
 
 import asyncio
+import copy
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -103,6 +104,11 @@ class Placement(ShardMap):
         for block, cluster in enumerate(self._topology.clusters):
             self.blocks[cluster.first_account - 1 : cluster.last_account] = block
 
+    def add_cluster(self, cluster: ClusterId) -> None:
+        super().add_cluster(cluster)
+        self.block_of = {**self.block_of, cluster: len(self.clusters)}
+        self.clusters = [*self.clusters, cluster]
+
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
         changed = super().update(account, cluster, epoch)
         if changed:
@@ -122,6 +128,17 @@ class Placement(ShardMap):
         blocks = self.blocks.copy()
         blocks[[move[0] - 1 for move in moves]] = [self.block_of[move[2]] for move in moves]
         return blocks
+
+    def without(self, empty_clusters: Collection[ClusterId]) -> Placement:
+        """A copy for a plan, in which only the other clusters have blocks. It must not be updated."""
+        import numpy as np
+
+        others = copy.copy(self)
+        others.clusters = [cluster for cluster in self.clusters if cluster not in empty_clusters]
+        others.block_of = {cluster: block for block, cluster in enumerate(others.clusters)}
+        new_blocks = [others.block_of.get(cluster, -1) for cluster in self.clusters]
+        others.blocks = np.array(new_blocks, dtype=np.int32)[self.blocks]
+        return others
 
     def begin(self) -> None:
         """Old name of :meth:`clear`."""

@@ -97,7 +97,7 @@ async def site(
     from bankweb.ledger import ambient, bulks, gateway, resolver, spared, steps, unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
-    from bankweb.redistribution import traffic
+    from bankweb.redistribution import drains, traffic
     from bankweb.redistribution.partitions import partitions
     from bankweb.testsets import runs
 
@@ -108,6 +108,7 @@ async def site(
     steps.steps.cache_clear()  # one that is left over listens to the forgotten connections
     traffic.gatherer.cache_clear()
     traffic.loads.cache_clear()
+    drains.drains.cache_clear()
     live.forget()
     processes.forget()
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)

@@ -262,7 +262,7 @@ async def end_process(injector: FaultInjector) -> None:
     from bankweb.ledger import ambient
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
-    from bankweb.redistribution import latency, service, traffic, trigger
+    from bankweb.redistribution import drains, latency, service, traffic, trigger
     from bankweb.testsets import runs
 
     injector.plan()
@@ -281,7 +281,7 @@ async def end_process(injector: FaultInjector) -> None:
     runs.runs.cache_clear()
     for cached_factory in (
         experiments.experiments, ambient.ambient, benchmarks, lab, latency.watch, traffic.gatherer,
-        service.redistributions, trigger.trigger,
+        service.redistributions, trigger.trigger, drains.drains,
     ):  # fmt: skip
         cached_factory.cache_clear()
     injector.site_killed = asyncio.Event()

@@ -235,7 +235,7 @@ def _read_stored_state() -> dict[str, Any]:
     from bankweb.identity.models import Action
     from bankweb.lab.models import Verdict
     from bankweb.ledger.models import Bulk, Switch
-    from bankweb.redistribution.models import Redistribution, Trigger
+    from bankweb.redistribution.models import Drain, Redistribution, Trigger
 
     log: dict[str, list[str]] = {}
     for command, result in Action.objects.order_by("id").values_list("command", "result"):
@@ -248,6 +248,7 @@ def _read_stored_state() -> dict[str, Any]:
         "switches": dict(Switch.objects.values_list("name", "on")),
         "dropped": Bulk.objects.filter(is_dropped=True).exists(),
         "automatic": any(Trigger.objects.values_list("on", flat=True)),
+        "drains": list(Drain.objects.values_list("cluster", flat=True)),
         "plans": Redistribution.objects.exists(),
         "redistributions": [
             status if status in ("paused", "aborted") else "begun" for status in started_statuses

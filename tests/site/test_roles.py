@@ -27,6 +27,8 @@ SELF_SERVICE_URLS: Final = {"/sign-out/", "/tokens/", "/tokens/1/revoke/"}
 """Viewers may use all methods here, because they change only their own session and tokens."""
 ADMIN_PREFIXES: Final = ("/admin/", "/people/")
 """URLs with these prefixes are for admins only."""
+CHANGED_BY_ADMINS: Final = {"/api/clusters/", "/api/clusters/1/drain/", "/api/clusters/1/rejoin/"}
+"""Here the other methods need an admin."""
 OPEN_SOCKETS: Final = {"ws/worker/", ""}
 """These need no role. The nodes' socket checks their secret itself, and "" is the route for unknown paths."""
 
@@ -104,7 +106,7 @@ def lowest_role(url: str, method: str) -> str:
     """The lowest role that may use ``method`` on ``url``, by the general rule and its exceptions."""
     if url in PUBLIC_URLS:
         return "nobody"
-    if url.startswith(ADMIN_PREFIXES):
+    if url.startswith(ADMIN_PREFIXES) or (url in CHANGED_BY_ADMINS and method not in ("GET", "HEAD")):
         return "admin"
     return "viewer" if method in ("GET", "HEAD") or url in SELF_SERVICE_URLS else "operator"
 

@@ -120,6 +120,22 @@ async def store_done_redistribution(world: World) -> str:
     return str(key)
 
 
+async def store_drain(world: World) -> None:
+    from bankweb import store
+    from bankweb.identity import action_log
+    from bankweb.redistribution.drains import drains
+
+    await drains().begin(2, store.writer().write_together, action_log.entry("", "cluster-drain", {}, "begun"))
+
+
+async def empty_cluster_2(world: World) -> None:
+    from bankweb.redistribution.traffic import gatherer
+
+    await gatherer().gather()
+    for account in range(31, 61):
+        gatherer().placement.update(account, 1, 1)
+
+
 # --- scenarios -----------------------------------------------------------------------------------------
 
 TRANSFERS = ((1, 2, 3), (3, 40, 4))
@@ -134,6 +150,8 @@ NEXT_SET = RequestSpec("api-testset-next", None, (PREPARED_ID,))
 PLAN = RequestSpec("api-redistributions", {"dry_run": True})
 APPLY = RequestSpec("api-redistribution-apply", None, (PREPARED_ID,))
 PAUSE = RequestSpec("api-redistribution-pause", None, (PREPARED_ID,))
+MOVE = RequestSpec("api-move", {"accounts": [1], "to": 2})
+DRAIN = RequestSpec("api-cluster-drain", None, (2,))
 BENCH = RequestSpec("api-benchmarks", {"bank": "shown", "duration": 1})
 LAB_JOB = RequestSpec("api-verdicts", {"kind": "simulation"})
 CUT_LINK = RequestSpec("api-links", {"from": 1, "to": 2, "cut": True})
@@ -225,6 +243,10 @@ SCENARIOS = {
             "rollback": store_done_redistribution,
         }.items()
     },
+    "move": Scenario((MOVE,), "redistribution-move"),
+    "drain": Scenario((DRAIN,), "cluster-drain"),
+    "rejoin": Scenario((RequestSpec("api-cluster-rejoin", None, (2,)),), "cluster-rejoin", store_drain),
+    "fill": Scenario((RequestSpec("api-cluster-fill", None, (2,)),), "cluster-fill", empty_cluster_2),
     "benchmark": Scenario(
         (BENCH, RequestSpec("benchmarks", {"bank": "shown"}), RequestSpec("redistributions", {"do": "load"})),
         "benchmark",
@@ -279,11 +301,12 @@ EXEMPT_ROUTES = {
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
-    "people", "person",
+    "people", "person", "api-clusters",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 
-``verdict-next`` only lets a lab job continue. That job acts on the bank through other routes.
+``verdict-next`` only lets a lab job continue. That job acts on the bank through other routes. The supervisor
+adds a cluster, and ``tests/process/test_growth.py`` kills it at each step.
 """
 
 

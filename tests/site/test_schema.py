@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from jsonschema import Draft4Validator
@@ -54,7 +55,7 @@ async def test_every_operation_documents_its_errors_as_problem_json(document: An
         for method, operation in operations.items():
             responses = operation["responses"]
             operation_name = f"{method} {path}"
-            assert {"200", "400", "401"} <= responses.keys(), operation_name
+            assert {"400", "401"} <= responses.keys() and {"200", "201"} & responses.keys(), operation_name
             for status, response in responses.items():
                 if int(status) >= 400:
                     assert list(response["content"]) == ["application/problem+json"], operation_name
@@ -149,7 +150,9 @@ async def test_every_changing_route_answers_as_declared(bank, world, document, c
     verdict = await site.post("/api/verdicts/", {"kind": "simulation"})
     monkeypatch.setattr("bankweb.lab.service.Lab.continue_scenario", lambda *_: True)
     await site.post(f"/api/verdicts/{verdict.json['id']}/next/", {"step": 1})
-    answered = {(method, path) for method, path, status in checked if status == 200}
+    monkeypatch.setattr("bankweb.orchestration.growth.add_for", AsyncMock(return_value=2))
+    await site.post("/api/clusters/")
+    answered = {(method, path) for method, path, status in checked if status in (200, 201)}
     assert [each for each in operations(document) if each[0] != "GET" and each not in answered] == []
 
 

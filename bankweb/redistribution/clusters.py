@@ -1,0 +1,127 @@
+"""How many accounts each cluster owns, and whether it is active, draining or drained."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from django.db import Error as DatabaseError
+from django.dispatch import receiver
+from msgspec.structs import asdict
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+
+from bankweb.ledger.gateway import has_any_account_moved
+from bankweb.orchestration import schemas
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.health import measuring
+from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.nodes import cluster_row
+from bankweb.redistribution.drains import drains
+from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.traffic import gatherer
+from consensus.core.replica.inspect import LOCKS_MAX
+from consensus.protocol.types import ClusterId
+
+_log = logging.getLogger(__name__)
+
+
+class Standing(NamedTuple):
+    accounts: int
+    state: schemas.ClusterState
+
+
+async def standings() -> dict[ClusterId, Standing]:
+    """Those of all clusters, in the topology's order. It is cheap enough to poll."""
+    try:
+        await drains().read()
+    except DatabaseError as error:  # an operator needs the clusters' rows and metrics all the more
+        _log.warning("the drains are shown as they were last read: %s", error)
+    return {
+        cluster: Standing(accounts, await _state(cluster, accounts))
+        for cluster, accounts in (await _sizes()).items()
+    }
+
+
+async def rows() -> dict[ClusterId, schemas.ClusterStanding]:
+    return {
+        cluster: schemas.ClusterStanding(
+            **asdict(cluster_row(topology().cluster_by_id[cluster])), accounts=accounts, state=state
+        )
+        for cluster, (accounts, state) in (await standings()).items()
+    }
+
+
+def _needs_placement() -> bool:
+    """It loads NumPy, which the site of a bank that never moves an account can do without."""
+    return bool(gatherer.cache_info().currsize) or has_any_account_moved()
+
+
+async def _sizes() -> dict[ClusterId, int]:
+    if not _needs_placement():
+        return {
+            cluster.id: cluster.last_account - cluster.first_account + 1 for cluster in topology().clusters
+        }
+    await gatherer().refresh_placement()
+    placement = gatherer().placement
+    return dict(zip(placement.clusters, placement.sizes(), strict=True))
+
+
+async def _state(cluster: ClusterId, accounts: int) -> schemas.ClusterState:
+    known_drained = drains().known_drained
+    if cluster not in drains().closed or accounts:
+        known_drained.discard(cluster)
+        return "draining" if cluster in drains().closed else "active"
+    # A cluster without accounts begins no transaction and no move, so it need not be asked again.
+    if cluster in known_drained or await _has_decided_all(cluster):
+        known_drained.add(cluster)
+        return "drained"
+    return "draining"
+
+
+async def _has_decided_all(cluster: ClusterId) -> bool:
+    """Whether no other cluster waits for its decision. If it is down, they must all say so."""
+    wal, batches = await _ask_leader(cluster, "wal"), await _ask_leader(cluster, "batches")
+    if wal is not None and batches is not None:
+        return not (wal["unfinished"] or batches["leaving"])
+    # A closed cluster that owns nothing has no locks, and gets no batches.
+    others = [other for other, size in (await _sizes()).items() if size or other not in drains().closed]
+    return not any([await _may_wait(other, cluster) for other in others])
+
+
+async def _may_wait(cluster: ClusterId, decider: ClusterId) -> bool:
+    locks, batches = await _ask_leader(cluster, "locks"), await _ask_leader(cluster, "batches")
+    if locks is None or batches is None or len(locks["locks"]) >= LOCKS_MAX:
+        return True
+    open_batches = [batch for batch in batches["arriving"] if batch["step"] in ("reserved", "installed")]
+    return decider in [lock["coordinator"] for lock in locks["locks"]] + [b["from"] for b in open_batches]
+
+
+async def _ask_leader(cluster: ClusterId, command: str) -> Any:
+    leader = cluster_row(topology().cluster_by_id[cluster]).leader
+    return await connections().ask(leader, command) if leader else None
+
+
+@receiver(measuring)
+async def _measure(**_: Any) -> list[Metric]:
+    return list(_metrics(await standings()))
+
+
+def _metrics(standing_by_cluster: dict[ClusterId, Standing]) -> Iterator[Metric]:
+    accounts = GaugeMetricFamily("bank_cluster_accounts", "Accounts that it owns.", labels=("cluster",))
+    states = GaugeMetricFamily(
+        "bank_cluster_state", "1: the cluster is in this state.", labels=("cluster", "state")
+    )
+    for cluster, standing in standing_by_cluster.items():
+        accounts.add_metric((str(cluster),), standing.accounts)
+        for state in ("active", "draining", "drained"):
+            states.add_metric((str(cluster), state), standing.state == state)
+    yield accounts
+    yield states
+    moves = sum(gatherer().placement.epochs.values()) if _needs_placement() else 0
+    yield CounterMetricFamily("bank_account_moves", "Moves of accounts since the last reset.", moves)
+    execution = redistributions().execution
+    waiting = execution.mover.remaining if execution else 0
+    yield GaugeMetricFamily(
+        "bank_site_moves_waiting", "Moves that a redistribution has yet to make.", waiting
+    )

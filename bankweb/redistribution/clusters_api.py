@@ -1,0 +1,65 @@
+"""REST views that list the clusters, and add, drain, rejoin or fill one."""
+
+from __future__ import annotations
+
+from django.http import HttpRequest
+
+from bankweb.identity.action_log import actor_of
+from bankweb.orchestration import growth, processes
+from bankweb.orchestration.schemas import ClusterPage, ClusterStanding
+from bankweb.redistribution import clusters, documents, schemas, steering
+from bankweb.rest.bodies import Answer, read_body
+from bankweb.rest.parsers import read_bytes
+from bankweb.rest.schema import documented
+from bankweb.rest.views import BankView
+
+
+class Clusters(BankView):
+    @documented("List clusters with their nodes")
+    async def get(self, request: HttpRequest) -> ClusterPage:
+        """Each cluster is listed with the range of accounts that it owned initially.
+
+        If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
+        """
+        await processes.refresh()
+        return ClusterPage(results=list((await clusters.rows()).values()), next=None)
+
+    @documented("Add a cluster", params=(growth.KEY,), errors=(409, 503), statuses=(201,))
+    async def post(self, request: HttpRequest) -> Answer[ClusterStanding]:
+        """Starts and forms a cluster like the first, without accounts, and restarts the other nodes in turn.
+
+        It needs an admin, and takes about a second for each node. If an earlier adding was interrupted, the
+        request completes that one instead. 409 says why nothing was done: a node is down, an experiment runs,
+        or the bank is at its limit of nodes. For a bank with its own topology file, it gives the commands.
+        """
+        cluster = await growth.add_for(request)
+        return Answer((await clusters.rows())[cluster], status=201)
+
+
+class Drain(BankView):
+    @documented("Drain a cluster", errors=(404, 409, 503))
+    async def post(self, request: HttpRequest, cluster: int) -> schemas.RedistributionDetail:
+        """Moves the cluster's accounts to their partners. From now on, the site moves no account into it.
+
+        It needs an admin. If accounts were left behind, a second request moves them.
+        """
+        return documents.detail(await steering.drain(cluster, actor_of(request)))
+
+
+class Rejoin(BankView):
+    @documented("End a cluster's drain", errors=(404, 409, 503))
+    async def post(self, request: HttpRequest, cluster: int) -> ClusterStanding:
+        """The cluster may get accounts again, for example by `fill/`. It needs an admin.
+
+        If the drain's moves are not over, they are aborted.
+        """
+        await steering.rejoin(cluster, actor_of(request))
+        return (await clusters.rows())[cluster]
+
+
+class Fill(BankView):
+    @documented("Fill a cluster", body=schemas.FillOptions, errors=(404, 409, 503))
+    async def post(self, request: HttpRequest, cluster: int) -> schemas.RedistributionDetail:
+        """Moves whole groups of accounts to the cluster until it has its share. The body may be left out."""
+        options = read_body(request, schemas.FillOptions) if read_bytes(request) else schemas.FillOptions()
+        return documents.detail(await steering.fill(cluster, actor_of(request), dry_run=options.dry_run))

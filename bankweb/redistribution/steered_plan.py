@@ -1,0 +1,111 @@
+"""Makes the plan of a move, a drain or a fill from the traffic that is there. It sends and awaits none."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from bankweb.redistribution import records
+from bankweb.redistribution.drains import drains
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.names import names
+from bankweb.redistribution.records import DRAIN, FILL, MOVE
+from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer
+from consensus.protocol.types import AccountId
+from consensus.redistribution import fill_drain
+from consensus.redistribution.fill_drain import Mask
+from consensus.redistribution.partitioner.groups import find_groups
+from consensus.redistribution.partitioner.move_list import explained, group_by_group
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+from consensus.redistribution.picture import Picture
+from consensus.redistribution.plans import Placement
+
+METHODS: Final = {MOVE: "by hand", DRAIN: "group by group", FILL: "group by group"}
+
+
+async def plan_into(row: Redistribution, ranges: Sequence[tuple[AccountId, AccountId]]) -> list[list[int]]:
+    """Set the plan, the figures and the picture of ``row``, and return its moves.
+
+    ``ranges`` are the accounts of a move.
+    """
+    placement, closed = gatherer().placement.without(()), drains().closed
+    sample = await gatherer().window()
+    earlier = None if row.purpose == MOVE else await records.newest_planner_picture(row.incarnation)
+    return await asyncio.to_thread(_Planner(row, placement, closed, earlier).plan, sample, ranges)
+
+
+class _Planner:
+    def __init__(
+        self, row: Redistribution, placement: Placement, closed: set[int], earlier_picture: bytes | None
+    ) -> None:
+        assert row.cluster is not None
+        self._row, self._placement, self._block = row, placement, placement.block_of[row.cluster]
+        self._was_open: Mask = np.array([cluster not in closed for cluster in placement.clusters])
+        self._is_open = self._was_open.copy()
+        self._is_open[self._block] = row.purpose != DRAIN
+        self._earlier_groups = np.full(placement.accounts, -1, dtype=np.int64)
+        picture = records.unpacked(earlier_picture)
+        if picture and picture["accounts"] == placement.accounts:
+            self._earlier_groups[np.array(picture["dots"]) - 1] = picture["groups"]
+
+    def plan(self, sample: Sample, ranges: Sequence[tuple[AccountId, AccountId]]) -> list[list[int]]:
+        row, current, clusters = self._row, self._placement.blocks, self._placement.clusters
+        name_of = names()
+        picture = Picture(sample, current, clusters, names=name_of)
+        groups = self._with_earlier_groups(sample, picture.groups)
+        if row.purpose == MOVE:
+            target = current.copy()
+            for first, last in ranges:
+                target[first - 1 : last] = self._block
+        else:
+            target = self._place(sample, groups)
+        table = explained(sample, current, target, group_by_group(sample, current, target, groups))
+        table[:, 0] += 1
+        table[:, 1:3] = np.array(clusters)[table[:, 1:3]]
+        moves: list[list[int]] = table.tolist()
+        row.total, row.method = len(moves), METHODS[row.purpose]
+        row.digest = hashlib.sha256(table[:, :3].tobytes()).hexdigest()[:16]
+        row.before, row.predicted = _figures(sample, current, self._was_open), self._predicted(sample, target)
+        row.picture = records.packed({**picture.document(moves), "search": []})
+        row.plan = records.packed(
+            {
+                "moves": moves,
+                "table": [],
+                "method": row.method,
+                "names": {str(move[0]): name_of[move[0]] for move in moves if move[0] in name_of},
+                "weights": [sample.load(current, len(clusters)).tolist(), self._placement.sizes()],
+            }
+        )
+        return moves
+
+    def _place(self, sample: Sample, groups: Ints) -> Ids:
+        place = fill_drain.drained if self._row.purpose == DRAIN else fill_drain.filled
+        return place(sample, groups, self._placement.blocks, self._block, self._is_open)
+
+    def _with_earlier_groups(self, sample: Sample, groups: Ints) -> Ints:
+        """Where ``sample`` says too little, the groups that the last plan has brought together stay whole.
+
+        A restart of the bank forgets the traffic, and a few transfers after a load begin a new window.
+        """
+        is_told = (groups >= 0) | ((sample.uses() > 0) & coverage_of(sample).is_enough)
+        return np.where(is_told | (self._earlier_groups < 0), groups, self._earlier_groups + groups.max() + 1)
+
+    def _predicted(self, sample: Sample, target: Ids) -> dict[str, Any]:
+        """A placement overfits its traffic, so the share is that of a trial on transactions new to it."""
+        figures = _figures(sample, target, self._is_open)
+        if self._row.purpose == MOVE or sample.count <= FEW_MAX:
+            return figures
+        shown, held_back = sample.shown_and_held_back()
+        groups = find_groups(shown) if coverage_of(shown).is_enough else np.full(shown.vertices, -1)
+        trial = self._place(shown, self._with_earlier_groups(shown, groups))
+        return figures | {"cross_shard_pct": round(held_back.cross_shard_pct(trial), 3)}
+
+
+def _figures(sample: Sample, blocks: Ids, is_open: Mask) -> dict[str, Any]:
+    """A closed cluster that owns nothing does not count for the imbalances."""
+    is_counted = is_open | (np.bincount(blocks, minlength=len(is_open)) > 0)
+    return sample.figures((is_counted.cumsum(dtype=np.int32) - 1)[blocks], int(is_counted.sum()))

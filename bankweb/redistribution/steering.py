@@ -1,0 +1,174 @@
+"""What a user decides without the planner: to move accounts, and to drain, rejoin or fill a cluster.
+
+The plan of a move, a drain or a fill is made before anything is stored. It is then stored as a running
+redistribution, so whatever was answered completes after a kill. Each function raises a Problem if there is no
+such account (400) or cluster (404), if a drain or another experiment forbids it (409), or if a cluster that
+it needs is down (503).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from bankweb.decisions import carry_out_decision
+from bankweb.identity import action_log
+from bankweb.orchestration.bank import topology
+from bankweb.redistribution import records
+from bankweb.redistribution.drains import drains
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.outage import outage
+from bankweb.redistribution.records import DRAIN, FILL, MOVE, PLANNED, REFUSED, RUNNING
+from bankweb.redistribution.service import new_row, redistributions, require_feasible
+from bankweb.redistribution.traffic import gatherer
+from bankweb.rest.problems import Problem, invalid
+from consensus.protocol.types import AccountId, ClusterId
+from consensus.redistribution.mover import ABORTED, DONE
+
+LOGGED_ACCOUNTS_MAX: Final = 20
+
+
+async def move(
+    accounts: Iterable[AccountId],
+    to: ClusterId,
+    actor: str,
+    *,
+    ranges: Iterable[Sequence[AccountId]] = (),
+    dry_run: bool = False,
+) -> Redistribution:
+    """Move ``accounts``, and those in ``ranges`` of [first, last]. Any that are in ``to`` stay."""
+    chosen = _chosen(accounts, ranges, to)
+    await _prepare()
+    drains().require_open({to})
+    row, moves = await _planned(MOVE, to, actor, chosen)
+    if not moves:
+        return await _keep(row, f"nothing to move: these accounts are in cluster {to} already")
+    logged = {"to": to, "accounts": sorted(each[0] for each in moves)[:LOGGED_ACCOUNTS_MAX]}
+    return await (_keep(row) if dry_run else _carry_out(row, moves, logged))
+
+
+async def fill(cluster: ClusterId, actor: str, *, dry_run: bool = False) -> Redistribution:
+    """Move whole groups to ``cluster`` until it has its share, and no other account."""
+    _require_cluster(cluster)
+    await _prepare()
+    drains().require_open({cluster})
+    _require_all_up()
+    row, moves = await _planned(FILL, cluster, actor)
+    if not moves:
+        return await _keep(
+            row, f"nothing to move: no group would bring cluster {cluster} nearer to its share"
+        )
+    return await (_keep(row) if dry_run else _carry_out(row, moves, {"cluster": cluster}))
+
+
+async def drain(cluster: ClusterId, actor: str) -> Redistribution:
+    """Close ``cluster``, and move its accounts away. A second call moves those that are left."""
+    _require_cluster(cluster)
+    await _prepare()
+    # A site that has just started has not taken them up yet. They may have moves into this cluster.
+    if unfinished := [row for row in await records.unfinished() if row.started]:
+        raise Problem(
+            "conflict", f"redistribution {unfinished[0].key} is {unfinished[0].status}; one at a time"
+        )
+    _require_another_active(cluster)
+    _require_all_up()
+    row, moves = await _planned(DRAIN, cluster, actor)
+    _require_another_active(cluster)
+    return await _carry_out(row, moves, {"cluster": cluster})
+
+
+async def rejoin(cluster: ClusterId, actor: str) -> None:
+    """Open ``cluster`` again, and abort its drain if that still has moves to make. Nothing moves back."""
+    _require_cluster(cluster)
+    await drains().read()
+    if cluster not in drains().closed:
+        return
+    service = redistributions()
+    execution = service.execution
+    if (
+        execution
+        and execution.row.drained_cluster == cluster
+        and execution.mover.state not in (DONE, ABORTED)
+    ):
+        await service.run_command(execution.row, "abort", actor)
+    entry = action_log.entry(actor, "cluster-rejoin", {"cluster": cluster}, "ok")
+    await carry_out_decision(drains().end(cluster, None, entry), str(cluster))
+
+
+def _chosen(
+    accounts: Iterable[AccountId], ranges: Iterable[Sequence[AccountId]], to: ClusterId
+) -> list[tuple[AccountId, AccountId]]:
+    if to not in topology().cluster_by_id:
+        raise invalid("to", f"there is no cluster {to}")
+    chosen = _checked("accounts", ((each, each) for each in accounts)) + _checked("ranges", ranges)
+    if not chosen:
+        raise invalid("accounts", "name at least one account, here or in ranges")
+    return chosen
+
+
+def _checked(field: str, ranges: Iterable[Sequence[AccountId]]) -> list[tuple[AccountId, AccountId]]:
+    pairs, last_account = [(first, last) for first, last in ranges], topology().accounts
+    for first, last in pairs:
+        if first > last:
+            raise invalid(field, f"the range from {first} to {last} ends before it begins")
+        if first < 1 or last > last_account:
+            missing = first if first < 1 else last
+            raise invalid(field, f"the bank has accounts 1 to {last_account}, not {missing}")
+    return pairs
+
+
+def _require_cluster(cluster: ClusterId) -> None:
+    if cluster not in topology().cluster_by_id:
+        raise Problem("not_found", f"there is no cluster {cluster}")
+
+
+def _require_another_active(cluster: ClusterId) -> None:
+    if not topology().cluster_by_id.keys() - drains().closed - {cluster}:
+        raise Problem(
+            "conflict", f"cluster {cluster} is the last active one, so its accounts have nowhere to go"
+        )
+
+
+def _require_all_up() -> None:
+    if down := outage():
+        raise Problem("unavailable", f"{down}, so nothing was moved; try again when it is back")
+
+
+async def _prepare() -> None:
+    redistributions().require_idle()
+    await drains().read()
+    await gatherer().gather(fresh_s=0.0)
+
+
+async def _planned(
+    purpose: str, cluster: ClusterId, actor: str, ranges: Sequence[tuple[AccountId, AccountId]] = ()
+) -> tuple[Redistribution, list[list[int]]]:
+    from bankweb.redistribution.steered_plan import plan_into  # it needs NumPy
+
+    row = new_row({}, actor)
+    row.purpose, row.cluster = purpose, cluster
+    return row, await plan_into(row, ranges)
+
+
+async def _keep(row: Redistribution, refusal: str = "") -> Redistribution:
+    """Store a plan that waits for ``apply``, or that is refused."""
+    row.status, row.reason = REFUSED if refusal else PLANNED, refusal
+    row.ended = records.now() if refusal else None
+    entry = action_log.entry(
+        row.actor, "redistribution-plan", {"id": row.key, "moves": row.total}, row.status
+    )
+    await carry_out_decision(records.add(row, entry), row.key)
+    return row
+
+
+async def _carry_out(row: Redistribution, moves: list[list[int]], logged: dict[str, Any]) -> Redistribution:
+    require_feasible(row, moves)
+    row.status, row.started = RUNNING, records.now()
+    command = "redistribution-move" if row.purpose == MOVE else f"cluster-{row.purpose}"
+    entry = action_log.entry(row.actor, command, {"id": row.key, **logged, "moves": row.total}, "begun")
+    store = partial(records.add, row, entry)
+    if row.drained_cluster is not None:
+        store = partial(drains().begin, row.drained_cluster, partial(records.add, row), entry)
+    await redistributions().carry_out(row, store)
+    return row

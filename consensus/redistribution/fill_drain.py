@@ -1,0 +1,187 @@
+"""The placements that fill one cluster or drain one, and leave the rest of the bank as it is.
+
+Both move *pieces*: the accounts of one group in one block, or an account that is in no group. A partitioner
+would cut fewer transactions, but only by moving accounts between the other blocks too. As in
+:mod:`.partitioner`, accounts and blocks are numbered from 0. ``is_open`` flags the blocks of active clusters.
+"""
+
+from __future__ import annotations
+
+import math
+from heapq import heapify, heappop, heappush
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+
+from consensus.redistribution.partitioner.groups import Ties, ties_of
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+Mask = npt.NDArray[np.bool_]
+
+EPSILON: Final = 0.03
+"""A block may exceed the mean of the accounts, and of the load, by this fraction, as in any plan."""
+
+
+class _Blocks:
+    """A placement in the making. A *weight* is a pair: a number of accounts, and their load."""
+
+    def __init__(self, sample: Sample, current: Ids, is_open: Mask) -> None:
+        self.part, self.is_open = current.copy(), is_open
+        self.graph = ties_of(sample, np.arange(sample.vertices))
+        self.weights = np.column_stack((np.ones(sample.vertices, np.int64), sample.uses() + sample.reads))
+        self.used = _sums(current, self.weights, len(is_open))
+        self.mean = self.used.sum(axis=0) / is_open.sum()
+        accounts, load = self.mean
+        # The loads of thin traffic differ by chance, by about the root of their mean.
+        self.limit = np.maximum((1 + EPSILON) * self.mean, (math.ceil(accounts), load + math.sqrt(load)))
+
+
+def _sums(index: Ints | Ids, weights: Ints, size: int) -> Ints:
+    return np.column_stack([np.bincount(index, column, size) for column in weights.T]).astype(np.int64)
+
+
+def _pieces(groups: Ints, current: Ids, size_max: float) -> Ints:
+    """The piece of each account. A piece above ``size_max`` fits nowhere, so its accounts go singly."""
+    alone = -1 - np.arange(len(groups))
+    keys = np.where(groups < 0, alone, groups * (int(current.max()) + 1) + current)
+    _, pieces, sizes = np.unique(keys, return_inverse=True, return_counts=True)
+    return np.unique(np.where(sizes[pieces] > size_max, alone, keys), return_inverse=True)[1]
+
+
+def _edge_starts(graph: Ties) -> list[int]:
+    starts: list[int] = np.searchsorted(graph.tails, np.arange(graph.vertices + 1)).tolist()
+    return starts
+
+
+# --- draining ------------------------------------------------------------------------------
+
+
+def drained(sample: Sample, groups: Ints, current: Ids, source: int, is_open: Mask) -> Ids:
+    """Empty the block ``source``, which is not open.
+
+    The busiest piece goes first, to the block that has most of its partners and has room for it. Accounts
+    without traffic go last, and even out the counts.
+    """
+    blocks = _Blocks(sample, current, is_open)
+    graph, starts = blocks.graph, _edge_starts(blocks.graph)
+    is_known = (blocks.weights[:, 1] > 0) | (groups >= 0)
+    leaving = np.flatnonzero((current == source) & is_known)
+    pieces = _pieces(groups, current, math.inf)[leaving]
+    order = np.argsort(pieces, kind="stable")
+    waiting = np.split(leaving[order], np.flatnonzero(np.diff(pieces[order])) + 1) if len(leaving) else []
+    waiting.sort(key=lambda members: (blocks.weights[members, 1].sum(), len(members)))
+    while waiting:
+        members = waiting.pop()
+        weight = blocks.weights[members].sum(axis=0)
+        has_room = (blocks.used + weight <= blocks.limit) & is_open[:, None]
+        if len(members) > 1 and not has_room[:, 0].any():
+            waiting += list(members[::-1, None])
+            continue
+        edges = np.concatenate([np.arange(starts[member], starts[member + 1]) for member in members])
+        partners = np.bincount(blocks.part[graph.heads[edges]], graph.weights[edges], len(is_open))
+        target = _best_block(blocks, has_room, partners)
+        blocks.part[members] = target
+        blocks.used[target] += weight
+    _even_out(blocks, np.flatnonzero(blocks.part == source))
+    return blocks.part
+
+
+def _best_block(blocks: _Blocks, has_room: Mask, partners: Ints) -> int:
+    """Of the blocks with room, the one with most ``partners``. Without any, the least loaded one."""
+    accounts, load = blocks.used.T
+    fits = has_room.all(axis=1)
+    if fits.any():
+        return int(np.lexsort((accounts, -partners, ~fits))[0])
+    return int(np.lexsort((accounts, load, ~has_room[:, 0], ~blocks.is_open))[0])
+
+
+def _even_out(blocks: _Blocks, accounts: Ints) -> None:
+    """Give each account to the block that has the fewest, so that each block gets a run of them."""
+    targets = np.flatnonzero(blocks.is_open)
+    sizes_in_turn = blocks.used[targets, :1] + np.arange(len(accounts))
+    smallest = np.argsort(sizes_in_turn, axis=None, kind="stable")[: len(accounts)]
+    blocks.part[accounts] = targets[np.sort(smallest) // max(len(accounts), 1)]
+
+
+# --- filling -------------------------------------------------------------------------------
+
+
+class _Filling:
+    """Moves pieces to the block ``target``, from the open blocks that have more than their share."""
+
+    def __init__(self, blocks: _Blocks, groups: Ints, target: int) -> None:
+        self._target = target
+        self._mean_accounts, self._mean_load = blocks.mean.tolist()
+        self._load_max = float(blocks.limit[1])
+        self.pieces = _pieces(groups, blocks.part, self._mean_accounts / 2)
+        self._graph = blocks.graph.contracted(self.pieces)
+        homes = np.zeros(self._graph.vertices, dtype=np.int64)
+        homes[self.pieces] = blocks.part
+        self.homes: list[int] = homes.tolist()
+        self._weights = _sums(self.pieces, blocks.weights, len(homes))
+        self._sizes, self._loads = self._weights.T.tolist()
+        self._block_sizes, self._block_loads = blocks.used.T.tolist()
+        self._may_move = blocks.is_open[homes] & (homes != target)
+        # If the largest blocks give what the target lacks, they end at this size.
+        largest = np.sort(blocks.used[blocks.is_open, 0])[::-1]
+        lacking = self._mean_accounts - self._block_sizes[target]
+        self._giver_size = float(((largest.cumsum() - lacking) / np.arange(1, len(largest) + 1)).max())
+
+    def _evens_accounts(self, piece: int) -> bool:
+        """Whether the move brings both blocks nearer to the size at which they should end."""
+        half, sizes = self._sizes[piece] / 2, self._block_sizes
+        has_room = sizes[self._target] + half < self._mean_accounts
+        return bool(has_room and sizes[self.homes[piece]] - half >= self._giver_size)
+
+    def _evens_load(self, piece: int) -> bool:
+        load, loads = self._loads[piece], self._block_loads
+        has_room = loads[self._target] + load <= self._load_max
+        return bool(has_room and loads[self.homes[piece]] - load / 2 > self._mean_load)
+
+    def _move(self, piece: int) -> None:
+        for block, sign in ((self.homes[piece], -1), (self._target, 1)):
+            self._block_sizes[block] += sign * self._sizes[piece]
+            self._block_loads[block] += sign * self._loads[piece]
+        self.homes[piece] = self._target
+
+    def take_load(self) -> None:
+        """Take the pieces that add the fewest transactions across blocks for their load.
+
+        A move makes the partners of its piece cheaper, so they tend to follow.
+        """
+        graph, starts, homes = self._graph, _edge_starts(self._graph), np.array(self.homes)
+        sign = (homes[graph.heads] == homes[graph.tails]).astype(int) - (homes[graph.heads] == self._target)
+        added: list[float] = np.bincount(graph.tails, sign * graph.weights, graph.vertices).tolist()
+        waiting = set(np.flatnonzero(self._may_move & (self._weights[:, 1] > 0)).tolist())
+        heap = [(added[piece] / self._loads[piece], piece) for piece in waiting]
+        heapify(heap)
+        while heap:
+            _, piece = heappop(heap)  # costs only fall, so a piece's first entry is its present one
+            if piece not in waiting:
+                continue
+            waiting.remove(piece)
+            if not (self._evens_accounts(piece) and self._evens_load(piece)):
+                continue
+            edges = slice(starts[piece], starts[piece + 1])
+            for partner, ties in zip(graph.heads[edges].tolist(), graph.weights[edges].tolist(), strict=True):
+                if partner in waiting:
+                    added[partner] -= 2 * ties if self.homes[partner] == self.homes[piece] else ties
+                    heappush(heap, (added[partner] / self._loads[partner], partner))
+            self._move(piece)
+
+    def take_accounts(self) -> None:
+        """Even out the counts with the least busy pieces, and of those the largest."""
+        sizes, loads = self._weights.T
+        order = np.lexsort((-sizes, loads / sizes))
+        for piece in order[self._may_move[order]].tolist():
+            if self._evens_accounts(piece):
+                self._move(piece)
+
+
+def filled(sample: Sample, groups: Ints, current: Ids, target: int, is_open: Mask) -> Ids:
+    """Give the open block ``target`` its share of the load, and then of the accounts."""
+    filling = _Filling(_Blocks(sample, current, is_open), groups, target)
+    filling.take_load()
+    filling.take_accounts()
+    return np.array(filling.homes, dtype=np.int32)[filling.pieces]
