@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from consensus.client.errors import HistoryError
-from consensus.client.history import Replicas
+from consensus.client.history import Replicas, Window
 from consensus.history.blocks import Change
 from consensus.history.holdings import CAUSES, LINES_MAX, Cause, Span, without
 from consensus.protocol.types import AccountId, NodeId
@@ -19,6 +19,8 @@ HEDGE_S: Final = 0.5
 ELECTION_S: Final = 1.0
 """How long one statement waits in all for a cluster to have a leader."""
 PAUSE_S: Final = 0.05
+TIMES_HEDGE_S: Final = 0.2
+"""Like ``HEDGE_S``, for the times that a statement can do without."""
 
 
 class AccountChanges:
@@ -54,6 +56,45 @@ class AccountChanges:
         names = ", ".join(str(cluster) for cluster in causes if causes[cluster] == cause)
         where = f" (cluster{'s' * (',' in names)} {names})" if names and cause != "restore" else ""
         return cause, f"{CAUSES[cause].capitalize()}{where}."
+
+    def windows(self, earlier: Change | None, later: Change | None) -> list[Window]:
+        """When the versions that were not found between two changes may have been decided. Never empty."""
+        ends_ms = (None if change is None else change.time_ms for change in (earlier, later))
+        first_ms, last_ms = sorted(Window.of(*ends_ms))  # clocks differ
+        of_gaps = (window for cluster in self._clusters for window in cluster.windows())
+        inside = (Window(max(first_ms, each.first_ms), min(last_ms, each.last_ms)) for each in of_gaps)
+        return [each for each in inside if each.first_ms <= each.last_ms] or [Window(first_ms, last_ms)]
+
+    async def beginnings_ms(self) -> tuple[int | None, int | None]:
+        """When the incarnation began, and since when the clusters that answer all have a history."""
+        await self._ask_for_times()
+        began = [time_ms for each in self._clusters if (time_ms := each.began_ms()) is not None]
+        gap_ends = [each.times_of(gap)[1] for each in self._clusters if (gap := each.oldest_gap())]
+        began_ms = min(began, default=None)  # a cluster that was added has begun later
+        if None in gap_ends:
+            return began_ms, None
+        return began_ms, max(filter(None, gap_ends), default=began_ms)
+
+    async def _ask_for_times(self) -> None:
+        """The search stops once it has all versions, and so may not have heard from every cluster."""
+        unasked = {
+            each: [node for node in each.candidates if node not in each.holdings] for each in self._clusters
+        }
+        asking: set[asyncio.Task[None]] = set()
+        try:
+            while True:
+                lacking = [each for each in self._clusters if each.began_ms() is None]
+                questions = [each.ask_holdings(unasked[each].pop(0)) for each in lacking if unasked[each]]
+                asking.update(map(asyncio.create_task, questions))
+                has_heard = any(each.holdings for each in self._clusters)
+                if not asking or (has_heard and not questions):
+                    return
+                done, asking = await asyncio.wait(asking, timeout=TIMES_HEDGE_S)
+                for task in done:
+                    task.result()
+        finally:
+            for task in asking:
+                task.cancel()
 
     async def _fetch(self, low: int, high: int, lines: int) -> None:
         self._found, self._low, self._high = {}, low, high

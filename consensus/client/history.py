@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import Any, Final, NamedTuple, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
 
@@ -14,13 +15,29 @@ from consensus.client.connection import BankIdentity
 from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
 from consensus.history.blocks import Block, Change, Chunk, Damaged, Found, Sealed, checked
-from consensus.history.holdings import BUSY, CAUSES, Cause, Holdings, Span, explained, widest, without
+from consensus.history.holdings import (
+    BUSY,
+    CAUSES,
+    Cause,
+    Excuses,
+    Holdings,
+    Span,
+    common,
+    explained,
+    widest,
+    without,
+)
+from consensus.history.times import Times, merged
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
+
+if TYPE_CHECKING:
+    from consensus.client.admin_client import AdminClient
 
 T = TypeVar("T")
 
 ASK_TIMEOUT_S = 5.0
+CHECK_TIMEOUT_S: Final = 30.0
 PAUSE_S: Final = 0.2
 _UNKNOWN_COMMAND: Final = "there is no command"
 """How releases up to 0.6 refuse."""
@@ -51,6 +68,17 @@ class Client(Protocol):
 class Missing(NamedTuple):
     span: Span
     cause: Cause
+
+
+class Window(NamedTuple):
+    """Two times, between which missing commits may lie. An unknown end is infinite."""
+
+    first_ms: float
+    last_ms: float
+
+    @classmethod
+    def of(cls, first_ms: int | None, last_ms: int | None) -> Window:
+        return cls(-math.inf if first_ms is None else first_ms, math.inf if last_ms is None else last_ms)
 
 
 class Replicas:
@@ -103,11 +131,11 @@ class Replicas:
     # --- what they hold --------------------------------------------------------------------
 
     async def survey(self) -> None:
-        async def ask(node: NodeId) -> None:
-            if holdings := await self._ask(node, "history_holdings", Holdings):
-                self.holdings[node] = holdings
+        await asyncio.gather(*map(self.ask_holdings, self.candidates))
 
-        await asyncio.gather(*map(ask, self.candidates))
+    async def ask_holdings(self, node: NodeId) -> None:
+        if holdings := await self._ask(node, "history_holdings", Holdings):
+            self.holdings[node] = holdings
 
     async def survey_again(self) -> None:
         """Ask the silent nodes too."""
@@ -127,12 +155,16 @@ class Replicas:
         spans = (span for holdings in self.holdings.values() for span in holdings.spans)
         return max((min(span.last, up_to) for span in spans if span.first <= up_to), default=0)
 
+    @property
+    def _excuses(self) -> Excuses:
+        return widest(*(holdings.excuses for holdings in self.holdings.values()))
+
     def missing(self, whole: Span) -> list[Missing]:
         """The slots that no node has which answered. Another may have those that would count as lost."""
         spans = (span for holdings in self.holdings.values() for span in holdings.spans)
-        excuses = widest(*(holdings.excuses for holdings in self.holdings.values()))
-        unexcused: Cause = "unreachable" if self.silent else "upgrade" if self.outdated else "lost"
-        parts = (part for gap in without(whole, spans) for part in explained(gap, excuses))
+        may_return = self.silent or any(common(each.aside, [whole]) for each in self.holdings.values())
+        unexcused: Cause = "unreachable" if may_return else "upgrade" if self.outdated else "lost"
+        parts = (part for gap in without(whole, spans) for part in explained(gap, self._excuses))
         return [Missing(span, unexcused if cause == "lost" else cause) for span, cause in parts]
 
     def cause(self) -> Cause | None:
@@ -141,6 +173,36 @@ class Replicas:
         if not self.has_leader:
             causes.add("upgrade" if self.outdated else "unreachable")
         return max(causes, key=list(CAUSES).index, default=None)
+
+    # --- when the gaps lie -------------------------------------------------------------------
+
+    @property
+    def _times(self) -> Times:
+        return merged(*(holdings.times for holdings in self.holdings.values()))
+
+    def times_of(self, span: Span) -> tuple[int | None, int | None]:
+        """Times before and after the commits of these slots, in milliseconds, as far as a node knows them."""
+        before, after = self._times.stamp_before(span.first), self._times.stamp_after(span.last)
+        return None if before is None else before[1], None if after is None else after[1]
+
+    def windows(self) -> list[Window]:
+        """When the commits may have been decided that are not found."""
+        windows = [Window.of(*self.times_of(each.span)) for each in self.missing(Span(1, self.applied))]
+        if not self.has_leader:
+            windows.append(Window.of(self.times_of(Span(self.applied + 1, self.applied + 1))[0], None))
+        if bulks_ms := self._times.restored_bulks_ms:
+            windows.append(Window.of(None, bulks_ms))
+        return windows
+
+    def began_ms(self) -> int | None:
+        """When the incarnation began, or some time after that."""
+        return self.times_of(Span(0, self._excuses.get("restore", 0)))[1]
+
+    def oldest_gap(self) -> Span | None:
+        """The slots before its history begins. A node that is still filling lacks later ones too."""
+        firsts = (holdings.spans[0].first - 1 for holdings in self.holdings.values() if holdings.spans)
+        last = min([max(self._excuses.values(), default=0), *firsts])
+        return Span(1, last) if last else None
 
     # --- reading -----------------------------------------------------------------------------
 
@@ -210,6 +272,23 @@ class Replicas:
                 continue
             yield part
             slot = part.span.last + 1
+
+
+async def check_files(admin: AdminClient) -> None:
+    """Make each node notice the files that were deleted or cut short, so that its next status has the gaps.
+
+    A node that does not answer, or whose release is too early for this, is left out.
+    """
+
+    async def check(node: NodeId) -> None:
+        try:
+            if await admin.ask([node], "clock", timeout_s=ASK_TIMEOUT_S):
+                await admin.call(node, "history_check", timeout_s=CHECK_TIMEOUT_S)
+        except OperatorError as error:
+            if _UNKNOWN_COMMAND not in str(error):
+                raise
+
+    await asyncio.gather(*map(check, admin.topology.nodes))
 
 
 @asynccontextmanager

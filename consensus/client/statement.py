@@ -100,9 +100,12 @@ class Cursor(NamedTuple):
             cursor = cls(*map(int, str(text).split("_")))
         except (TypeError, ValueError):
             cursor = None
-        if cursor is None or cursor.account != account or not all(0 <= each < 2**63 for each in cursor[:-1]):
+        if cursor is None or cursor.account != account or not cursor._is_possible():
             raise ValueError(f"cursor: must be the `next` of a statement of account {account}")
         return cursor
+
+    def _is_possible(self) -> bool:
+        return all(0 <= each < 2**63 for each in self[:-1]) and self.version > self.floor
 
     def __str__(self) -> str:
         return "_".join(map(str, self))

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from typing import Final
+
+from msgspec.structs import replace
 
 from consensus.client import checks
 from consensus.client.account_changes import AccountChanges
@@ -11,16 +14,17 @@ from consensus.client.errors import HistoryError
 from consensus.client.history import Client, replicas_of
 from consensus.client.results import ReadValues
 from consensus.client.statement import Cursor, Gap, Line, Request, Statement, time_of
+from consensus.client.statement_period import Period, Start
 from consensus.history.blocks import Change
-from consensus.protocol.types import TxId
+from consensus.protocol.types import AccountId, TxId
+
+Read = Callable[[], Awaitable[ReadValues]]
 
 WHOLE_BULKS_LINES: Final = 10_000
 """A page of whole bulks takes no further one once it has so many lines."""
 
 
-async def read_statement(
-    client: Client, request: Request, read: Callable[[], Awaitable[ReadValues]]
-) -> Statement:
+async def read_statement(client: Client, request: Request, read: Read) -> Statement:
     """``read`` reads the account linearizably."""
     account, cursor = request.account, request.cursor
     if cursor is None or not client.incarnation:
@@ -30,11 +34,19 @@ async def read_statement(
     _require_incarnation(client, cursor)
     async with replicas_of(client) as clusters:
         changes = AccountChanges(account, clusters)
+        period, initial = Period.of(request), client.topology.initial_balance
         if request.cursor is None:
-            cursor = await _narrowed(changes, cursor, request.since_ms, request.until_ms)
-        page = await _read_page(changes, cursor, request, client.topology.initial_balance)
+            start = await period.first_page(changes, cursor, initial)
+        else:
+            start = await _checked(changes, cursor, request, read)
+        page = await _read_page(changes, start, request, initial)
+        began_ms, begins_ms = await changes.beginnings_ms()
     _require_incarnation(client, cursor)
-    return page
+    if page.next is None:
+        page = period.with_opening(page, start.cursor.floor)
+        if cursor.incarnation > 1 and not start.cursor.floor and page.opening_known:
+            page = period.before_reset(page, began_ms)
+    return replace(page, history_begins=None if begins_ms is None else time_of(begins_ms))
 
 
 def _require_incarnation(client: Client, cursor: Cursor) -> None:
@@ -42,55 +54,70 @@ def _require_incarnation(client: Client, cursor: Cursor) -> None:
         raise HistoryError("the bank was reset or restored, and its history has begun anew", "reset")
 
 
-async def _narrowed(
-    changes: AccountChanges, now: Cursor, since_ms: int | None, until_ms: int | None
-) -> Cursor:
-    """The first page of a range. A gap at either end may have transfers of the range, and so is inside."""
-    cursor = now
-    if until_ms is not None and (after := (await _around(changes, now.version, until_ms))[1]):
-        before = after.balance - sum(amount for _, amount in after.lines)
-        cursor = cursor._replace(version=after.version - 1, balance=before)
-    if since_ms is not None and (last := (await _around(changes, now.version, since_ms))[0]):
-        cursor = cursor._replace(floor=last.version)
-    return cursor
+async def _checked(changes: AccountChanges, cursor: Cursor, request: Request, read: Read) -> Start:
+    """A cursor may have been edited. A page ends with a line, so a line on one side of it has its balance."""
+    first = await changes.newest(cursor.version, max(0, cursor.floor - 1), _room_of(request))
+    if first is not None and first.version == cursor.version:
+        return Start(cursor)  # the page compares it with this change
+    later = await changes.newest(cursor.version + 1, above=cursor.version)
+    if later is None:  # both lines have been dropped since, or their clusters do not answer
+        version, balance = checks.require_answered(await read()).values[cursor.account]
+        fits = cursor.version < version or (
+            cursor.version == version and (cursor.skip or cursor.balance == balance)
+        )
+    else:
+        fits = cursor.skip or cursor.balance == later.balance_before
+    if not fits:
+        raise _unbalanced(cursor.account, cursor.version)
+    return Start(cursor, later, is_known=later is not None and not cursor.skip)
 
 
-async def _around(changes: AccountChanges, top: int, time_ms: int) -> tuple[Change | None, Change | None]:
-    """The last known change before a time, and the next known one.
-
-    Clocks differ, so times may go back. The search halves at fixed versions, and so two ranges that meet at
-    this time end at the same line, unless a later commit gets an earlier time.
-    """
-    before = after = None
-    version = 0
-    for bit in reversed(range(top.bit_length())):
-        probe = version | 1 << bit
-        if probe <= top:
-            is_known = after is not None and probe >= after.version
-            change = after if is_known else await changes.newest(probe, above=version)
-            if change is not None and change.time_ms >= time_ms:
-                after = change
-            else:
-                version, before = probe, change or before
-    return before, after
+def _unbalanced(account: AccountId, version: int) -> HistoryError:
+    return HistoryError(f"version {version} of account {account} does not add up", "unbalanced")
 
 
-async def _read_page(changes: AccountChanges, start: Cursor, request: Request, initial: int) -> Statement:
+def _room_of(request: Request) -> int:
+    return request.limit or 2**62
+
+
+def _gap_of(
+    changes: AccountChanges, earlier: Change | None, later: Change | None, version: int, amount: int
+) -> Gap:
+    """The versions between two changes, up to ``version``."""
+    cause, detail = changes.explain()
+    firsts_ms, lasts_ms = zip(*changes.windows(earlier, later), strict=True)
+    after, before = (
+        time_of(int(ms)) if math.isfinite(ms) else None for ms in (min(firsts_ms), max(lasts_ms))
+    )
+    return Gap(
+        cause, amount, earlier.version + 1 if earlier else 1, version, earlier is None, detail, after, before
+    )
+
+
+async def _read_page(changes: AccountChanges, top: Start, request: Request, initial: int) -> Statement:
     """``initial`` is the balance at version 0."""
     lines: list[Line] = []
     gaps: list[Gap] = []
+    start, later, room = top.cursor, top.later, _room_of(request)
     version, skip, balance = start.version, start.skip, start.balance
-    room = request.limit or 2**62
     while version > start.floor and room > 0:
         change = await changes.newest(version, above=max(0, start.floor - 1), lines_ahead=room)
         if change is None or change.version < version:
-            first, earlier = (1, initial) if change is None else (change.version + 1, change.balance)
-            cause, detail = changes.explain()
-            gaps.append(Gap(cause, balance - earlier, first, version, change is None, detail))
-            version, skip, balance = first - 1, 0, balance if change is None else earlier
+            gap = _gap_of(changes, change, later, version, balance - (change.balance if change else initial))
+            if top.time is not None and not lines:  # it may have changes from after the period
+                gap = replace(gap, brought_forward=False)
+            gaps.append(gap)
+            version, skip, balance = (
+                gap.first_version - 1,
+                0,
+                balance - (0 if gap.brought_forward else gap.amount),
+            )
             continue
-        if change.balance != balance + sum(amount for _, amount in change.lines[:skip]):
-            raise HistoryError(f"version {version} of account {start.account} does not add up", "unbalanced")
+        if skip >= len(change.lines) or change.balance != balance + sum(
+            amount for _, amount in change.lines[:skip]
+        ):
+            raise _unbalanced(start.account, version)
+        later = change
         id, when = str(TxId(change.session, change.number)), time_of(change.time_ms)
         taken = change.lines[skip : None if request.whole_bulks else skip + room]
         for partner, amount in taken:
@@ -103,4 +130,5 @@ async def _read_page(changes: AccountChanges, start: Cursor, request: Request, i
             version, skip = version - 1, 0
     rest = start._replace(version=version, skip=skip, balance=balance)
     next_page = str(rest) if version > start.floor else None
-    return Statement(start.account, lines, gaps, balance, start.balance, not gaps, next_page)
+    page = Statement(start.account, lines, gaps, balance, start.balance, not gaps, next_page)
+    return replace(page, closing_known=top.is_known, closing_time=top.time)

@@ -36,6 +36,10 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     legs: int | None = None
     """Of each line's transaction. Release 0.7 does not say."""
 
+    @property
+    def balance_before(self) -> int:
+        return self.balance - sum(amount for _, amount in self.lines)
+
 
 class Transfer(msgspec.Struct, frozen=True, gc=False):
     slot: Slot
@@ -186,6 +190,11 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
         """In the order of their slots. Within a slot, those of bulks come last."""
         of_bulks = (transfer for bulk in self.bulks for transfer in bulk.transfers())
         return heapq.merge(self.singles.transfers(), of_bulks, key=attrgetter("slot"))
+
+    def outer_times_ms(self) -> tuple[int, int] | None:
+        """The earliest and the latest time of its commits."""
+        times_ms = [*self.singles.times_ms.values.tolist(), *(bulk.time_ms for bulk in self.bulks)]
+        return (min(times_ms), max(times_ms)) if times_ms else None
 
     def versions(self) -> tuple[Integers, Integers]:
         """The account of each leg, and its version."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import product
 from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from consensus.history.times import Times
 from consensus.protocol.types import Slot
 
 Cause = Literal["restore", "upgrade", "retention", "lost", "unreachable"]
@@ -34,12 +36,17 @@ class Span(NamedTuple):
 
 
 class Holdings(msgspec.Struct, frozen=True):
-    """The reply to ``history_holdings``. An established leader has applied every slot that a client saw."""
+    """The reply to ``history_holdings``. An established leader has applied every slot that a client saw.
+
+    It lacks the slots ``aside``, but takes them back if all its peers lack them too.
+    """
 
     spans: list[Span]
     excuses: Excuses
     applied: Slot
     leads: bool
+    times: Times = Times()
+    aside: list[Span] = []
 
     def has(self, slot: Slot) -> bool:
         return any(span.has(slot) for span in self.spans)
@@ -63,6 +70,18 @@ def without(whole: Span, spans: Iterable[Span]) -> list[Span]:
         parts.append(Span(first, min(span.first - 1, whole.last)))
         first = max(first, span.last + 1)
     return [part for part in (*parts, Span(first, whole.last)) if part.first <= part.last]
+
+
+def common(spans: Iterable[Span], others: Iterable[Span]) -> list[Span]:
+    """The slots that are in both."""
+    pairs = product(joined(spans), joined(others))
+    parts = (Span(max(a.first, b.first), min(a.last, b.last)) for a, b in pairs)
+    return [part for part in parts if part.first <= part.last]
+
+
+def edges(spans: Iterable[Span], excuses: Excuses) -> list[Slot]:
+    """The slots after which the log or a gap begins, or a gap ends or changes its cause."""
+    return [0, *excuses.values(), *(edge for span in spans for edge in (span.first - 1, span.last))]
 
 
 def widest(*all_excuses: Excuses) -> Excuses:

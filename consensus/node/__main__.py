@@ -16,6 +16,7 @@ import socket
 import sys
 from collections.abc import Sequence
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -42,6 +43,7 @@ from consensus.storage.breakable_files import NEMESIS_VARIABLE, BreakableFiles
 from consensus.storage.errors import FolderInUse, FolderOutdated, StorageError, WrongFolder
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
+from consensus.storage.history import make_room_for_start
 
 if TYPE_CHECKING:
     from consensus.protocol.topology import Topology
@@ -108,7 +110,8 @@ async def _run_node(
 
     first_ballot = Ballot(1, topology.cluster_by_node[node_id].first_leader)
     files = BreakableFiles() if os.environ.get(NEMESIS_VARIABLE) else Files()
-    folder = NodeFolder(data_dir, node_id, first_ballot, topology.limits.segment_bytes, files)
+    make_room = partial(make_room_for_start, files, topology)
+    folder = NodeFolder(data_dir, node_id, first_ballot, topology.limits.segment_bytes, files, make_room)
     try:
         node = Node(node_id, topology, folder, bootstrap, secret, sites)
         loop = asyncio.get_running_loop()

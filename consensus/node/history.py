@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
+import time
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
@@ -20,11 +21,13 @@ from typing import Final, TypeVar
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.replica.replica import Replica
 from consensus.history.blocks import Block, Change, Chunk, Found, Sealed
-from consensus.history.holdings import BUSY, Excuses, Holdings, Span, joined, widest, without
+from consensus.history.holdings import BUSY, Excuses, Holdings, Span, common, edges, joined, widest, without
+from consensus.history.times import Times, merged
 from consensus.node.notes import Notes
 from consensus.protocol.types import AccountId, Slot
 from consensus.storage.files import Files, run_in_thread
-from consensus.storage.history import File, HistoryFiles, Unreadable
+from consensus.storage.history import HistoryFiles, Unreadable
+from consensus.storage.history_file import File
 
 T = TypeVar("T")
 
@@ -65,21 +68,21 @@ class History:
         topology, state = replica.topology, replica.machine.state
         is_restored = is_new or any(ancestor.slot == state.slot for ancestor in state.origin.ancestors[:1])
         first_excuses: Excuses = {"restore" if is_restored else "upgrade": state.slot} if state.slot else {}
-        self.files = HistoryFiles(
-            files, incarnation, topology.limits.history_bytes, topology.accounts, first_excuses
-        )
+        self.files = HistoryFiles(files, incarnation, topology, first_excuses)
+        # An idle cluster has no slot to tell when it began. The first leader's clock will stamp its slots.
+        tells_time = is_new and replica.ctx.me == replica.ctx.cluster.first_leader
+        self.files.begin(state.slot, Times([(state.slot, time.time_ns() // 1_000_000)] if tells_time else []))
         self.may_have_gaps = asyncio.Event()
         self._replica = replica
         self._memory: list[Sealed] = []
         self._new_excuses: Excuses = {}
+        self._new_times = Times()
         self._queries = 0
         self._threads = asyncio.Semaphore(QUERIES_AT_ONCE)
         self._early_writer: threading.Thread | None = None
         prepared_bulks = dict(self.files.marks.prepared_bulks)
         self._notes = Notes(list(self.files.spans), prepared_bulks, self._seal, self._on_unknown_bulk)
         replica.machine.witness = self._notes
-        if is_new and state.slot:  # after a restart, the state of an old backup would not show its origin
-            self.write_soon()
 
     # --- noting and writing ------------------------------------------------------------------
 
@@ -92,6 +95,7 @@ class History:
     def _on_unknown_bulk(self, prepared: Prepared, slot: Slot) -> bool:
         """No node knows the transfers of a bulk in a backup. Those from before an upgrade, a peer may."""
         if prepared.slot <= self.excuses.get("restore", 0):
+            self._new_times = merged(self._new_times, Times(restored_bulks_ms=self._notes.latest_stamp[1]))
             return True
         if prepared.slot <= self.excuses.get("upgrade", 0):
             self.excuse({"upgrade": slot})
@@ -101,24 +105,38 @@ class History:
     def excuse(self, excuses: Excuses) -> None:
         self._new_excuses = widest(self._new_excuses, excuses)
 
+    def learn_from(self, peer: Holdings) -> None:
+        """Why and when slots are missing must still be known when all nodes have been replaced."""
+        self.excuse(peer.excuses)
+        self._new_times = merged(self._new_times, peer.times).near(
+            edges([*self._spans(), *peer.spans], self.excuses)
+        )
+
     def prepare_write(self) -> Callable[[], object]:
         """Returns the job for a thread, which stores everything that has been applied by now."""
         self._seal()
         notes, prepared = self._notes, self._replica.machine.state.cross.prepared
         notes.prepared_bulks = {tx: bulk for tx, bulk in notes.prepared_bulks.items() if tx in prepared}
+        bulks = list(notes.prepared_bulks.items())
         return partial(
-            self.files.write, tuple(self._memory), self.excuses, list(notes.prepared_bulks.items())
+            self.files.write_before_checkpoint, tuple(self._memory), self.excuses, self.times(), bulks
         )
 
     def write_soon(self) -> None:
         """A peer gets this node's state, and skips slots. After a crash, nobody might apply them again."""
         if self._early_writer is None or not self._early_writer.is_alive():
             self._seal()
-            job = partial(self.files.write, tuple(self._memory), self.excuses)
+            job = partial(self.files.write, tuple(self._memory), self.excuses, self.times())
             self._early_writer = run_in_thread(job, "history")
 
     def on_checkpoint_done(self, slot: Slot) -> None:
         self._memory = [block for block in self._memory if block.span.last > slot]
+        self._notes.stamps = [stamp for stamp in self._notes.stamps if stamp[0] >= slot]
+        self.may_have_gaps.set()
+
+    async def check(self) -> None:
+        """See ``HistoryFiles.check``."""
+        await on_a_thread(self.files.check)
         self.may_have_gaps.set()
 
     # --- what it has -------------------------------------------------------------------------
@@ -127,14 +145,29 @@ class History:
     def excuses(self) -> Excuses:
         return widest(self.files.marks.excuses, self._new_excuses)
 
+    def _spans(self) -> list[Span]:
+        return joined([*self.files.spans, *(block.span for block in self._memory), *self._notes.spans])
+
+    def times(self) -> Times:
+        notes = self._notes
+        noted = Times([*notes.stamps, notes.latest_stamp] if notes.stamps else [])
+        return merged(self.files.marks.times, self._new_times, noted).near(edges(self._spans(), self.excuses))
+
     def holdings(self) -> Holdings:
-        spans = joined([*self.files.spans, *(block.span for block in self._memory), *self._notes.spans])
-        return Holdings(spans, self.excuses, self._replica.applied, self._replica.leads)
+        replica = self._replica
+        return Holdings(
+            self._spans(), self.excuses, replica.applied, replica.leads, self.times(), self.gaps_aside()
+        )
 
     def gaps(self) -> list[Span]:
         """The applied slots that it lacks, without those that it has dropped or that precede a restore."""
         first = max(self.files.marks.dropped, self.excuses.get("restore", 0)) + 1
-        return without(Span(first, self._replica.applied), self.holdings().spans)
+        return without(Span(first, self._replica.applied), self._spans())
+
+    def gaps_aside(self) -> list[Span]:
+        """The gaps that were set aside. What a peer has dropped can no longer be told from another log."""
+        undropped = Span(self.excuses.get("retention", 0) + 1, self._replica.applied)
+        return common(common((file.span for file in self.files.aside), [undropped]), self.gaps())
 
     # --- queries -----------------------------------------------------------------------------
 

@@ -13,13 +13,15 @@ from typing import Final
 
 from consensus.client.history import Replicas
 from consensus.history.blocks import Sealed
-from consensus.history.holdings import Span, without
+from consensus.history.holdings import Span, common, without
 from consensus.node.history import History, on_a_thread
 from consensus.protocol.types import NodeId
 
 RETRY_S: Final = 1.0
 RETRY_MAX_S: Final = 30.0
 """After a failed write, the pause doubles up to this."""
+CHECK_S: Final = 30.0
+"""How often the files and the free space are checked."""
 
 _log = logging.getLogger(__name__)
 
@@ -34,15 +36,16 @@ class Filling:
         self._lacked_by: dict[NodeId, list[Span]] = {peer: [] for peer in peers}
         """The slots that each peer is known to lack. A gap is final if all lack it."""
         self._pause_s = RETRY_S
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._tasks = [asyncio.create_task(work) for work in (self._run(), self._keep_checking())]
 
     def stop(self) -> None:
-        self._task.cancel()
+        for task in self._tasks:
+            task.cancel()
 
     @property
     def is_active(self) -> bool:
-        """Whether there is a gap that a peer may still have."""
-        return any(
+        """Whether there is a gap that a peer may still have, or that this node may take back."""
+        return bool(self._history.gaps_aside()) or any(
             without(gap, lacked) for gap in self._history.gaps() for lacked in self._lacked_by.values()
         )
 
@@ -53,12 +56,18 @@ class Filling:
             "missing_slots": sum(gap.last - gap.first + 1 for gap in self._history.gaps()),
             "bytes": self._history.files.size,
             "trouble": self._history.files.trouble,
+            "gives_way": self._history.files.room.gives_way,
         }
 
     def ask_again(self, peer: NodeId) -> None:
         """It has connected. If it was upgraded, it has noted the slots of its journal."""
         self._lacked_by[peer] = []
         self._history.may_have_gaps.set()
+
+    async def _keep_checking(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_S)
+            await self._history.check()
 
     async def _run(self) -> None:
         while True:
@@ -80,7 +89,7 @@ class Filling:
         history, gaps = self._history, self._history.gaps()
         await peers.survey()
         for holdings in peers.holdings.values():
-            history.excuse(holdings.excuses)
+            history.learn_from(holdings)
         blocks: list[Sealed] = []
         for gap in reversed(gaps):
             slot = peers.last_held(gap.last)
@@ -96,12 +105,25 @@ class Filling:
                     blocks = []
                 slot = peers.last_held(block.span.first - 1)
         await self._store(blocks)
+        await self._take_back(peers)
         for peer, holdings in peers.holdings.items():  # one that is behind may yet apply further slots
-            self._lacked_by[peer] = without(Span(1, holdings.applied), holdings.spans)
+            self._lacked_by[peer] = without(Span(1, holdings.applied), [*holdings.spans, *holdings.aside])
         for peer in peers.outdated:
             self._lacked_by[peer] = gaps
 
+    async def _take_back(self, peers: Replicas) -> None:
+        """What was set aside, and what no peer has or will apply, is the only copy."""
+        spans = [] if peers.silent else self._history.gaps_aside()
+        for holdings in peers.holdings.values():
+            spans = common(spans, without(Span(1, holdings.applied), holdings.spans))
+        if spans:
+            await self._write(partial(self._history.files.take_back, spans))
+
     async def _store(self, blocks: list[Sealed]) -> bool:
-        is_stored = await on_a_thread(partial(self._history.files.write, blocks, self._history.excuses))
+        history = self._history
+        return await self._write(partial(history.files.write, blocks, history.excuses, history.times()))
+
+    async def _write(self, job: Callable[[], bool]) -> bool:
+        is_stored = await on_a_thread(job)
         self._pause_s = RETRY_S if is_stored else min(RETRY_MAX_S, 2 * self._pause_s)
         return is_stored

@@ -17,6 +17,7 @@ import numpy as np
 from consensus.core.bank.twophase_state import Prepared
 from consensus.history.blocks import Block, BulkCommit, Column, Singles
 from consensus.history.holdings import Span, without
+from consensus.history.times import Stamp
 from consensus.protocol.messages.bulk import PackedBulk
 from consensus.protocol.messages.packed import Flat, Pairs
 from consensus.protocol.messages.packed_arrays import pack, unpack
@@ -52,6 +53,8 @@ class Notes:
         on_unknown_bulk: Callable[[Prepared, Slot], bool],
     ) -> None:
         self.prepared_bulks = prepared_bulks
+        self.stamps: list[Stamp] = []
+        """Of the ends of its blocks, any of which may come to border on a gap."""
         self._excluded = excluded
         self._on_full, self._on_unknown_bulk = on_full, on_unknown_bulk
         self._slot: Slot = 0
@@ -70,6 +73,8 @@ class Notes:
             self._on_full()
             self._first = slot
         self._slot, self._time_ms = slot, stamp_us // 1_000
+        if slot == self._first:
+            self.stamps.append((slot - 1, self._time_ms))
 
     def on_single(self, session: SessionId, number: int, legs: tuple[int, ...], values: Flat) -> None:
         index = self._session_indexes[session]
@@ -108,6 +113,11 @@ class Notes:
             self.on_bulk(prepared.tx, bulk, prepared.statuses, values)
         elif not self._on_unknown_bulk(prepared, self._slot):
             self._excluded.append(Span(self._slot, self._slot))
+            self.stamps += [(self._slot - 1, self._time_ms), self.latest_stamp]
+
+    @property
+    def latest_stamp(self) -> Stamp:
+        return self._slot, self._time_ms
 
     @property
     def spans(self) -> list[Span]:
@@ -125,6 +135,8 @@ class Notes:
         try:
             return self.blocks()
         finally:
+            if self._slot >= self._first:
+                self.stamps.append(self.latest_stamp)
             self._begin_block()
             self._excluded = [span for span in self._excluded if span.last > self._slot]
 

@@ -309,6 +309,7 @@ class CommandHandler:
                 _ChangesArgs,
                 lambda args, wire: self._history(args).search(args.account, args.low, args.high, args.lines),
             ),
+            "history_check": (_Args, lambda args, wire: node.engine.history.check()),
             "nemesis": (Tampering, self._nemesis),
             "hash": (_HashArgs, lambda args, wire: inspect.hash_at(node.replica, args.slot)),
             "counters": (_CountersArgs, lambda args, wire: node.counters(args.reset)),

@@ -14,6 +14,8 @@ import errno
 import fcntl
 import logging
 import os
+import shutil
+import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -64,6 +66,18 @@ class Files:
     """Whether a sync can flush the disk's own cache (macOS)."""
     _can_sync_folder = True
     """Whether one folder can be synced. If not, all file systems are synced instead."""
+    room_maker: Callable[[int], None] | None = None
+    """Deletes what can be spared, if the disk lacks so many bytes."""
+
+    def free_bytes(self, path: Path) -> int:
+        """What can still be written there. Some network file systems do not tell their size."""
+        usage = shutil.disk_usage(path)
+        return usage.free if usage.total else sys.maxsize
+
+    def make_room(self, size: int) -> None:
+        """Call this before a write that the node cannot do without. A failed sync must not be retried."""
+        if self.room_maker is not None:
+            self.room_maker(size)
 
     def open(self, path: Path) -> int:
         """Create or truncate a file, and open it for reading and writing."""

@@ -21,7 +21,7 @@ import logging
 import os
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -63,6 +63,7 @@ class NodeFolder:
 
     Args:
         first: the first ballot. A new incarnation starts as if the node had promised it.
+        before_opening: :meth:`start` calls it with the active incarnation's folder, before it writes there.
 
     Raises:
         FolderInUse: another process uses the folder.
@@ -70,7 +71,13 @@ class NodeFolder:
     """
 
     def __init__(
-        self, data: Path, node: NodeId, first: Ballot, segment_bytes: int, files: Files | None = None
+        self,
+        data: Path,
+        node: NodeId,
+        first: Ballot,
+        segment_bytes: int,
+        files: Files | None = None,
+        before_opening: Callable[[Path], None] | None = None,
     ) -> None:
         self.path = data / f"node-{node}"
         self.files = files or Files()
@@ -78,6 +85,7 @@ class NodeFolder:
         """As it is on disk, from :meth:`start` on."""
         self._node = node
         self._first_ballot = first
+        self._before_opening = before_opening
         self._segment_bytes = max(segment_bytes, segments.SEGMENT_BYTES_MIN)
         try:
             self.path.mkdir(parents=True, exist_ok=True)
@@ -128,6 +136,8 @@ class NodeFolder:
             if shape is not None:
                 self._record_shape(shape, has_data=any(incarnations))
             if incarnations:
+                if self._before_opening is not None:
+                    self._before_opening(self._incarnation_folder(max(incarnations)))
                 opened_incarnation = self._open(max(incarnations))
                 if opened_incarnation.life_of(self._node) < life:
                     self.files.close(opened_incarnation.journal.current.fd)

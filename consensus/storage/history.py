@@ -2,11 +2,13 @@
 
 Layout, in the folder of an incarnation::
 
-    history/<first>-<last>.blocks   the blocks of these slots, after the length of their head and the head
+    history/<first>-<last>.blocks   the blocks of these slots; see history_file.py
+    history/<first>-<last>.aside    the same, but perhaps of another log; see ``HistoryFiles.begin``
     history.marks                   the ``Marks``
+    history.floor-<bytes>           see history_room.py
 
 A failing disk stops nothing here: ``trouble`` says what has happened, and the slots become a gap.
-Only :meth:`HistoryFiles.__init__` is for the event loop; the other methods are for threads.
+Only ``__init__`` and ``begin`` are for the event loop; the other methods are for threads.
 """
 
 from __future__ import annotations
@@ -16,25 +18,29 @@ import re
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from operator import attrgetter
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import Final
 
 import msgspec
-import numpy as np
 from msgspec.structs import replace
 
-from consensus.history.blocks import Block, Column, Damaged, Sealed, checked, seal
-from consensus.history.holdings import Excuses, Span, joined, widest, without
+from consensus.history.blocks import Block, Damaged, Sealed, checked, seal
+from consensus.history.holdings import Excuses, Span, common, edges, joined, widest, without
+from consensus.history.times import Stamp, Times, merged
 from consensus.protocol.messages.bulk import PackedBulk
+from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, Slot, TxId
+from consensus.storage import history_file
 from consensus.storage.files import Files
+from consensus.storage.history_file import File
+from consensus.storage.history_room import Room
 
 FILE_BYTES_MAX: Final = 4 << 20
 FILES_MIN: Final = 8
 """With a small bound, files are smaller, so that dropping one does not take most of the history."""
-_PAGE_BYTES: Final = 4_096
-_LENGTH_BYTES: Final = 4
-_NAME: Final = re.compile(r"(\d{1,19})-(\d{1,19})\.blocks")
+_NAME: Final = re.compile(r"(\d{1,19})-(\d{1,19})\.(blocks|aside)")
+_by_span: Final = attrgetter("span")
 
 _log = logging.getLogger(__name__)
 
@@ -47,45 +53,35 @@ class Marks(msgspec.Struct, frozen=True):
     """``dropped`` is the last slot that this node has dropped for room.
 
     ``prepared_bulks`` has the transfers of the bulks that were undecided when the newest file was written.
+    ``written`` is the last slot that the files had then. Release 0.7 wrote neither that nor ``times``.
     """
 
     excuses: Excuses = {}
     dropped: Slot = 0
     prepared_bulks: list[tuple[TxId, PackedBulk]] = []
+    times: Times = Times()
+    written: Slot | None = None
 
 
-class _Head(msgspec.Struct, array_like=True):
-    """The span and size of each block, and the lowest version of each account, so that queries skip files."""
-
-    blocks: list[tuple[Span, int]]
-    accounts: Column
-    versions: Column
-
-
-class File(NamedTuple):
-    span: Span
-    size: int
-
-    @property
-    def name(self) -> str:
-        return f"{self.span.first:012}-{self.span.last:012}.blocks"
+def make_room_for_start(files: Files, topology: Topology, incarnation: Path) -> None:
+    """Call this before the checkpoint and the journal are opened, which needs room too."""
+    HistoryFiles(files, incarnation, topology, {}).make_room(topology.limits.segment_bytes)
 
 
 class HistoryFiles:
-    """``stored``, their ``spans`` and ``marks`` are replaced and never changed, so any thread may read them.
+    """Its attributes are replaced and never changed, so any thread may read them.
 
-    ``first_excuses`` hold if the history is new. ``accounts`` is the highest account id.
+    ``first_excuses`` hold if the history is new. From now on, ``files`` asks this history for room.
     """
 
-    def __init__(
-        self, files: Files, incarnation: Path, bytes_max: int, accounts: int, first_excuses: Excuses
-    ) -> None:
-        self._set_stored([])
+    def __init__(self, files: Files, incarnation: Path, topology: Topology, first_excuses: Excuses) -> None:
+        self._set_files([], [])
         self.marks = Marks(first_excuses)
+        self.room = Room(files, incarnation, topology.limits)
         self.trouble = ""
         self.is_closed = False
-        self.file_bytes = min(FILE_BYTES_MAX, bytes_max // FILES_MIN)
-        self._files, self._bytes_max, self._accounts = files, bytes_max, accounts
+        self.file_bytes = min(FILE_BYTES_MAX, topology.limits.history_bytes // FILES_MIN)
+        self._files, self._accounts = files, topology.accounts
         self._folder, self._marks_path = incarnation / "history", incarnation / "history.marks"
         self._written_marks: Marks | None = None
         self._lock = threading.RLock()
@@ -95,21 +91,33 @@ class HistoryFiles:
             self.marks = self._written_marks = msgspec.msgpack.decode(checked(data), type=Marks)
         with self._surviving("listing", self._folder), suppress(FileNotFoundError):
             self._list()
+        files.room_maker = self.make_room
 
     def _list(self) -> None:
-        found = []
+        found: dict[str, list[File]] = {"blocks": [], "aside": []}
         for name in self._files.names(self._folder):
+            path = self._folder / name
             if match := _NAME.fullmatch(name):
-                found.append(File(Span(int(match[1]), int(match[2])), (self._folder / name).stat().st_size))
+                found[match[3]].append(File(path, Span(int(match[1]), int(match[2])), path.stat().st_size))
             elif name.endswith(".new"):
-                with self._surviving("removing", self._folder / name):
-                    self._files.remove(self._folder / name)
-        self._set_stored(found)
+                with self._surviving("removing", path):
+                    self._files.remove(path)
+        self._set_files(found["blocks"], found["aside"])
 
-    def _set_stored(self, files: Iterable[File]) -> None:
-        self.stored = tuple(sorted(files))
+    def _set_files(self, stored: Iterable[File], aside: Iterable[File]) -> None:
+        self.stored, self.aside = tuple(sorted(stored, key=_by_span)), tuple(sorted(aside, key=_by_span))
         self.spans = joined(file.span for file in self.stored)
-        self.size = sum(file.size for file in self.stored)
+        self.size = sum(file.size for file in (*self.stored, *self.aside))
+
+    def _forget(self, gone: Iterable[File]) -> None:
+        gone = set(gone)
+        self._set_files(set(self.stored) - gone, set(self.aside) - gone)
+
+    def _remove(self, gone: Sequence[File]) -> None:
+        if gone:
+            self._forget(gone)
+        for file in gone:
+            self._files.remove(file.path)
 
     @contextmanager
     def _surviving(self, action: str, path: Path) -> Iterator[None]:
@@ -125,12 +133,78 @@ class HistoryFiles:
             _log.error("the history may have a gap until peers fill it: %s", trouble, exc_info=is_defect)
         self.trouble = trouble
 
+    # --- slots that may be of another log ----------------------------------------------------
+
+    def begin(self, checkpoint: Slot, times: Times) -> None:
+        """Set aside the slots beyond the checkpoint, and apply the bound.
+
+        If a copy was put back over the folder, these slots were undone, and the log will use their numbers
+        again. After a crash they are true, and may be the only copy; see :meth:`take_back`.
+        """
+        marks, retention = self.marks, self.marks.excuses.get("retention", 0)
+        self.marks = replace(
+            marks,
+            dropped=min(marks.dropped, checkpoint),
+            excuses=marks.excuses | {"retention": checkpoint} if retention > checkpoint else marks.excuses,
+            times=replace(marks.times, stamps=[each for each in marks.times.stamps if each[0] <= checkpoint]),
+        )
+        doubted = [file for file in self.stored if file.span.last > checkpoint]
+        self._forget(doubted)
+        with self._surviving("setting aside a part of", self._folder):
+            for file in doubted:
+                self._set_aside(file, checkpoint)
+            if marks.written is not None:  # the marks were put back too, and know nothing of later files
+                self._remove([file for file in self.aside if file.span.last > marks.written])
+            if doubted:
+                self._files.sync_folder(self._folder)
+        self.write([], {}, times)
+
+    def _set_aside(self, file: File, checkpoint: Slot) -> None:
+        if file.span.first <= checkpoint:
+            with self._surviving("writing", self._folder):
+                for group in self._groups(self._lacking_parts(file, [Span(1, checkpoint)])):
+                    self._add(*self._encoded(group))
+        path = file.path.with_suffix(".aside")
+        self._files.rename(file.path, path)
+        others = (each for each in self.aside if each.path != path)
+        self._set_files(self.stored, (*others, File(path, file.span, file.size)))
+
+    def take_back(self, spans: list[Span]) -> bool:
+        """Store these slots from the files that were set aside. Returns whether it has them now."""
+        with self._lock, self._surviving("reading", self._folder):
+            for file in self.aside:
+                if not (wanted := common([file.span], spans)):
+                    continue
+                with suppress(FileNotFoundError):
+                    if not self.write(self._lacking_parts(file, wanted), {}):
+                        break
+                if not self._has(wanted):  # it is damaged or gone
+                    self._remove([file])
+        return self._has(spans)
+
+    def _has(self, spans: list[Span]) -> bool:
+        return not any(without(span, self.spans) for span in spans)
+
+    def _lacking_parts(self, file: File, spans: list[Span]) -> list[Sealed]:
+        lacking = common(spans, without(file.span, self.spans))
+        return [
+            Sealed.of(block.open().within(part))
+            for block in file.intact_blocks()
+            for part in common([block.span], lacking)
+        ]
+
+    def _superseded(self, new: Sequence[Sealed] = ()) -> list[File]:
+        """The files set aside whose slots are all stored, or dropped by this node or a peer."""
+        settled = [Span(0, self.marks.excuses.get("retention", 0)), *self.spans, *map(_by_span, new)]
+        return [file for file in self.aside if not without(file.span, settled)]
+
     # --- writing ---------------------------------------------------------------------------
 
     def write(
         self,
         blocks: Sequence[Sealed],
         excuses: Excuses,
+        times: Times = Times(),  # noqa: B008  (it is frozen)
         prepared_bulks: list[tuple[TxId, PackedBulk]] | None = None,
     ) -> bool:
         """Store those of ``blocks`` that are neither stored nor dropped. Returns False if the disk fails.
@@ -139,19 +213,34 @@ class HistoryFiles:
         """
         is_written = False
         with self._lock, self._surviving("writing", self._folder):
-            self.marks = replace(self.marks, excuses=widest(self.marks.excuses, excuses))
+            marks = self.marks
+            self.marks = replace(
+                marks, excuses=widest(marks.excuses, excuses), times=merged(marks.times, times)
+            )
             present = [Span(0, self.marks.dropped), *self.spans]
             new_blocks = [block for block in blocks if without(block.span, present)]
+            superseded = self._superseded(new_blocks)
             for group in self._groups(new_blocks):
-                self._store(group)
-            self._make_room()
+                file, data = self._encoded(group)
+                self._keep_within_bound(superseded, file)
+                self._add(file, data)
+            self._remove(self._superseded())
+            self._keep_within_bound([])
             if prepared_bulks is not None:
                 self.marks = replace(self.marks, prepared_bulks=prepared_bulks)
-            if self.marks != self._written_marks and not self.is_closed:
-                self._replace(self._marks_path, seal(self.marks))
-                self._written_marks = self.marks
+            self._write_marks()
             self.trouble, is_written = "" if new_blocks else self.trouble, True
         return is_written
+
+    def write_before_checkpoint(
+        self, blocks: Sequence[Sealed], excuses: Excuses, times: Times, bulks: list[tuple[TxId, PackedBulk]]
+    ) -> None:
+        """Like :meth:`write`, with room for the checkpoint. The marks need some of that room too."""
+        with self._surviving("making room in", self._folder):
+            needed = self.room.checkpoint_bytes()
+            self.make_room(needed)
+            self.write(blocks, excuses, times, bulks)
+            self.make_room(needed)
 
     def _groups(self, blocks: list[Sealed]) -> Iterator[list[Sealed]]:
         """Consecutive blocks, each group for one file."""
@@ -166,17 +255,38 @@ class HistoryFiles:
         if group:
             yield group
 
-    def _store(self, blocks: list[Sealed]) -> None:
-        head = seal(self._head_of(blocks))
-        data = b"".join([len(head).to_bytes(_LENGTH_BYTES), head, *(block.data for block in blocks)])
-        file = File(Span(blocks[0].span.first, blocks[-1].span.last), len(data))
-        self._make_room(file)
+    def _encoded(self, blocks: list[Sealed]) -> tuple[File, bytes]:
+        data = history_file.encode(blocks, self._accounts)
+        span = Span(blocks[0].span.first, blocks[-1].span.last)
+        return File(self._folder / f"{span.first:012}-{span.last:012}.blocks", span, len(data)), data
+
+    def _add(self, file: File, data: bytes) -> None:
         if file.span.last > self.marks.dropped and not self.is_closed:
             if not self._folder.is_dir():
                 self._folder.mkdir()
                 self._files.sync_folder(self._folder.parent)
-            self._replace(self._folder / file.name, data)
-            self._set_stored((*self.stored, file))
+            self._replace(file.path, data)
+            self._set_files((*self.stored, file), self.aside)
+
+    def _write_marks(self) -> None:
+        times = merged(self.marks.times, Times(list(self._stamps_at_gaps())))
+        written = max((file.span.last for file in (*self.stored[-1:], *self.aside)), default=0)
+        self.marks = replace(
+            self.marks, times=times.near(edges(self.spans, self.marks.excuses)), written=written
+        )
+        if self.marks != self._written_marks and not self.is_closed:
+            self._replace(self._marks_path, seal(self.marks))
+            self._written_marks = self.marks
+
+    def _stamps_at_gaps(self) -> Iterator[Stamp]:
+        """Of the first and the last commit between each two gaps, unless the marks have these stamps."""
+        stamped = dict(self.marks.times.stamps)
+        for span in self.spans:
+            files = [file for file in self.stored if span.has(file.span.first)]
+            if span.first - 1 not in stamped:
+                yield from _stamp_of(files, span.first - 1, is_last=False)
+            if span.last not in stamped:
+                yield from _stamp_of(files[::-1], span.last, is_last=True)
 
     def _replace(self, path: Path, data: bytes) -> None:
         try:
@@ -184,57 +294,73 @@ class HistoryFiles:
         finally:  # on a full disk, the journal needs the room of a half-written file
             self._files.remove(path.with_name(f"{path.name}.new"))
 
-    def _head_of(self, blocks: list[Sealed]) -> _Head:
-        """An account's versions rise along the log, so the first block that has it has the lowest."""
-        is_new = np.ones(self._accounts + 1, np.bool_)
-        all_accounts, all_versions = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
-        for block in blocks:
-            accounts, versions = block.open().versions()
-            if len(legs := is_new[accounts].nonzero()[0]):
-                legs = legs[versions[legs].argsort()]
-                new_accounts, firsts = np.unique(accounts[legs], return_index=True)
-                all_accounts.append(new_accounts)
-                all_versions.append(versions[legs[firsts]])
-                is_new[new_accounts] = False
-        columns = (Column.of(np.concatenate(each)) for each in (all_accounts, all_versions))
-        return _Head([(block.span, len(block.data)) for block in blocks], *columns)
+    # --- room --------------------------------------------------------------------------------
 
-    def _make_room(self, *new: File) -> None:
+    def make_room(self, needed: int) -> None:
+        """The journal or the checkpoint will write ``needed`` bytes, and the node stops if that fails."""
+        with self._surviving("making room in", self._folder):
+            if not self.room.lack(needed):
+                return
+            with self._lock:
+                dropped = self.marks.dropped
+                self._keep_within_bound([])
+                if lack := self.room.lack(needed):
+                    files = sorted((*self.stored, *self.aside), key=_by_span)
+                    sizes = [file.size_on_disk for file in files]
+                    if count := self.room.give_up(sum(sizes), lack, sizes):
+                        self._drop_through(files[count - 1])
+                if self.marks.dropped != dropped:
+                    self._write_marks()
+
+    def _keep_within_bound(self, superseded: list[File], *new: File) -> None:
         """Drop the oldest slots, which may be those of ``new``, until the rest is within the bound."""
-        room = self._bytes_max
-        for file in sorted((*self.stored, *new), reverse=True):
-            room -= -(-file.size // _PAGE_BYTES) * _PAGE_BYTES
+        gave_way = self.room.gives_way
+        room = self.room.bound(_size_on_disk(*self.stored, *self.aside), _size_on_disk(*new))
+        if self.room.gives_way and not gave_way:
+            _log.warning("the disk is nearly full: the history stops growing, and drops its oldest slots")
+        counted = [*self.stored, *new, *(file for file in self.aside if file not in superseded)]
+        newest = max((file.span.last for file in (*self.stored, *new)), default=0)
+        # What was set aside ahead of the log may be false, and so must not displace what is true.
+        while _size_on_disk(*counted) > room and counted[-1].span.first > newest:
+            self._remove([counted.pop()])
+        for file in sorted(counted, key=_by_span, reverse=True):
+            room -= file.size_on_disk
             if room < 0:
-                dropped = max(self.marks.dropped, file.span.last)
-                self.marks = replace(
-                    self.marks, dropped=dropped, excuses=widest(self.marks.excuses, {"retention": dropped})
-                )
+                self._drop_through(file)
                 break
-        while self.stored and self.stored[0].span.last <= self.marks.dropped:
-            oldest = self.stored[0]
-            self._set_stored(self.stored[1:])
-            self._files.remove(self._folder / oldest.name)
+        self._remove([file for file in self.stored if file.span.last <= self.marks.dropped])
+
+    def _drop_through(self, file: File) -> None:
+        """Drop ``file`` and all older ones. The slots of a file that was set aside may yet be noted again."""
+        older = [each for each in (*self.stored, *self.aside) if each.span.last <= file.span.last]
+        trusted = [each for each in (*older, file) if each not in self.aside]
+        if trusted:
+            marks, newest = self.marks, max(trusted, key=_by_span)
+            dropped = max(marks.dropped, newest.span.last)
+            self.marks = replace(
+                marks,
+                dropped=dropped,
+                excuses=widest(marks.excuses, {"retention": dropped}),
+                times=merged(marks.times, Times(_stamp_of([newest], newest.span.last, is_last=True))),
+            )
+        self._remove(older)
 
     # --- reading ---------------------------------------------------------------------------
 
     def blocks_with(self, file: File, account: AccountId, high: int) -> Iterator[Block]:
-        """The blocks of ``file``, newest first; none if it has no version of ``account`` up to ``high``."""
-        with self._discarding_if_damaged(file), (self._folder / file.name).open("rb") as stream:
-            head = _read_head(stream, file)
-            if any(head.versions[i] <= high for i in head.accounts.find(account)):
-                offset = stream.tell() + sum(size for _, size in head.blocks)
-                for span, size in reversed(head.blocks):
-                    offset = stream.seek(offset - size)
-                    yield Sealed(span, stream.read(size)).open()
+        with self._discarding_if_damaged(file):
+            yield from file.blocks_with(account, high)
 
-    def block_of(self, file: File, slot: Slot) -> Sealed | None:
-        with self._discarding_if_damaged(file), (self._folder / file.name).open("rb") as stream:
-            for span, size in _read_head(stream, file).blocks:
-                if span.has(slot):
-                    checked(data := stream.read(size))
-                    return Sealed(span, data)
-                stream.seek(size, 1)
-        return None
+    def block_of(self, file: File, slot: Slot) -> Sealed:
+        with self._discarding_if_damaged(file):
+            return file.block_of(slot)
+
+    def check(self) -> None:
+        """Notice files that were deleted or cut short, and whether the disk has the reserve."""
+        for file in self.stored:
+            with suppress(Unreadable), self._discarding_if_damaged(file):  # ``trouble`` has the reason
+                file.check_length()
+        self.write([], {})
 
     @contextmanager
     def _discarding_if_damaged(self, file: File) -> Iterator[None]:
@@ -243,28 +369,27 @@ class HistoryFiles:
         except (FileNotFoundError, Damaged) as error:
             with self._lock:
                 if file in self.stored:  # or else it was dropped meanwhile
-                    self._set_stored(each for each in self.stored if each != file)
-                    with self._surviving("renaming", self._folder / file.name), suppress(FileNotFoundError):
-                        self._files.rename(self._folder / file.name, self._folder / "damaged")
-                        self.write(list(_intact_blocks(self._folder / "damaged", file)), {})
-                    self._report("reading", self._folder / file.name, error)
+                    self._forget([file])
+                    with self._surviving("renaming", file.path), suppress(FileNotFoundError):
+                        damaged = File(self._folder / "damaged", file.span, file.size)
+                        self._files.rename(file.path, damaged.path)
+                        self.write(list(damaged.intact_blocks()), {})
+                    self.write([], {})  # for the times around the new gap
+                    self._report("reading", file.path, error)
             raise Unreadable(self.trouble) from error
         except OSError as error:
-            self._report("reading", self._folder / file.name, error)
+            self._report("reading", file.path, error)
             raise Unreadable(self.trouble) from error
 
 
-def _intact_blocks(path: Path, file: File) -> Iterator[Sealed]:
-    with path.open("rb") as stream, suppress(Damaged):
-        for span, size in _read_head(stream, file).blocks:
-            with suppress(Damaged):
-                checked(data := stream.read(size))
-                yield Sealed(span, data)
+def _size_on_disk(*files: File) -> int:
+    return sum(file.size_on_disk for file in files)
 
 
-def _read_head(stream: BinaryIO, file: File) -> _Head:
-    length = min(file.size, int.from_bytes(stream.read(_LENGTH_BYTES)))
-    head = msgspec.msgpack.decode(checked(stream.read(length)), type=_Head)
-    if Span(head.blocks[0][0].first, head.blocks[-1][0].last) != file.span:
-        raise Damaged("it has other slots than its name says")
-    return head
+def _stamp_of(files: list[File], slot: Slot, is_last: bool) -> list[Stamp]:
+    """With the outermost commit of the first of ``files`` that has any. Queries report unreadable files."""
+    with suppress(OSError, Damaged):
+        for file in files:
+            if (time_ms := file.outermost_time_ms(is_last)) is not None:
+                return [(slot, time_ms)]
+    return []

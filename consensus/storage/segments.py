@@ -122,6 +122,7 @@ def prepare(files: Files, folder: Path, identity: SegmentId, size: int) -> int:
 
     The file gets its final name later (see :func:`publish`).
     """
+    files.make_room(size)
     fd = files.open(_temporary_path(folder, identity.number))
     try:
         files.write(fd, encode_header(identity), 0)

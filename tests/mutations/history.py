@@ -3,7 +3,7 @@
 from consensus.node.history import History
 from consensus.node.history_filling import Filling
 from consensus.node.notes import Notes
-from consensus.storage import history as history_files
+from consensus.storage import history_file
 
 
 def a_restart_notes_a_transfer_twice(patch):
@@ -38,11 +38,11 @@ def gaps_are_never_filled(patch):
 
 def a_file_claims_too_high_a_version(patch):
     """Queries skip a file that has the version which they seek."""
-    head_of = history_files.HistoryFiles._head_of
+    head_of = history_file._head_of
 
-    def with_higher_versions(files, blocks):
-        head = head_of(files, blocks)
-        head.versions = history_files.Column.of(head.versions.values + 1)
+    def with_higher_versions(blocks, highest_account):
+        head = head_of(blocks, highest_account)
+        head.versions = history_file.Column.of(head.versions.values + 1)
         return head
 
-    patch.setattr(history_files.HistoryFiles, "_head_of", with_higher_versions)
+    patch.setattr(history_file, "_head_of", with_higher_versions)

@@ -6,8 +6,10 @@ from msgspec.structs import astuple
 
 from consensus.client.history import Missing, replicas_of
 from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.client.statement import time_of
 from consensus.history.holdings import Span, without
 from tests.virtual.bank import until
+from tests.virtual.periods import check_discarded_period, check_periods, check_times, drop_oldest, now
 
 BUSIEST, OTHERS = 2, 6
 """So many statements are read. The export, which has all transfers, is compared as a whole."""
@@ -83,7 +85,8 @@ async def check_statements(bank, books, random, only_copies):
     await filled(bank)
     await check_replicas_agree(bank)
     certain, possible = _told(books)
-    single_ids = {str(single.id) for single in books.singles}
+    single_ids = {str(single.id): single for single in books.singles}
+    seen, whole = Counter(), {}
     async with bank.client() as client:
         await client.ready()
         transfers, missing = await exported(client)
@@ -113,7 +116,38 @@ async def check_statements(bank, books, random, only_copies):
                 Counter({k: n for k, n in rows.items() if k[0] == account}) for rows in (certain, possible)
             )
             _compare(own, *told, f"the statement of {account}", is_whole=not gaps)
-    return Counter({"statements": len(accounts), "lost history": len(missing)})
+            check_times(bank, lines, single_ids)
+            if not gaps:
+                whole[account] = lines
+        if not missing:
+            seen += await _check_periods_beside_retention(bank, client, whole, random)
+    return seen + Counter({"statements": len(accounts), "lost history": len(missing)})
+
+
+async def _check_periods_beside_retention(bank, client, whole, random):
+    """``whole`` has all lines of some accounts."""
+    seen, initial, accounts = Counter(), bank.topology.initial_balance, list(whole)[: BUSIEST + 1]
+    seen += await check_periods(bank, client, accounts[0], whole[accounts[0]], initial, random)
+    drop_oldest(bank, random)
+    whole_since = await _whole_since(bank, client)
+    for account in accounts:
+        seen += await check_periods(bank, client, account, whole[account], initial, random, whole_since)
+    return seen
+
+
+async def _whole_since(bank, client):
+    """The time by which each cluster with a gap has decided a transfer after it; None if none has a gap."""
+    ends = []
+    async with replicas_of(client) as clusters:
+        for replicas in clusters:
+            await replicas.survey()
+            for gap in replicas.missing(Span(1, replicas.applied))[-1:]:
+                blocks = [
+                    each async for each in replicas.all_blocks(replicas.applied, first=gap.span.last + 1)
+                ]
+                first = next((transfer for block in blocks for transfer in block.transfers()), None)
+                ends.append(time_of(first.time_ms) if first else now(bank))
+    return max(ends, default=None)
 
 
 async def check_after_restore(bank, balances, random, only_copies):
@@ -125,8 +159,13 @@ async def check_after_restore(bank, balances, random, only_copies):
         _, missing = await exported(client)
         assert all(each[2] == "restore" or _is_wiped(*each, only_copies) for each in missing), missing
         for account in random.sample(sorted(balances), 4):
-            _, gaps = await read_in_pages(client, account, None, balances[account])
+            lines, gaps = await read_in_pages(client, account, None, balances[account])
             assert {gap.cause for gap in gaps} <= {cause for *_, cause in missing}, gaps
+            if all(each[2] == "restore" for each in missing) and all(gap.brought_forward for gap in gaps):
+                await check_discarded_period(bank, client, account)
+                opening = balances[account] - sum(line.amount for line in lines)
+                whole_since = lines[-1].time if lines else now(bank)
+                await check_periods(bank, client, account, lines, opening, random, whole_since)
 
 
 def _compare(found, certain, possible, what, is_whole):

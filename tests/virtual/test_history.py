@@ -204,10 +204,10 @@ async def test_the_oldest_history_makes_room_and_is_not_fetched_again(bank):
         for node in (1, 2, 3):
             await restart(bank, node, wipes=True)
             await filled(bank)
-        kept = [path.name for path in files_of(bank, 1)]
+        oldest = files_of(bank, 1)[0]
         await restart(bank, 1)
         await filled(bank)
-        assert [path.name for path in files_of(bank, 1)] == kept
+        assert files_of(bank, 1)[0] == oldest
         assert [each.cause for each in (await client.statement(1)).gaps] == ["retention"]
 
 

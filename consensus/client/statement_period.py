@@ -1,0 +1,122 @@
+"""The versions of an account in a period, and whether the balances at its ends are known. Internal."""
+
+from __future__ import annotations
+
+import math
+import time
+from datetime import datetime
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from consensus.client.account_changes import AccountChanges
+from consensus.client.statement import Cursor, Gap, Request, Statement, time_of
+from consensus.history.blocks import Change
+
+_BEGUN_ANEW = "The bank was reset or restored, which discarded its earlier history."
+
+
+class Start(NamedTuple):
+    """Where a page begins. ``later`` is the next known change above it.
+
+    Unless ``is_known``, the cursor's balance is not that at the period's end, but that at ``time``.
+    """
+
+    cursor: Cursor
+    later: Change | None = None
+    is_known: bool = True
+    time: datetime | None = None
+
+
+class Period(NamedTuple):
+    """From ``since_ms`` to just before ``until_ms``. An open end is infinite."""
+
+    since_ms: float
+    until_ms: float
+
+    @classmethod
+    def of(cls, request: Request) -> Period:
+        since_ms, until_ms = request.since_ms, request.until_ms
+        return cls(-math.inf if since_ms is None else since_ms, math.inf if until_ms is None else until_ms)
+
+    async def first_page(self, changes: AccountChanges, now: Cursor, initial: int) -> Start:
+        """A gap at either end is inside if it may have transfers of the period."""
+        start = await self._top(changes, now, initial) if self.until_ms < math.inf else Start(now)
+        floor = await self._floor(changes, now) if self.since_ms > -math.inf else 0
+        return start._replace(cursor=start.cursor._replace(floor=floor))
+
+    async def _top(self, changes: AccountChanges, now: Cursor, initial: int) -> Start:
+        earlier, later = await _around(changes, now.version, self.until_ms)
+        above = now._replace(version=later.version - 1, balance=later.balance_before) if later else now
+        below = now._replace(version=earlier.version if earlier else 0)
+        if above.version == below.version:
+            return Start(above, later)
+        windows = changes.windows(earlier, later)
+        if all(window.first_ms >= self.until_ms for window in windows):
+            return Start(below._replace(balance=earlier.balance if earlier else initial))
+        last_ms = _or_now(max(window.last_ms for window in windows))
+        if last_ms < self.until_ms:
+            return Start(above, later)
+        return Start(above, later, is_known=False, time=time_of(last_ms))
+
+    async def _floor(self, changes: AccountChanges, now: Cursor) -> int:
+        earlier, later = await _around(changes, now.version, self.since_ms)
+        below, above = earlier.version if earlier else 0, later.version - 1 if later else now.version
+        is_gap_inside = above > below and any(
+            window.first_ms < self.until_ms and window.last_ms >= self.since_ms
+            for window in changes.windows(earlier, later)
+        )
+        return below if is_gap_inside else above
+
+    def with_opening(self, page: Statement, floor: int) -> Statement:
+        """Says which time the opening balance of a last page is from, if not from the period's beginning."""
+        if not page.results and not page.gaps:
+            return replace(page, opening_known=page.closing_known, opening_time=page.closing_time)
+        if not page.gaps or (gap := page.gaps[-1]).first_version > floor + 1:
+            return page
+        if gap.brought_forward:
+            return replace(page, opening_known=False, opening_time=gap.before or time_of(_or_now(math.inf)))
+        if self.since_ms == -math.inf:  # only the first page of a period need name it
+            is_known = not floor
+        else:
+            is_known = gap.after is not None and gap.after.timestamp() * 1_000 >= self.since_ms
+        return page if is_known else replace(page, opening_known=False, opening_time=gap.after)
+
+    def before_reset(self, page: Statement, began_ms: int | None) -> Statement:
+        """For a page that opens with version 0, in a bank that was reset or restored at ``began_ms``.
+
+        Before that time the account may have had any balance, and transfers that no version tells of.
+        """
+        began, latest_ms = None if began_ms is None else time_of(began_ms), began_ms or _or_now(math.inf)
+        if self.until_ms <= latest_ms and not page.results and not page.gaps:
+            gaps = [Gap("restore", 0, 1, 0, False, _BEGUN_ANEW, None, began)]
+            time = began or time_of(latest_ms)
+            page = replace(page, gaps=gaps, complete=False, closing_known=False, closing_time=time)
+            return replace(page, opening_known=False, opening_time=time)
+        if -math.inf < self.since_ms < latest_ms:
+            return replace(page, opening_known=False, opening_time=began)
+        return page
+
+
+def _or_now(time_ms: float) -> int:
+    return int(time_ms) if time_ms < math.inf else time.time_ns() // 1_000_000
+
+
+async def _around(changes: AccountChanges, top: int, time_ms: float) -> tuple[Change | None, Change | None]:
+    """The last known change before a time, and the next known one.
+
+    Clocks differ, so times may go back. The search halves at fixed versions, and so two ranges that meet at
+    this time end at the same line, unless a later commit gets an earlier time.
+    """
+    before = after = None
+    version = 0
+    for bit in reversed(range(top.bit_length())):
+        probe = version | 1 << bit
+        if probe <= top:
+            is_known = after is not None and probe >= after.version
+            change = after if is_known else await changes.newest(probe, above=version)
+            if change is not None and change.time_ms >= time_ms:
+                after = change
+            else:
+                version, before = probe, change or before
+    return before, after

@@ -1,0 +1,42 @@
+"""When the slots of a cluster's log were decided, as far as the ends of its history's gaps need it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+from consensus.protocol.types import Slot
+
+Stamp = tuple[Slot, int]
+"""A slot, and a time in milliseconds between the commits up to that slot and the later ones."""
+
+
+class Times(msgspec.Struct, frozen=True):
+    """A missing stamp only makes a gap seem longer, so release 0.7, which has none, is answered cautiously.
+
+    ``restored_bulks_ms`` is when the last bulk committed that was prepared in a backup. Its slot is no gap,
+    but its transfers are missing.
+    """
+
+    stamps: list[Stamp] = []
+    restored_bulks_ms: int = 0
+
+    def stamp_before(self, slot: Slot) -> Stamp | None:
+        """The latest stamp that precedes the commits of ``slot``."""
+        return max((stamp for stamp in self.stamps if stamp[0] < slot), default=None)
+
+    def stamp_after(self, slot: Slot) -> Stamp | None:
+        """The earliest stamp that follows the commits of ``slot``."""
+        return min((stamp for stamp in self.stamps if stamp[0] >= slot), default=None)
+
+    def near(self, edges: Iterable[Slot]) -> Times:
+        """Only the nearest stamps on both sides of each edge. An edge is the end of that slot."""
+        nearest = {stamp for edge in edges for stamp in (self.stamp_before(edge + 1), self.stamp_after(edge))}
+        return Times(sorted(filter(None, nearest)), self.restored_bulks_ms)
+
+
+def merged(*all_times: Times) -> Times:
+    """Of several stamps for one slot, the earliest is kept."""
+    stamps = dict(sorted((stamp for times in all_times for stamp in times.stamps), reverse=True))
+    return Times(sorted(stamps.items()), max((times.restored_bulks_ms for times in all_times), default=0))

@@ -1,0 +1,173 @@
+"""One file of a node's history: the length of its head, the head, and the blocks of consecutive slots."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import cache, partial
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple
+
+import msgspec
+import numpy as np
+
+from consensus.history.blocks import Block, Column, Damaged, Sealed, checked, seal
+from consensus.history.holdings import Span
+from consensus.protocol.types import AccountId, Slot
+
+ACCOUNTS_REMEMBERED: Final = 16
+_ABSENT: Final = math.inf
+"""The lowest version of an account that a file or a block does not have."""
+_PAGE_BYTES: Final = 4_096
+_LENGTH_BYTES: Final = 4
+
+
+class _Head(msgspec.Struct, array_like=True):
+    """The span and size of each block, and the lowest version of each account, so that queries skip files."""
+
+    blocks: list[tuple[Span, int]]
+    accounts: Column
+    versions: Column
+
+
+class _Place(NamedTuple):
+    span: Span
+    offset: int
+    size: int
+
+
+def encode(blocks: Sequence[Sealed], accounts: int) -> bytes:
+    """``accounts`` is the highest account id."""
+    head = seal(_head_of(blocks, accounts))
+    return b"".join([len(head).to_bytes(_LENGTH_BYTES), head, *(block.data for block in blocks)])
+
+
+def _head_of(blocks: Sequence[Sealed], highest_account: int) -> _Head:
+    """An account's versions rise along the log, so the first block that has it has the lowest."""
+    is_new = np.ones(highest_account + 1, np.bool_)
+    all_accounts, all_versions = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
+    for block in blocks:
+        accounts, versions = block.open().versions()
+        if len(legs := is_new[accounts].nonzero()[0]):
+            legs = legs[versions[legs].argsort()]
+            new_accounts, firsts = np.unique(accounts[legs], return_index=True)
+            all_accounts.append(new_accounts)
+            all_versions.append(versions[legs[firsts]])
+            is_new[new_accounts] = False
+    columns = (Column.of(np.concatenate(each)) for each in (all_accounts, all_versions))
+    return _Head([(block.span, len(block.data)) for block in blocks], *columns)
+
+
+class File:
+    """A file never changes, and one statement asks it many times. So it remembers what it has read.
+
+    The methods raise :class:`Damaged` and OSError.
+    """
+
+    def __init__(self, path: Path, span: Span, size: int) -> None:
+        self.path, self.span, self.size = path, span, size
+        self._places: list[_Place] = []
+        self._lowest_in_file: dict[AccountId, float] = {}
+        self._lowest_by_block: dict[AccountId, dict[_Place, float]] = {}
+
+    @property
+    def size_on_disk(self) -> int:
+        return -(-self.size // _PAGE_BYTES) * _PAGE_BYTES
+
+    def blocks_with(self, account: AccountId, high: int) -> Iterator[Block]:
+        """The blocks that may have versions of ``account`` up to ``high``, newest first."""
+        if self._lowest_version(account) > high:
+            return
+        known = self._lowest_by_block.setdefault(account, {})
+        with self.path.open("rb") as stream:
+            read = cache(partial(_read_block, stream))
+
+            def lowest_in(place: _Place) -> float:
+                if place not in known:
+                    accounts, versions = read(place).versions()
+                    own = versions[accounts == account]
+                    known[place] = int(own.min()) if len(own) else _ABSENT
+                return known[place]
+
+            for place in reversed(self._places[: _last_up_to(high, self._places, lowest_in) + 1]):
+                if known.get(place) != _ABSENT:
+                    yield read(place)
+
+    def block_of(self, slot: Slot) -> Sealed:
+        with self.path.open("rb") as stream:
+            return _read_sealed(stream, next(place for place in self._layout() if place.span.has(slot)))
+
+    def intact_blocks(self) -> Iterator[Sealed]:
+        with self.path.open("rb") as stream, suppress(Damaged):
+            for place in self._layout():
+                with suppress(Damaged):
+                    yield _read_sealed(stream, place)
+
+    def outermost_time_ms(self, is_last: bool) -> int | None:
+        """The time of its first or its last commit; None if it has none."""
+        with self.path.open("rb") as stream:
+            for place in self._layout()[:: -1 if is_last else 1]:
+                if times_ms := _read_block(stream, place).outer_times_ms():
+                    return times_ms[is_last]
+        return None
+
+    def check_length(self) -> None:
+        last = self._layout()[-1]
+        if self.path.stat().st_size < last.offset + last.size:
+            raise Damaged("it was cut short")
+
+    def _lowest_version(self, account: AccountId) -> float:
+        if (lowest := self._lowest_in_file.get(account)) is None:
+            head = self._read_head()
+            lowest = min((head.versions[i] for i in head.accounts.find(account)), default=_ABSENT)
+            if len(self._lowest_in_file) >= ACCOUNTS_REMEMBERED:
+                self._lowest_in_file, self._lowest_by_block = {}, {}
+            self._lowest_in_file[account] = lowest
+        return lowest
+
+    def _layout(self) -> list[_Place]:
+        if not self._places:
+            self._read_head()
+        return self._places
+
+    def _read_head(self) -> _Head:
+        with self.path.open("rb") as stream:
+            length = min(self.size, int.from_bytes(stream.read(_LENGTH_BYTES)))
+            head = msgspec.msgpack.decode(checked(stream.read(length)), type=_Head)
+        if Span(head.blocks[0][0].first, head.blocks[-1][0].last) != self.span:
+            raise Damaged("it has other slots than its name says")
+        places, offset = [], _LENGTH_BYTES + length
+        for span, size in head.blocks:
+            places.append(_Place(span, offset, size))
+            offset += size
+        self._places = places
+        return head
+
+
+def _last_up_to(high: int, places: list[_Place], lowest_in: Callable[[_Place], float]) -> int:
+    """The index of the last block with a version up to ``high``, by bisection.
+
+    The newest block is tried first, since most queries want the newest versions.
+    """
+    last, end, probe = 0, len(places), len(places) - 1
+    while end - last > 1:
+        found = next((i for i in range(probe, end) if lowest_in(places[i]) != _ABSENT), None)
+        if found is not None and lowest_in(places[found]) <= high:
+            last = found
+        else:
+            end = probe
+        probe = (last + end + 1) // 2
+    return last
+
+
+def _read_sealed(stream: BinaryIO, place: _Place) -> Sealed:
+    stream.seek(place.offset)
+    sealed = Sealed(place.span, stream.read(place.size))
+    if sealed.open().span != place.span:
+        raise Damaged("it has other slots than its head says")
+    return sealed
+
+
+def _read_block(stream: BinaryIO, place: _Place) -> Block:
+    return _read_sealed(stream, place).open()

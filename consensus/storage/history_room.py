@@ -1,0 +1,97 @@
+"""How much of its disk a node's history may take. It gives way to the journal and the checkpoint.
+
+While less than the *reserve* is free, the history stays below a *ceiling*: it drops as much as it writes. For
+a write that would fail, it gives up more, but only down to a *floor* that lies one reserve lower. Otherwise
+another program that fills the disk could wipe the history.
+
+The floor must outlast the restarts of a node whose disk is full. So it is the name of an empty file,
+``history.floor-<bytes>``, which needs no room.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from consensus.protocol.topology import Limits
+from consensus.storage import database
+from consensus.storage.files import Files
+
+SPARE_BYTES = 1 << 20
+"""For the small files that are written beside a segment or a checkpoint."""
+_FLOOR_NAME: Final = re.compile(r"history\.floor-(\d{1,19})")
+
+
+class Room:
+    """In the methods, ``size`` is what the history takes now. They raise OSError."""
+
+    def __init__(self, files: Files, incarnation: Path, limits: Limits) -> None:
+        self._files, self._incarnation, self._limits = files, incarnation, limits
+        self._ceiling: int | None = None
+
+    @property
+    def gives_way(self) -> bool:
+        return self._ceiling is not None
+
+    def checkpoint_bytes(self) -> int:
+        """A checkpoint may write each page of its file anew."""
+        with suppress(FileNotFoundError):
+            return database.newest(self._incarnation / "checkpoint.sqlite3").stat().st_size
+        return 0
+
+    def bound(self, size: int, incoming: int = 0) -> int:
+        """What the history may take once it has written ``incoming`` bytes more."""
+        bytes_max, reserve, floor = self._limits.history_bytes, self._reserve(), self._floor()
+        allowed = size + self._files.free_bytes(self._incarnation) - reserve * self._nodes_on_disk()
+        if self._ceiling is None and floor is None:
+            wanted = size + incoming
+        else:  # the journal grows and shrinks, which must not pass for space that has returned
+            wanted = (
+                max(size + incoming, self._ceiling or 0, 0 if floor is None else floor + reserve) + reserve
+            )
+        if allowed >= min(bytes_max, wanted):
+            self._ceiling = None
+            for path in self._floor_files().values():
+                self._files.remove(path)
+            return bytes_max
+        self._ceiling = max(size, self._ceiling or 0, floor or 0)
+        return min(bytes_max, max(self._ceiling, allowed))
+
+    def lack(self, needed: int) -> int:
+        """How much to free for a write of ``needed`` bytes. Other nodes on this disk may write too."""
+        needed += SPARE_BYTES
+        return min(needed, max(0, needed * self._nodes_on_disk() - self._files.free_bytes(self._incarnation)))
+
+    def give_up(self, size: int, lack: int, oldest_first: list[int]) -> int:
+        """How many of the oldest files, which have these sizes, must go to free ``lack`` bytes."""
+        reserve = self._reserve()
+        if (floor := self._floor()) is None:
+            floor = max(0, size - reserve)
+            self._files.close(self._files.open(self._incarnation / f"history.floor-{floor}"))
+        floor = min(floor, self._limits.history_bytes - reserve)  # the bound may have been lowered since
+        count, left = 0, size
+        while count < len(oldest_first) and size - left < lack and left - oldest_first[count] >= floor:
+            count, left = count + 1, left - oldest_first[count]
+        if count or self._ceiling is None:
+            self._ceiling = max(left, floor)
+        return count
+
+    def _reserve(self) -> int:
+        """The journal grows by ``checkpoint_bytes``, rounded up to a segment, and prepares another one."""
+        limits = self._limits
+        return limits.checkpoint_bytes + 2 * limits.segment_bytes + self.checkpoint_bytes() + SPARE_BYTES
+
+    def _nodes_on_disk(self) -> int:
+        """A bank on one machine has all its nodes in one folder, and each needs its reserve."""
+        own = self._incarnation.parent
+        disk = own.stat().st_dev
+        return max(1, sum(each.is_dir() and each.stat().st_dev == disk for each in own.parent.glob("node-*")))
+
+    def _floor(self) -> int | None:
+        return max(self._floor_files(), default=None)
+
+    def _floor_files(self) -> dict[int, Path]:
+        matches = map(_FLOOR_NAME.fullmatch, self._files.names(self._incarnation))
+        return {int(match[1]): self._incarnation / match[0] for match in matches if match}
