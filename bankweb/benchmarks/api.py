@@ -233,6 +233,7 @@ class BenchmarkList(BankView):
     async def post(self, request: HttpRequest) -> schemas.Benchmark:
         """Runs on a temporary bank, or on the live bank if `bank` is `live`.
 
+        On the live bank, it can push all earlier transfers out of the history within minutes.
         The benchmark waits in a queue; poll its URL for its progress.
         """
         try:

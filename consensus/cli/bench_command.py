@@ -39,6 +39,7 @@ from consensus.cli.bench_output import (
 )
 from consensus.cli.command import (
     EXIT_FAILED,
+    HISTORY_DISPLACED,
     UsageError,
     add_parameter,
     add_sizes,
@@ -212,6 +213,8 @@ async def measure(options: dict[str, Any]) -> dict[str, Any]:
     options = with_workload(options)
     bench = _checked_load(options)
     existing_bank = running_bank(options["bank"]) if options["bank"] else None
+    if existing_bank and not options["progress"]:  # the site, which reads the progress, has said it itself
+        to_stderr(HISTORY_DISPLACED)
     # The lock keeps other benchmarks and scenarios away from the bank, and from its names, during the run.
     lock_info = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
     async with claimed(Path(options["bank"]), lock_info, to_stderr) if existing_bank else nullcontext():
@@ -344,6 +347,7 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
         request["sweep"] = True
     try:
         site = site_backend(options)
+        to_stderr(HISTORY_DISPLACED)
         # "shown" is the REST API's name for the site's live bank.
         job = await site.post("benchmarks/", {**request, "bank": "shown"})
         response = await site.follow("benchmarks", job, on_update=_print_site_progress)

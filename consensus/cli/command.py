@@ -36,6 +36,9 @@ PIPE_WIDTH: Final = 10_000
 _HISTORY_EXPORT: Final = f"`{project.command('history FILE')}` exports it"
 HISTORY_NOT_SAVED: Final = f"A backup does not hold the history of transfers; {_HISTORY_EXPORT}."
 HISTORY_ENDS: Final = f"This discards the bank's history of transfers; {_HISTORY_EXPORT} beforehand."
+HISTORY_DISPLACED: Final = (
+    f"A benchmark can push the bank's history of transfers out within minutes; {_HISTORY_EXPORT} beforehand."
+)
 
 
 class UsageError(Exception):
