@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from itertools import groupby
 from typing import Final, NamedTuple
 
@@ -32,6 +33,20 @@ class Row(NamedTuple):
     @property
     def is_ambient(self) -> bool:
         return self.lines[0].id.startswith(AMBIENT_PREFIX.hex())
+
+    @property
+    def has_versions(self) -> bool:
+        """A period from before a reset has a gap without any."""
+        return self.first_version <= self.last_version
+
+    @property
+    def id(self) -> str | None:
+        """None for a gap, and for several bulks."""
+        return self.lines[0].id if self.lines and self.lines[0].id == self.lines[-1].id else None
+
+    @property
+    def times(self) -> tuple[datetime | None, datetime | None]:
+        return (self.gap.after, self.gap.before) if self.gap else (self.lines[-1].time, self.lines[0].time)
 
 
 async def rows_of(page: Statement) -> list[Row]:
@@ -88,16 +103,22 @@ class Step(NamedTuple):
 
 
 class Chart(NamedTuple):
-    """``floor`` is the balance at the foot of the chart. ``steps`` are oldest first."""
+    """``floor`` is the balance at the foot of the chart. ``steps`` are oldest first.
+
+    ``axis`` has the labels of the two ends of the time axis, either of which may be empty.
+    """
 
     steps: list[Step]
     highest: int
     lowest: int
     floor: int
+    axis: tuple[str, str]
 
 
-def chart_of(rows: Sequence[Row]) -> Chart:
+def chart_of(rows: Sequence[Row]) -> Chart | None:
     """The rows are evenly spaced: transfers come in bursts, which a true time axis would squeeze."""
+    if not (rows := [row for row in rows if row.has_versions]):
+        return None
     balances = [rows[-1].balance - rows[-1].amount, *(row.balance for row in rows)]
     highest, lowest = max(balances), min(balances)
     span = max(1, highest - lowest)
@@ -116,4 +137,13 @@ def chart_of(rows: Sequence[Row]) -> Chart:
         steps.append(
             Step(row, round(left, 2), round(x, 2), y_of(row.balance - row.amount), y_of(row.balance))
         )
-    return Chart(steps, highest, lowest, floor)
+    return Chart(steps, highest, lowest, floor, _axis_labels(rows[-1].times[0], rows[0].times[1]))
+
+
+def _axis_labels(*ends: datetime | None) -> tuple[str, str]:
+    """Ends in the same second get milliseconds, and a single moment gets one label."""
+    for precision in ("seconds", "milliseconds"):
+        left, right = (end.replace(tzinfo=None).isoformat(" ", precision) if end else "" for end in ends)
+        if left != right:
+            return left, right
+    return left.partition(".")[0], ""

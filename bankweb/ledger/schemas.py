@@ -260,10 +260,16 @@ class StatementLine(Body):
     partner: Annotated[int | None, about("Null if several accounts are on the other side.")]
     version: int
     balance: Annotated[int, about("After this version.")]
+    legs: Annotated[
+        int | None, about("Of its transaction; 2 for a transfer. Null from nodes of release 0.7.")
+    ]
 
 
 class StatementGap(Body):
-    """Consecutive changes of which only the net amount is known."""
+    """Consecutive changes of which only the net amount is known.
+
+    A period from before a reset has a gap without versions, from 1 to 0.
+    """
 
     cause: Literal["upgrade", "restore", "retention", "unreachable", "lost"]
     amount: int
@@ -271,6 +277,8 @@ class StatementGap(Body):
     last_version: int
     brought_forward: Annotated[bool, about("It is older than every line, and part of `opening_balance`.")]
     detail: str
+    after: Annotated[Time | None, about("Its transfers are not older. Null if no such time is known.")]
+    before: Annotated[Time | None, about("Its transfers are not newer. Null if no such time is known.")]
 
 
 class Statement(Page[StatementLine]):
@@ -279,6 +287,11 @@ class Statement(Page[StatementLine]):
     opening_balance: Annotated[int, about("Before the oldest line of this page.")]
     closing_balance: Annotated[int, about("After the newest line of this page.")]
     complete: Annotated[bool, about("Whether this page has no gap.")]
+    history_begins: Annotated[Time | None, about("Since when the bank has a history, if its nodes know.")]
+    opening_known: Annotated[bool, about("False: `opening_balance` is not that at the period's start.")]
+    opening_time: Annotated[Time | None, about("The time that it is from instead, if that is known.")]
+    closing_known: Annotated[bool, about("False: `closing_balance` is not that at the period's end.")]
+    closing_time: Annotated[Time | None, about("The time that it is from instead, if that is known.")]
 
 
 # The number of accounts in a range, and their lowest, highest and total balance.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import re
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
@@ -20,17 +21,24 @@ from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.site_client import STATEMENT_LINES_MAX
 from consensus.client.statement import Gap, Line, Statement
+from consensus.client.statement_words import describe_gap, remarks, time_text
 from consensus.text_files.downloads import csv_text
 
 SINCE: Final = Param(
     "since",
     "str",
-    "The first day or time, such as `2027-01-31` or `2027-01-31T09:00`. The default zone is UTC.",
+    "The first day or time, such as `2027-01-31`, `2027-01-31-05:00` (that day in that zone) or "
+    "`2027-01-31T09:00`. The default zone is UTC.",
 )
 UNTIL: Final = Param("until", "str", "The last day, which is included, or a time, which is not.")
 CURSOR: Final = Param("cursor", "str", "Start of the page, taken from `next` of the previous page.")
 LINES: Final = LIMIT._replace(most=STATEMENT_LINES_MAX)
 CSV_COLUMNS: Final = ("kind", "time", "id", "amount", "partner", "version", "balance", "cause", "detail")
+_DAY_IN_A_ZONE: Final = re.compile(r"(?P<day>\d{4}-?(\d\d-?\d\d|W\d\d-?\d))(?P<zone>Z|[+-]\d\d(:?\d\d){0,2})")
+_SPACE_FOR_PLUS: Final = re.compile(r"(?<=\d)([Tt ][\d:.,]+) +(?=\d\d(:?\d\d)?$)")
+"""In a URL, a `+` that is not escaped becomes a space."""
+
+Period = tuple[datetime.date | None, datetime.date | None]
 
 
 class AccountStatement(BankView):
@@ -39,7 +47,8 @@ class AccountStatement(BankView):
         """Every committed transfer of the account, however it was sent, newest first.
 
         On each page, `opening_balance`, the lines, and the gaps that are not brought forward add up to
-        `closing_balance`. New transfers do not shift the later pages.
+        `closing_balance`. New transfers do not shift the later pages. Where a gap hides the balance at an
+        end of the period, `opening_known` or `closing_known` is false.
 
         * 409 with the reason `reset`: the bank was reset or restored after the first page.
         * 503: the account's own cluster does not answer, or the nodes are `busy` with other statements.
@@ -64,12 +73,14 @@ class AccountStatementCsv(BankView):
         """
         dates = _range_of(read_query(request, SINCE, UNTIL))
         # A failure of the first page can still be answered with a status.
-        first_page = await gateway().statement(account, STATEMENT_LINES_MAX, *dates)
+        first_page = await _page_to_download(account, dates, cursor=None)
         headers = {"Content-Disposition": f'attachment; filename="statement-{account}.csv"'}
-        return StreamingHttpResponse(_csv_pieces(first_page), "text/csv; charset=utf-8", headers=headers)
+        return StreamingHttpResponse(
+            _csv_pieces(first_page, dates), "text/csv; charset=utf-8", headers=headers
+        )
 
 
-def _range_of(query: dict[str, Any]) -> tuple[datetime.date | None, datetime.date | None]:
+def _range_of(query: dict[str, Any]) -> Period:
     return _date_or_time("since", query["since"]), _date_or_time("until", query["until"])
 
 
@@ -78,7 +89,11 @@ def _date_or_time(name: str, text: str | None) -> datetime.date | None:
         return None
     kind = datetime.date if len(text) <= len("2027-01-31") else datetime.datetime
     try:
-        return kind.fromisoformat(text)
+        if match := _DAY_IN_A_ZONE.fullmatch(text):
+            # The library rounds up to a millisecond, so the day's last microsecond stands for its end.
+            time = datetime.time.max if name == "until" else datetime.time.min
+            return datetime.datetime.fromisoformat(f"{match['day']}T{time}{match['zone']}")
+        return kind.fromisoformat(_SPACE_FOR_PLUS.sub(r"\1+", text))
     except ValueError:
         raise invalid(name, f"must be like 2027-01-31 or 2027-01-31T09:00Z, not {brief(text)}") from None
 
@@ -89,16 +104,27 @@ def newest_first(page: Statement) -> list[Line | Gap]:
     return sorted(entries, key=lambda each: -(each.version if isinstance(each, Line) else each.last_version))
 
 
-async def _csv_pieces(page: Statement) -> AsyncIterator[str]:
+async def _page_to_download(account: int, dates: Period, cursor: str | None) -> Statement:
+    """If the account's own cluster has failed, this raises, where a page would end in a gap."""
+    page = await gateway().statement(account, STATEMENT_LINES_MAX, *dates, cursor)
+    if any(gap.cause == "unreachable" for gap in page.gaps):
+        await gateway().statement(account, 1)  # without a cursor, it reads the account
+        page = await gateway().statement(account, STATEMENT_LINES_MAX, *dates, cursor)  # it may be back
+    return page
+
+
+async def _csv_pieces(first_page: Statement, dates: Period) -> AsyncIterator[str]:
+    page = first_page
     yield csv_text([CSV_COLUMNS]) + await asyncio.to_thread(_csv_of, page)
     while page.next is not None:
         try:
-            page = await gateway().statement(page.account, STATEMENT_LINES_MAX, cursor=page.next)
+            page = await _page_to_download(page.account, dates, page.next)
         except Problem as problem:
             yield csv_text([_csv_row(kind="error", detail=f"The older lines are missing: {problem.detail}")])
             raise
         yield await asyncio.to_thread(_csv_of, page)
-    yield csv_text([_csv_row(kind="opening", balance=page.opening_balance)])
+    time, detail = page.opening_time and time_text(page.opening_time), " ".join(remarks(first_page, page))
+    yield csv_text([_csv_row(kind="opening", time=time, balance=page.opening_balance, detail=detail)])
 
 
 def _csv_of(page: Statement) -> str:
@@ -108,9 +134,10 @@ def _csv_of(page: Statement) -> str:
 def _csv_line(entry: Line | Gap) -> str:
     if isinstance(entry, Gap):
         kind = "brought_forward" if entry.brought_forward else "gap"
-        return csv_text([_csv_row(**msgspec.structs.asdict(entry), kind=kind, version=entry.last_version)])
+        cells = {"amount": entry.amount, "version": entry.last_version, "cause": entry.cause}
+        return csv_text([_csv_row(kind=kind, detail=describe_gap(entry), **cells)])
     # No cell of a transfer needs quotes or can be a formula, and checking that takes most of the time.
-    time, partner = entry.time.isoformat("T", "milliseconds"), entry.partner or ""
+    time, partner = time_text(entry.time), entry.partner or ""
     return f"transfer,{time},{entry.id},{entry.amount},{partner},{entry.version},{entry.balance},,\n"
 
 

@@ -181,6 +181,18 @@ async def test_statement_prints_lines_gaps_and_balances(session: Session) -> Non
     assert session.backend.calls == [("statement", 1, 7)]
 
 
+async def test_statement_says_when_gaps_lie_and_which_time_a_balance_is_from(session: Session) -> None:
+    async def statement(account: int, limit: int) -> Statement:
+        line, gap = Line("id-1", days[2], -3, 2, 5, 4, legs=3), Gap("lost", 1, 1, 4, True, "Gone.", *days[:2])
+        return Statement(account, [line], [gap], 7, 4, False, None, days[0], False, days[1])
+
+    days = [datetime(2027, 1, day, tzinfo=UTC) for day in (1, 2, 3)]
+    session.backend.statement = statement
+    output = await session.type("statement 1")
+    for words in ("(3 legs)", "after 2027-01-01T", "7 is from 2027-01-02T", "begins at 2027-01-01T"):
+        assert words in output
+
+
 async def test_printview_and_printlog(session: Session) -> None:
     output = await session.type("printview")
     assert "NEW-VIEW c1 ballot (2,3) leader n3 slot 8: 2 slots proposed again above 7" in output

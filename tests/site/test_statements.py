@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import csv
+import re
 from datetime import UTC, date, datetime
 
 import pytest
 
 from consensus.client import Gap, HistoryError, Line, ReadError, ReadValues, Statement
-from consensus.client.statement import Request
+from consensus.client.statement import Request, time_of
 from tests.site.fakes import FakeBank, Site
 
 URL, CSV = "/api/accounts/1/statement/", "/api/accounts/1/statement.csv"
@@ -25,6 +27,7 @@ async def test_a_page_has_its_lines_gaps_and_the_address_of_the_next(site: Site,
     page = (await site.get(f"{URL}?since=2027-01-01&until=2027-01-02T13:00%2B01:00&limit=1")).json
     assert page["results"] == [
         {"id": "a-2", "time": "2027-01-02T12:00:00Z", "amount": -3, "partner": 2, "version": 6, "balance": 8}
+        | {"legs": None}
     ]
     assert (page["gaps"][0]["cause"], page["opening_balance"], page["complete"]) == ("lost", 9, False)
     assert (await site.get(page["next"])).json["next"] is None
@@ -78,3 +81,65 @@ async def test_the_download_reads_a_page_at_a_time_and_shows_a_failure(
     assert await anext(pieces) == b"error,,,,,,,,The older lines are missing: anew\n"
     with pytest.raises(Problem):
         await anext(pieces)
+
+
+@pytest.mark.parametrize(
+    ("query", "meant"),
+    [
+        ("until=2027-01-03-05:00", "2027-01-04T05:00Z"),
+        ("since=2027-01-03-05:00", "2027-01-03T05:00Z"),
+        ("since=2027-01-03%2B05:30", "2027-01-02T18:30Z"),
+        ("until=20270103-05", "2027-01-04T05:00Z"),
+        ("until=2027-01-03Z", "2027-01-04T00:00Z"),
+        ("until=2027-01-03 05:00", "2027-01-03T05:00Z"),
+        ("until=20270103 0500", "2027-01-03T05:00Z"),
+        ("until=2027-01-03T12:00-05:00", "2027-01-03T17:00Z"),
+        ("since=2027-01-03T12:00:00.123+00:00", "2027-01-03T12:00:00.123Z"),
+        ("since=2027-01-03+12:00+0100", "2027-01-03T11:00Z"),
+        ("since=2027-01-03+12:00:00++01", "2027-01-03T11:00Z"),
+    ],
+)
+async def test_a_zone_may_follow_a_day_and_may_have_lost_its_plus(site: Site, bank: FakeBank, query, meant):
+    assert (await site.get(f"{URL}?{query.replace(' ', '%20')}")).status == 200
+    [request] = bank.statement_requests
+    assert time_of(request.since_ms or request.until_ms) == datetime.fromisoformat(meant)
+
+
+CUT_OFF = Statement(1, [], [Gap("unreachable", 4, 1, 3, True, "silent")], 9, 9, False, None)
+DOWN = ReadError("down", ReadValues("refused", "no_majority", 1, 0, {}, 0, 1.0))
+
+
+async def test_a_download_fails_if_a_gap_comes_from_the_accounts_own_cluster(site: Site, bank: FakeBank, rf):
+    from bankweb.ledger.statements import AccountStatementCsv
+    from bankweb.rest.problems import Problem
+
+    bank.statements = [CUT_OFF, DOWN]
+    assert (await site.get(CSV)).status == 503
+    bank.statements = [NEWER, CUT_OFF, DOWN]
+    pieces = aiter(await AccountStatementCsv().get(rf.get(CSV), 1))
+    assert b"a-2" in await anext(pieces) and (await anext(pieces)).startswith(b"error,")
+    with pytest.raises(Problem):
+        await anext(pieces)
+
+
+@pytest.mark.parametrize(("again", "has"), [(OLDER, ",a-1,"), (CUT_OFF, ",unreachable,")])
+async def test_a_download_goes_on_while_the_own_cluster_answers(site: Site, bank: FakeBank, again, has):
+    bank.statements = [NEWER, CUT_OFF, NEWER, again]
+    *_, last = rows = (await site.get(CSV)).text.splitlines()
+    assert has in rows[3] and last.startswith("opening,")
+
+
+async def test_the_times_of_gaps_balances_and_the_history_are_in_both_forms(site: Site, bank: FakeBank):
+    days = [NOON.replace(day=day) for day in (11, 12, 13, 14, 15)]
+    gap = Gap("retention", 2, 4, 5, False, "Gone.", days[0], days[1])
+    page = Statement(1, [], [gap], 6, 8, False, None, days[2], False, days[3], False, days[4])
+    bank.statements = [page, page]
+    body = (await site.get(URL)).json
+    times = [body["gaps"][0]["after"], body["gaps"][0]["before"]]
+    times += [body[name] for name in ("history_begins", "opening_time", "closing_time")]
+    assert list(map(datetime.fromisoformat, times)) == days
+    assert (body["opening_known"], body["closing_known"]) == (False, False)
+    in_gap, opening = csv.DictReader((await site.get(CSV)).text.splitlines())
+    assert re.findall(r"2027-01-(\d\d)", in_gap["detail"]) == ["11", "12"]
+    assert datetime.fromisoformat(opening["time"]) == days[3]
+    assert re.findall(r"2027-01-(\d\d)", opening["detail"]) == ["14", "15", "13"]

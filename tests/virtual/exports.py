@@ -86,7 +86,7 @@ class Exports(Archive):
         """A program of the load. It kills its own process, at any moment or between two steps."""
         world, random, process = self._world, self._random, current_process.get()
         while world.is_open:
-            await asyncio.sleep(random.uniform(0, 0.6))
+            await asyncio.sleep(random.uniform(0, 0.3))
             killer = self.bank.loop.call_later(random.choice((random.uniform(0, 0.03), 1e3)), process.kill)
             try:
                 piece = await self.add(random.random() < 0.5, random.choice((None, None, *STEPS)))

@@ -44,9 +44,15 @@ def figure(name: str, *value: Any) -> SafeString:
 
 
 @register.simple_tag
-def moment(at: datetime | str) -> SafeString:
+def moment(at: datetime | str, form: str = "M j, H:i:s") -> SafeString:
     at = datetime.fromisoformat(at) if isinstance(at, str) else at
-    return format_html('<time datetime="{}" title="UTC">{}</time>', at.isoformat(), date(at, "M j, H:i:s"))
+    return format_html('<time datetime="{}" title="UTC">{}</time>', at.isoformat(), date(at, form))
+
+
+@register.simple_tag
+def dated(at: datetime) -> SafeString:
+    """A moment that may be years ago."""
+    return moment(at, "Y-m-d H:i:s")
 
 
 @register.inclusion_tag("partials/form_field.html")

@@ -17,6 +17,7 @@ from consensus.cli.shell import payments
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
+from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport, percentile
@@ -145,16 +146,21 @@ class Shell:
         numbers = (Column(name, justify="right") for name in ("version", "amount", "partner", "balance"))
         table = Table("time (UTC)", *numbers, box=None)
         for line in page.results:
-            cells = (line.version, f"{line.amount:+}", line.partner or "several", line.balance)
+            legs = f" ({line.legs} legs)" if line.legs and line.legs > 2 else ""
+            cells = (line.version, f"{line.amount:+}", f"{line.partner or 'several'}{legs}", line.balance)
             table.add_row(f"{line.time:%Y-%m-%d %H:%M:%S}", *map(str, cells))
         self._console.print(table if page.results else "no transfers")
         for gap in page.gaps:
             kind = "brought forward" if gap.brought_forward else "gap"
             versions = f"versions {gap.first_version} to {gap.last_version}"
-            self._console.print(f"[yellow]{kind}[/yellow] {gap.amount:+}, {versions}: {escape(gap.detail)}")
+            self._console.print(
+                f"[yellow]{kind}[/yellow] {gap.amount:+}, {versions}: {escape(describe_gap(gap))}"
+            )
         balances = f"opening balance {page.opening_balance}, closing balance {page.closing_balance}"
         older = "; there are older lines" if page.next else ""
         self._console.print(f"{balances}; {'complete' if page.complete else 'not complete'}{older}")
+        for remark in remarks(page, page):
+            self._console.print(remark)
 
     async def _printbalance(self, arguments: list[str]) -> None:
         first, dots, last = arguments[0].partition("..")
