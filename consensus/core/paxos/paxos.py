@@ -210,8 +210,11 @@ class Paxos:
         self.timer.quorum.answered.add(sender)
         return True
 
-    def tick(self, is_late: bool) -> None:
-        """Do what is due. ``is_late``: this process was stalled, so messages may wait in its sockets."""
+    def tick(self, is_late: bool, is_replaying: bool = False) -> None:
+        """Do what is due. ``is_late``: this process was stalled, so messages may wait in its sockets.
+
+        A node that ``is_replaying`` its log could serve nobody, so it leaves the election to the others.
+        """
         now_us = self.ctx.now_us
         if self.leader is not None:
             self._tick_leader(self.leader, is_late)
@@ -219,7 +222,7 @@ class Paxos:
             if self.learner.retry_us and now_us >= self.learner.retry_us:
                 self.learner.on_timer()
         elif now_us >= self.timer.deadline_us:
-            if is_late:
+            if is_replaying or self.timer.excuses(is_late):
                 self._await_leader()
             else:
                 self.campaign()

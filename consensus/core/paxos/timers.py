@@ -42,6 +42,7 @@ class ElectionTimer:
         self.quorum = QuorumCheck(ctx)
         self._last_leader: NodeId = 0
         self._silent_since_us = -FAR_US
+        self._was_excused = False
 
     @property
     def held(self) -> bool:
@@ -57,6 +58,15 @@ class ElectionTimer:
         """Give a campaign that has made progress another random timeout."""
         self.deadline_us = self._ctx.now_us + self._ctx.election_timeout_us()
 
+    def excuses(self, is_late: bool) -> bool:
+        """A stalled node may have heartbeats in its sockets, so it skips its campaign.
+
+        It does so once in a silence, or a node that is always late would never campaign.
+        """
+        is_excused = is_late and not self._was_excused
+        self._was_excused |= is_late
+        return is_excused
+
     def on_leader_message(self, leader: NodeId) -> None:
         ctx = self._ctx
         # The message may have waited in a buffer. The timeout counts from its arrival.
@@ -64,7 +74,7 @@ class ElectionTimer:
         late_us = arrived_us - self.leader_seen_us - ctx.heartbeat_us
         if late_us > 0 and leader == self._last_leader:
             self.patience.note(ctx.now_us, late_us)
-        self._last_leader = leader
+        self._last_leader, self._was_excused = leader, False
         self.leader_seen_us = self._silent_since_us = arrived_us
         self.quorum.reset()
         timeout_us = self.timeout_us + self.patience.extra_us(ctx.now_us)
@@ -76,6 +86,7 @@ class ElectionTimer:
 
     def on_step_down(self) -> None:
         self._last_leader, self._silent_since_us = 0, self._ctx.now_us
+        self._was_excused = False
         self.restart()
 
     def silence(self) -> dict[str, Any]:
