@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from consensus.trace.events import TraceEvent
-from consensus.trace.transactions import is_convoy
+from consensus.trace.transactions import CONVOY_KINDS, is_convoy
 
 CONVOYS_MAX: Final = 1_000
 """How many convoys are remembered. Nodes report within seconds."""
@@ -73,8 +73,7 @@ class MemberSteps:
         return result
 
     def _on_convoy_step(self, event: TraceEvent) -> Iterator[TraceEvent]:
-        # Nobody has submitted the convoy, so whoever counts outcomes must not meet it as a transaction.
-        yield {**event, "k": "convoy.apply"} if event["k"] == "tx.apply" else event
+        yield {**event, "k": CONVOY_KINDS.get(event["k"], event["k"])}
         convoy = self._convoy(event["tx"])
         if len(convoy.steps) < STEPS_MAX:
             convoy.steps.append(event)

@@ -175,7 +175,8 @@ KINDS: Final[dict[str, Kind]] = {
         {"why": "text", "index": "int", "bulk": "int"} | _TRANSFER | _CONVOY,
         step=True,
     ),
-    # `tx` is the id of a convoy. Each of its members that has this outcome also has a `tx.apply`.
+    # `tx` is the id of a convoy. Its members have a `tx.lock` too, and a `tx.apply` if this ends them.
+    "convoy.lock": Kind({"n": "int", "tx": "text"}, {"accounts": "list"}, step=True),
     "convoy.apply": Kind({"n": "int", "tx": "text", "s": "int", "outcome": "text"}, step=True),
     "tx.reply": Kind(
         {"tx": "text", "outcome": "text"},

@@ -106,6 +106,7 @@ class _Writer:
             "paxos.applied": self._on_applied,
             "tx.submit": self._on_submit_or_lock,
             "tx.lock": self._on_submit_or_lock,
+            "convoy.lock": self._on_submit_or_lock,
             "tx.apply": self._on_tx_apply,
             "convoy.apply": self._on_tx_apply,
             "tx.reply": self._on_reply,

@@ -400,6 +400,7 @@ _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     **dict.fromkeys(("hg.snapshot", "hg.level", "hg.moves", "hg.quality"), fold_moves.on_partitioner),
     "tx.submit": fold_tx.submit,
     "tx.lock": fold_paxos.add_transaction_to_slot,
+    "convoy.lock": fold_paxos.add_transaction_to_slot,
     "tx.apply": fold_tx.apply,
     "tx.reply": fold_tx.reply,
     "agg": _on_agg,

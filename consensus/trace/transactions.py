@@ -9,6 +9,9 @@ from consensus.protocol.types import AMBIENT_PREFIX, CONVOY_SUFFIX, KEPT_PREFIX
 from consensus.trace.events import TraceEvent
 
 KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
+CONVOY_KINDS: Final = {"tx.lock": "convoy.lock", "tx.apply": "convoy.apply"}
+"""Nobody has submitted a convoy, so whoever counts outcomes must not meet it as a transaction. Without a
+``tx.apply`` it must have no ``tx.lock`` either, which would never end."""
 ROWS_MAX: Final = 20_000
 """Maximum number of rows; the oldest ones are dropped first."""
 OUTCOMES: Final = ("committed", "aborted", "unknown")
@@ -38,7 +41,9 @@ def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[Trac
     known = {(step["k"], step["n"]) for step in own if "convoy" in step} | {
         ("convoy.apply", step["n"]) for step in outcomes
     }
-    return own + [step for step in steps_of(convoy) if (step["k"], step.get("n")) not in known]
+    # A lock that the member's own steps lack stands in for it.
+    shared = (step | {"k": "tx.lock"} if step["k"] == "convoy.lock" else step for step in steps_of(convoy))
+    return own + [step for step in shared if (step["k"], step.get("n")) not in known]
 
 
 class Row:
@@ -81,7 +86,7 @@ class Row:
             fields["ts"], fields["q"] = event["ts"], event["q"]
         if kind == "tx.submit" and "bulk" in event:  # `from`, `to` and `amt` are only its first transfer's
             fields["bulk"] = event["bulk"]
-        elif "from" in event:
+        elif event.keys() >= {"from", "to", "amt"}:
             fields["from"], fields["to"], fields["amt"] = event["from"], event["to"], event["amt"]
             self.accounts.update((event["from"], event["to"]))
         # `legs` is a flat list of (account, amount) pairs, so every second element is an account.

@@ -28,7 +28,8 @@ async def test_a_convoy_is_no_transfer_and_its_members_have_its_steps(
         commit | {"n": 1, "cl": 1, "tx": member, "convoy": convoy, "members": 2, "participant": 2}
     )
     vote = {"k": "tx.vote", "n": 4, "cl": 2, "ts": 1_001, "tx": convoy, "yes": True}
-    await workers[4].report(vote, commit | {"n": 4, "cl": 2, "tx": convoy})
+    lock = {"k": "tx.lock", "n": 4, "cl": 2, "ts": 1_001, "tx": convoy, "s": 3, "accounts": [7]}
+    await workers[4].report(lock, vote, commit | {"n": 4, "cl": 2, "tx": convoy})
     steps = set()
     while len(steps) < 3 or not any(kind.endswith("apply") and node == 4 for kind, node, _ in steps):
         events = json.loads(await socket.receive_from(10)).get("events", ())
@@ -37,8 +38,8 @@ async def test_a_convoy_is_no_transfer_and_its_members_have_its_steps(
         }
     await socket.disconnect()
     assert steps == {
-        ("tx.apply", 1, member), ("tx.vote", 4, member), ("tx.apply", 4, member),
-        ("tx.vote", 4, convoy), ("convoy.apply", 4, convoy),
+        ("tx.apply", 1, member), ("tx.lock", 4, member), ("tx.vote", 4, member), ("tx.apply", 4, member),
+        ("convoy.lock", 4, convoy), ("tx.vote", 4, convoy), ("convoy.apply", 4, convoy),
     }  # fmt: skip
 
 

@@ -147,6 +147,7 @@ def faults() -> list[dict[str, Any]]:
     trace.emit("tx.submit", 1, tx="bulk-1", bulk=3000, amt=1, **{"from": 7, "to": 12})
     trace.emit("tx.apply", 1, tx="bulk-1", s=1, outcome="committed", bulk=2990)
     convoy = f"{b'convoy'.hex()}-1"
+    trace.emit("convoy.lock", 1, tx=convoy, s=1, accounts=[7])
     trace.emit("convoy.apply", 1, tx=convoy, s=1, outcome="committed")
     trace.emit("tx.apply", 2, tx=convoy, s=1, outcome="committed")  # as release 0.6 recorded it
     trace.report_status(1, {"role": "leader", "state": "up", "watermark": 1, "unchosen": [2, 1, 1]})

@@ -2,10 +2,12 @@
 
 from itertools import permutations
 
+import pytest
+
 from consensus.protocol.types import TxId
 from consensus.trace import convoys, schema
 from consensus.trace.convoys import MemberSteps
-from consensus.trace.transactions import is_convoy, with_convoy
+from consensus.trace.transactions import CONVOY_KINDS, is_convoy, with_convoy
 from tests.simulation.bank import SESSION
 from tests.simulation.distant import DistantBank
 
@@ -60,8 +62,18 @@ def test_only_submitted_ids_commit_and_the_convoy_keeps_its_steps():
     )
     assert applied == submitted
     assert sorted(event["n"] for event in events if event["k"] == "convoy.apply") == [1, 2, 3, 4, 5, 6]
-    others = [event for event in reported if is_convoy(event["tx"]) and event["k"] != "tx.apply"]
+    others = [event for event in reported if is_convoy(event["tx"]) and event["k"] not in CONVOY_KINDS]
     assert others and all(event in events for event in others)
+
+
+@pytest.mark.parametrize("family", ["tx", "convoy"])
+def test_every_lock_ends_with_an_event_of_its_own_family(family):
+    events = MemberSteps().added_to(reports_of((1, 11), (1, 12)))
+    locks, ends = (
+        {(each["n"], each["tx"]) for each in events if each["k"] == f"{family}.{step}"}
+        for step in ("lock", "apply")
+    )
+    assert locks and locks == ends
 
 
 def test_a_member_has_its_locks_and_its_vote_while_the_convoy_is_undecided():
@@ -93,6 +105,16 @@ def test_a_page_shows_each_step_once():
     events = MemberSteps().added_to(reports_of((1, 11), (1, 12)))
     own = steps_of(2, events)
     assert with_convoy(own, lambda tx: [event for event in events if event["tx"] == tx]) == own
+
+
+@pytest.mark.parametrize("kind", ["convoy.lock", "tx.lock"], ids=["today", "release 0.7"])
+def test_a_page_shows_the_lock_of_the_convoy_where_that_of_the_member_is_missing(kind):
+    events = MemberSteps().added_to(reports_of((1, 11), (1, 12)))
+    events = [each | {"k": kind} if each["k"] == "convoy.lock" else each for each in events]
+    own = [step for step in steps_of(2, events) if (step["k"], step["n"]) != ("tx.lock", 4)]
+    shown = with_convoy(own, lambda tx: [event for event in events if event["tx"] == tx])
+    assert sorted(step["n"] for step in shown if step["k"].endswith(".lock")) == [1, 2, 3, 4, 5, 6]
+    assert {step["k"] for step in shown} == {step["k"] for step in own}
 
 
 def test_old_convoys_are_forgotten(monkeypatch):

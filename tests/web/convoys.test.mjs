@@ -11,9 +11,11 @@ const told = (events) => withConvoyOf("a", events).filter(({ tx }) => tx === "a"
 
 test("a member's steps are played once, from a recording of any release and from its stored steps", () => {
   const ofRelease6 = STEPS.flatMap(([k, n]) => [step(k, n, "c"), ...(isOutcome(k, n) ? [shared(k, n, "a")] : [])]);
-  const recorded = STEPS.flatMap(([k, n]) => [step(k.replace("tx.apply", "convoy.apply"), n, "c"), shared(k, n, "a"), shared(k, n, "b")]);
+  const [ofRelease7, recorded] = [/tx\.(apply)/, /tx\.(lock|apply)/].map((renamed) =>
+    STEPS.flatMap(([k, n]) => [step(k.replace(renamed, "convoy.$1"), n, "c"), shared(k, n, "a"), shared(k, n, "b")]),
+  );
   const stored = STEPS.map(([k, n]) => shared(k, n, "a"));
-  for (const events of [ofRelease6, recorded, stored]) assert.deepEqual(told(events), STEPS);
+  for (const events of [ofRelease6, ofRelease7, recorded, stored]) assert.deepEqual(told(events), STEPS);
 });
 
 test("the other members are no rivals", () => {

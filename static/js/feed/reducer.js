@@ -327,6 +327,7 @@ const HANDLERS = {
   "hg.quality": moves.onPartitioner,
   "tx.submit": tx.submit,
   "tx.lock": paxos.addToSlot,
+  "convoy.lock": paxos.addToSlot,
   "tx.apply": tx.apply,
   "tx.reply": tx.reply,
   agg: onAgg,

@@ -1,11 +1,13 @@
 /** The stage plays a convoy's prepare, vote and decision once, and not the copies that its members have. */
 
+const TX_KINDS = { "convoy.lock": "tx.lock", "convoy.apply": "tx.apply" };
+
 const isShared = ({ k, convoy, cl, participant }) => Boolean(convoy) && (k !== "tx.apply" || cl === participant);
 const keyOf = ({ k, n }) => `${k} ${n}`;
 
 /** `trace`, in which the events of the convoy that decided `tx` have become events of `tx`. */
 export function withConvoyOf(tx, trace) {
-  const events = trace.map((event) => (event.k === "convoy.apply" ? { ...event, k: "tx.apply" } : event));
+  const events = trace.map((event) => (event.k in TX_KINDS ? { ...event, k: TX_KINDS[event.k] } : event));
   const convoy = events.find((event) => event.tx === tx && event.k === "tx.apply" && event.convoy)?.convoy;
   if (!convoy) return events.filter((event) => !isShared(event));
   // The stored steps of a transaction have only the copies.
