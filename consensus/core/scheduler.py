@@ -25,7 +25,11 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 
 * A place is no lock. A prepare gives way only to holders, and transactions within the cluster overtake all
   places. A waiter times out only if one of its accounts was held throughout the last ``lock_wait_ms``.
-  Otherwise it waits as long again, but a client's transaction then gives up its places at free accounts.
+  Otherwise it waits as long again.
+* A client's transaction that is held up at one account *gives up* its places at the free ones, so that others
+  can use them. It takes them back when it is no longer held up, or it would need them all free by chance.
+* After ``patience_us`` a waiter is *overdue*. It keeps all its places, overtakes those of others, and gets
+  one last wait. Only a transfer that claims a receiver may wait on, for those who came before it.
 * A prepare gives way to "pending" only if it was already waiting when the question was sent.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
 * A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
@@ -39,13 +43,18 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
   member of a cycle is stuck, so the one behind the oldest gives way. Any other prepare that waits for a
   stuck holder, even through the places of others, overtakes all places from then on.
 * Another cluster's convoy that holds accounts here waits for nothing more, so nobody gives way to it.
+
+**Work.** A queue can have thousands of waiters, and what one of them costs must not grow with that number. So
+each *watches* one account at which it has an obstacle, and ``dispatch`` looks at it only when that account
+changes and no earlier watcher still has to wait there.
 """
 
 from __future__ import annotations
 
-from bisect import insort
+from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterable, Iterator, KeysView, Mapping, Sequence
-from itertools import takewhile
+from heapq import merge
+from itertools import count, takewhile
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
@@ -66,6 +75,8 @@ from consensus.protocol.types import CONVOY_SUFFIX, AccountId, ClusterId, Slot, 
 WAITERS_MAX: Final = 20_000
 PREPARED_PER_WAITER_MAX: Final = 4
 """With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
+PLACES_SEEN_MAX: Final = 16
+"""A waiter sees only the first places of a queue. A cycle through a later one lasts until a deadline."""
 
 
 class Request(Struct, eq=False):
@@ -112,9 +123,14 @@ class Waiter(Struct, eq=False):
     place: tuple[int, int, TxId]
     deadline_us: int
     respects_places: bool
+    number: int
+    """Counts the waiters in the order of their arrival."""
+    watched: AccountId = 0
     given_up: frozenset[AccountId] = frozenset()
-    """Where its place holds nobody back any more."""
+    """Where its place holds nobody back for now."""
+    is_overdue: bool = False
     has_reported: bool = False
+    """Whether this prepare has told its coordinator that it is stuck."""
 
 
 class Obstacle(Struct):
@@ -126,9 +142,16 @@ class Obstacle(Struct):
 
 
 class _Queue(Struct):
-    waiters: list[Waiter]
     since_us: int
-    """Since when it is free, or held by anybody. ``_release`` and ``pause`` say what restarts this time."""
+    """Since when it is free, or held by anybody. ``_restarts_the_wait`` and ``pause`` have the exceptions."""
+    waiters: list[Waiter] = []
+    """All of them, by place."""
+    places: list[Waiter] = []
+    """Those that have not given up their place here."""
+    watchers: list[Waiter] = []
+    """Those that watch this account, by rank."""
+    prepares: dict[int, Waiter] = {}
+    """By number."""
     is_held: bool = False
     is_patient: bool = False
 
@@ -136,7 +159,13 @@ class _Queue(Struct):
 _age = attrgetter("age_us", "tx")
 """The smaller is the older."""
 _place = attrgetter("place")
+_rank = attrgetter("respects_places", "place")
+"""The order in which waiters get an account: first those that overtake."""
 _holds = attrgetter("holds")
+
+
+def _remove(waiters: list[Waiter], waiter: Waiter, key: Callable[[Waiter], Any]) -> None:
+    del waiters[0 if waiters[0] is waiter else bisect_left(waiters, key(waiter), key=key)]
 
 
 def _is_convoy(party: Party) -> bool:
@@ -166,6 +195,7 @@ class Scheduler:
         self._ctx, self._state = ctx, state
         self._is_open, self._is_decided, self._ask = is_open, is_decided, ask
         self._wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
+        self._numbers = count()
         self.clear()
 
     def clear(self) -> None:
@@ -184,7 +214,9 @@ class Scheduler:
         self._kept: dict[TxId, Sequence[AccountId]] = {}
         """The claims of the transactions that this cluster coordinates. They last until the decision."""
         self._stuck: set[TxId] = set()
+        """The transactions of this cluster that have reported that they wait at a participant."""
         self._has_new_waits = False
+        """Whether a cycle may have formed since :meth:`break_cycles` last looked."""
         self._changed: list[AccountId] = []
         """The accounts whose waiters :meth:`dispatch` has yet to look at."""
 
@@ -205,6 +237,7 @@ class Scheduler:
         ctx, own_accounts = self._ctx, self._state().accounts.places
         for account in accounts:
             queue = self._queues[account]
+            # If the claims on a receiver bring no commit, each waiter goes and gets its own answer.
             is_fruitless = queue.is_held and ctx.now_us - queue.since_us >= ctx.patience_us
             if account in own_accounts or not is_fruitless:
                 for holder in self._holders(account):
@@ -214,11 +247,10 @@ class Scheduler:
         for account in accounts:
             if ctx.has_convoys and account not in own_accounts:
                 continue
-            for ahead in self._queues[account].waiters:
+            for ahead in self._queues[account].places[:PLACES_SEEN_MAX]:
                 if ahead.place >= waiter.place:
                     break
-                if account not in ahead.given_up:
-                    yield Obstacle(account, ahead.request, False)
+                yield Obstacle(account, ahead.request, False)
             # Bulks and moves look at the applied locks, and a bulk takes its own without a claim.
             if type(waiter.request) is TurnRequest and (self.bulk_slot or account in self.handed_over):
                 yield Obstacle(account, None, False)
@@ -280,22 +312,43 @@ class Scheduler:
             respects_places = bool(request.coordinator)
         accounts = sorted(set(request.accounts))
         place = (place_us, *_age(request))
-        waiter = self.waiters[tx] = Waiter(request, accounts, place, now_us + self._wait_us, respects_places)
+        waiter = Waiter(
+            request, accounts, place, now_us + self._wait_us, respects_places, next(self._numbers)
+        )
+        self.waiters[tx] = waiter
         self._has_new_waits = True
         for account in accounts:
-            if account not in self._queues:
-                self._queues[account] = _Queue([], now_us)
+            if (queue := self._queues.get(account)) is None:
+                self._queues[account] = _Queue(now_us, [waiter], [waiter])
                 self._note_holders(account)
-            insort(self._queues[account].waiters, waiter, key=_place)
+            else:
+                insort(queue.waiters, waiter, key=_place)
+                insort(queue.places, waiter, key=_place)
         if type(request) is Prepare:
-            self._prepares[tx] = waiter
-            for account in accounts if _is_convoy(request) else ():
-                self._queues[account].is_patient = True
-        if not any(self.waits_for(waiter)):  # no release will wake it
+            self._prepares[tx], is_convoy = waiter, _is_convoy(request)
+            for queue in map(self._queues.__getitem__, accounts):
+                queue.prepares[waiter.number] = waiter
+                queue.is_patient |= is_convoy
+        obstacle = next(self.waits_for(waiter), None)
+        self._watch(waiter, obstacle.account if obstacle else accounts[0])
+        if obstacle is None:  # no release will wake it
             self._changed += accounts
         elif type(request) is Prepare:
             self._judge(waiter)
         return True
+
+    def _watch(self, waiter: Waiter, account: AccountId) -> None:
+        waiter.watched = account
+        insort(self._queues[account].watchers, waiter, key=_rank)
+
+    def _stop_watching(self, waiter: Waiter) -> None:
+        _remove(self._queues[waiter.watched].watchers, waiter, _rank)
+
+    def _let_overtake(self, waiter: Waiter) -> None:
+        self._stop_watching(waiter)  # its rank changes
+        waiter.respects_places = False
+        self._watch(waiter, waiter.watched)
+        self._changed += waiter.accounts
 
     def _note_holders(self, account: AccountId) -> None:
         queue, holders = self._queues[account], self._holders(account)
@@ -309,15 +362,32 @@ class Scheduler:
         queues = self._queues
         while self._changed:
             accounts, self._changed = dict.fromkeys(filter(queues.__contains__, self._changed)), []
-            free = [account for account in accounts if not self._holders(account)]
-            waiters = list(dict.fromkeys([waiter for account in free for waiter in queues[account].waiters]))
-            if self._ctx.has_convoys:  # not all places count, so the queues alone do not order them
-                waiters.sort(key=attrgetter("respects_places", "place"))
-            for waiter in waiters:
-                if waiter.request.tx in self.waiters and not any(self.waits_for(waiter)):
+            for waiter in self._candidates(accounts):
+                if waiter.request.tx not in self.waiters:  # it has given way to one that has just started
+                    continue
+                if (obstacle := next(self.waits_for(waiter), None)) is None:
                     self._start(self.withdraw(waiter))
+                elif obstacle.account != waiter.watched:
+                    self._stop_watching(waiter)
+                    self._watch(waiter, obstacle.account)
             for account in filter(queues.__contains__, accounts):
                 self._note_holders(account)
+
+    def _candidates(self, changed: Iterable[AccountId]) -> Iterable[Waiter]:
+        """The waiters that the change may have freed, in the order in which they may start."""
+        queues = self._queues
+        if self._ctx.has_convoys:  # not all places count, so the queues alone do not order them
+            lines = [self._freed_watchers(account) for account in changed if queues[account].watchers]
+            return merge(*lines, key=_rank) if len(lines) > 1 else lines[0] if lines else ()
+        # The beats of the sandbox's links depend on this order.
+        free = [account for account in changed if not self._holders(account)]
+        return dict.fromkeys([waiter for account in free for waiter in queues[account].waiters])
+
+    def _freed_watchers(self, account: AccountId) -> Iterator[Waiter]:
+        """The first watcher, again and again, until one has an obstacle here. All later ones have it too."""
+        watchers = self._queues[account].watchers
+        while watchers and not any(self.waits_for(watchers[0], (account,))):
+            yield watchers[0]
 
     def _start(self, request: Request) -> None:
         if request.coordinator or type(request) is TurnRequest:
@@ -337,13 +407,19 @@ class Scheduler:
 
     def withdraw(self, waiter: Waiter) -> Request:
         del self.waiters[waiter.request.tx]
-        self._prepares.pop(waiter.request.tx, None)
+        is_prepare = self._prepares.pop(waiter.request.tx, None) is not None
+        self._stop_watching(waiter)
         for account in waiter.accounts:
-            self._queues[account].waiters.remove(waiter)
-            if self._queues[account].waiters:
-                self._changed.append(account)
-            else:
+            queue = self._queues[account]
+            if len(queue.waiters) == 1:
                 del self._queues[account]
+                continue
+            _remove(queue.waiters, waiter, _place)
+            if account not in waiter.given_up:
+                _remove(queue.places, waiter, _place)
+            if is_prepare:
+                del queue.prepares[waiter.number]
+            self._changed.append(account)
         return waiter.request
 
     # --- giving way ------------------------------------------------------------------------
@@ -351,8 +427,11 @@ class Scheduler:
     def _on_taken(self, tx: TxId, accounts: Sequence[AccountId]) -> None:
         if awaited := self._queues.keys() & accounts:
             self._changed += awaited
-            for waiter in [w for w in self._prepares.values() if not awaited.isdisjoint(w.accounts)]:
-                self._judge(waiter, holder=tx)
+            prepares: dict[int, Waiter] = {}
+            for account in awaited if self._prepares else ():
+                prepares |= self._queues[account].prepares
+            for number in sorted(prepares):
+                self._judge(prepares[number], holder=tx)
 
     def _judge(self, waiter: Waiter, holder: TxId | None = None) -> None:
         """Apply wait-die to a prepare that has just met its obstacles, or a new ``holder``."""
@@ -388,16 +467,21 @@ class Scheduler:
         party = obstacle.party
         if party is None or not party.coordinator:
             return False
-        is_done = _is_convoy(party) or self._is_decided(party)
-        return party.coordinator == self._ctx.cluster.id or not is_done
+        if party.coordinator == self._ctx.cluster.id:
+            return True
+        # Another cluster's convoy has no participant but this one.
+        return not _is_convoy(party) and not self._is_decided(party)
 
     def set_convoys(self, has_convoys: bool) -> None:
         """A prepare that has waited under the plain rules has yet to report that it is stuck."""
         is_new, self._ctx.has_convoys = has_convoys > self._ctx.has_convoys, has_convoys
-        for waiter in list(self._prepares.values()) if is_new else ():
-            self._judge(waiter)
+        if is_new:
+            self._wake(self._queues)  # the places at receivers no longer count
+            for waiter in list(self._prepares.values()):
+                self._judge(waiter)
 
     def give_way_to(self, undecided_at_us: Mapping[TxId, int], only_holders: bool = False) -> None:
+        """Abort the prepares behind an older transaction that was still undecided after they had arrived."""
         for waiter in list(self._prepares.values()):
             rivals = self._older_rivals(waiter, only_holders)
             if any(undecided_at_us.get(rival.tx, -1) >= waiter.request.arrived_us for rival in rivals):
@@ -408,6 +492,7 @@ class Scheduler:
         self._has_new_waits = True
 
     def break_cycles(self) -> None:
+        """Behind a stuck holder, younger prepares give way, and all others overtake the places."""
         if not (self._stuck and self._has_new_waits):
             return
         self._has_new_waits = False
@@ -418,8 +503,7 @@ class Scheduler:
             may_overtake = waiter.respects_places and self._is_beside_convoys(waiter)
             parties = (each.party for each in self._waits_indirectly_for(waiter))
             if may_overtake and any(party and party.tx in stuck for party in parties):
-                waiter.respects_places = False
-                self._changed += waiter.accounts
+                self._let_overtake(waiter)
 
     # --- timing out ------------------------------------------------------------------------
 
@@ -433,37 +517,93 @@ class Scheduler:
         now_us = self._ctx.now_us
         for waiter in list(takewhile(lambda each: each.deadline_us <= now_us, self.waiters.values())):
             blamed = self._blame(waiter)
-            if blamed or not (self._is_beside_convoys(waiter) or any(map(self._holders, waiter.accounts))):
+            # Under the plain rules, a waiter also times out if only places are in its way.
+            may_wait_on = self._is_beside_convoys(waiter) or any(map(self._holders, waiter.accounts))
+            if blamed or not may_wait_on:
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, blamed)
-                continue
-            waiter.deadline_us = now_us + self._wait_us
-            self.waiters[waiter.request.tx] = self.waiters.pop(waiter.request.tx)
-            if self._ctx.has_convoys and type(waiter.request) is Transaction:
-                waiter.given_up |= {account for account in waiter.accounts if not self._holders(account)}
-            self._changed += waiter.accounts
+            else:
+                self._extend(waiter)
         self.dispatch()
+
+    def _extend(self, waiter: Waiter) -> None:
+        ctx, request = self._ctx, waiter.request
+        waiter.deadline_us = ctx.now_us + self._wait_us
+        self.waiters[request.tx] = self.waiters.pop(request.tx)
+        self._changed += waiter.accounts
+        if not ctx.has_convoys or type(request) is TurnRequest or waiter.is_overdue:
+            return
+        if ctx.now_us - request.arrived_us >= ctx.patience_us:
+            waiter.is_overdue = True
+            self._take_places_back(waiter)
+            self._let_overtake(waiter)
+        elif type(request) is Transaction and self._is_held_up(waiter):
+            self._give_up_free_accounts(waiter)
+        else:
+            self._take_places_back(waiter)
+
+    def _is_held_up(self, waiter: Waiter) -> bool:
+        """Whether, where it has kept its place, it is behind another place or has waited in vain."""
+        kept = [account for account in waiter.accounts if account not in waiter.given_up]
+        return any(not each.holds or self._was_held_throughout(each) for each in self.waits_for(waiter, kept))
+
+    def _give_up_free_accounts(self, waiter: Waiter) -> None:
+        free = [each for each in waiter.accounts if each not in waiter.given_up and not self._holders(each)]
+        for account in free:
+            _remove(self._queues[account].places, waiter, _place)
+        waiter.given_up = waiter.given_up.union(free)
+
+    def _take_places_back(self, waiter: Waiter) -> None:
+        for account in waiter.given_up:
+            insort(self._queues[account].places, waiter, key=_place)
+            self._has_new_waits = True
+        waiter.given_up = frozenset()
 
     def _blame(self, waiter: Waiter) -> list[AccountId]:
         """The held accounts for which it may not wait on."""
         holds = list(takewhile(_holds, self.waits_for(waiter)))
+        if self._has_had_its_last_wait(waiter):
+            return [hold.account for hold in holds]
         if self._is_beside_convoys(waiter):
-            holds = [hold for hold in holds if self._has_lasted_too_long(waiter.request, hold)]
-        places = (each.party for each in self.waits_for(waiter) if not each.holds)
-        if holds and not any(party and party.coordinator for party in places):  # it is the next in line
+            holds = [hold for hold in holds if self._has_lasted_too_long(waiter, hold)]
+        if holds and self._is_next_in_line(waiter):  # a decision that is being logged is about to free it
             holds = [hold for hold in holds if not (hold.party and self._is_decided(hold.party))]
         return [hold.account for hold in holds]
 
-    def _has_lasted_too_long(self, request: Request, hold: Obstacle) -> bool:
-        ctx, queue, holder = self._ctx, self._queues[hold.account], hold.party
+    def _has_had_its_last_wait(self, waiter: Waiter) -> bool:
+        """An overdue waiter that is still here has not found its accounts free for a single moment.
+
+        That does not follow for a transfer that claims a receiver, since it may have waited for that.
+        """
+        return waiter.is_overdue and all(map(self._is_own, waiter.accounts))
+
+    def _is_next_in_line(self, waiter: Waiter) -> bool:
+        """Transactions within the cluster do not count, because they take no locks."""
+        ahead = (each.party for each in self.waits_for(waiter) if not each.holds)
+        return not any(party and party.coordinator for party in ahead)
+
+    def _has_lasted_too_long(self, waiter: Waiter, hold: Obstacle) -> bool:
+        request, holder = waiter.request, hold.party
         assert holder is not None
-        is_excused = hold.account not in self._state().accounts.places or holder.tx in self._postponed
-        if is_excused or not queue.is_held or ctx.now_us - queue.since_us < self._wait_us:
+        # Neither the claim on a receiver is a lock, nor that of a prepare which waits for a read.
+        is_lock = self._is_own(hold.account) and holder.tx not in self._postponed
+        has_let_others_pass = hold.account in waiter.given_up
+        if not is_lock or has_let_others_pass or not self._was_held_throughout(hold):
             return False
-        if type(request) is TurnRequest or ctx.now_us - request.arrived_us >= ctx.patience_us:
+        is_out_of_patience = self._ctx.now_us - request.arrived_us >= self._ctx.patience_us
+        if is_out_of_patience or type(request) is TurnRequest:
             return True
         if type(request) is Prepare:
-            return holder.coordinator != request.coordinator
-        return not queue.is_patient
+            may_follow_a_hand_over = holder.coordinator == request.coordinator
+            return not may_follow_a_hand_over
+        return not self._queues[hold.account].is_patient
+
+    def _was_held_throughout(self, hold: Obstacle) -> bool:
+        """Whether the account had holders, one after the other, for all of the last ``lock_wait_ms``."""
+        queue = self._queues[hold.account]
+        return queue.is_held and self._ctx.now_us - queue.since_us >= self._wait_us
+
+    def _is_own(self, account: AccountId) -> bool:
+        return account in self._state().accounts.places
 
     # --- what the log does -----------------------------------------------------------------
 
@@ -501,14 +641,22 @@ class Scheduler:
     def _release(
         self, tx: TxId, accounts: Iterable[AccountId], is_commit: bool = False, is_prepare: bool = False
     ) -> None:
+        """End the claims of ``tx``. ``is_prepare``: its prepare entry was applied, with or without locks."""
         for account in accounts:
             if account in self.claims and self.claims[account].tx == tx:
                 del self.claims[account]
             if account in self._queues:
                 self._changed.append(account)
-                is_own = account in self._state().accounts.places
-                if (is_prepare and not self._holders(account)) if is_own else is_commit:
+                if self._restarts_the_wait(account, is_commit, is_prepare):
                     self._queues[account].since_us = self._ctx.now_us
+
+    def _restarts_the_wait(self, account: AccountId, is_commit: bool, is_prepare: bool) -> bool:
+        """Holders that follow each other count as one long wait, except after these two ends of a claim."""
+        if self._is_own(account):
+            # The prepare took no lock, for example for lack of money, so nobody should time out behind it.
+            return is_prepare and not self._holders(account)
+        # The receiver's cluster works, so it still pays to gather its transfers here.
+        return is_commit
 
     def _wake(self, accounts: Iterable[AccountId]) -> None:
         self._changed += filter(self._queues.__contains__, accounts)

@@ -12,6 +12,7 @@ from consensus.protocol.messages.entries import Batch, Decide, DecideRow
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from tests.core.bank.batches import ALICE, BALLOT, apply, cross_prepare_entry, make_machine, pay
 from tests.core.twophase.parties import TOPOLOGY
+from tests.virtual.waiters import Waiters
 
 HERE, THERE = 2, 1
 TIMEOUT, CONFLICT = Status.LOCK_TIMEOUT, Status.LOCK_CONFLICT
@@ -212,7 +213,7 @@ def test_a_hand_over_ends_with_the_slot_that_commits_its_holder(handed_in, commi
     assert turns == [commits_in]
 
 
-def test_a_waiter_gives_up_a_free_account_after_one_lock_wait_and_for_good():
+def test_a_waiter_gives_up_a_free_account_for_as_long_as_it_is_held_up():
     leader = Leader(has_convoys=True)
     leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12), leader.cross("C", 12)
     leader.wait(100)
@@ -221,6 +222,82 @@ def test_a_waiter_gives_up_a_free_account_after_one_lock_wait_and_for_good():
     assert leader.started == "ACD"
     leader.wait(900)
     assert leader.aborted == {"B": TIMEOUT}
+
+
+def test_a_waiter_that_is_no_longer_held_up_takes_its_places_back():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12, 13)
+    leader.wait(150)
+    leader.cross("C", 12), leader.cross("D", 13), leader.end("A")
+    leader.wait(60)
+    leader.cross("E", 12), leader.end("C"), leader.end("D")
+    assert (leader.started, leader.aborted) == ("ACDB", {})
+
+
+def test_a_waiter_does_not_time_out_behind_those_whom_it_has_let_pass():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12)
+    leader.wait(100)
+    leader.cross("C", 12), leader.end("A")
+    leader.wait(150)
+    leader.end("C")
+    assert (leader.started, leader.aborted) == ("ACB", {})
+
+
+def test_an_overdue_waiter_overtakes_the_places():
+    leader = Leader(has_convoys=True)
+    leader.scheduler.pause(frozenset([11]))
+    leader.prepare("A", 11)  # it waits for a read, so nobody times out behind it
+    leader.prepare("B", 11, 12), leader.cross("C", 12)
+    leader.wait(990)
+    assert leader.started == ""
+    leader.wait(20)
+    assert (leader.started, leader.aborted) == ("C", {})
+
+
+def test_an_overdue_waiter_times_out_if_its_accounts_are_never_free_together():
+    """Prepares that overtake all places hold the accounts 11 and 12 in turn, each for less than a wait."""
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11), leader.cross("B", 11, 12)
+    holder, waited_ms = "A", 0
+    while not leader.aborted:
+        assert waited_ms <= 1_200
+        letter = chr(200 + waited_ms)
+        leader.prepare(letter, 12 - waited_ms // 40 % 2)
+        if waiter := leader.scheduler.waiters.get(leader.requests[letter].tx):
+            leader.scheduler._let_overtake(waiter)
+            leader.scheduler.dispatch()
+        leader.end(holder)
+        leader.wait(40)
+        holder, waited_ms = letter, waited_ms + 40
+    assert leader.aborted == {"B": TIMEOUT} and waited_ms > 1_100
+
+
+def reads_per_waiter(count, holder, accounts_of):
+    """The waiters arrive, outlast two deadlines behind a convoy, and then run one after the other."""
+    leader, letters = Leader(has_convoys=True), [chr(200 + number) for number in range(count)]
+    with Waiters().watching() as waiters:
+        leader.cross("A", *holder, is_convoy=True)
+        for number, letter in enumerate(letters):
+            leader.cross(letter, *accounts_of(number))
+        leader.wait(250)
+        for letter in ["A", *letters]:
+            leader.end(letter)
+    assert leader.started == "".join(["A", *letters])
+    return waiters.reads / count
+
+
+@pytest.mark.parametrize(
+    ("holder", "accounts_of"),
+    [
+        pytest.param((11, 1), lambda number: (12, 1), id="a free payer and a claimed receiver"),
+        pytest.param((11, 1), lambda number: (12 + number % 8, 1), id="many payers"),
+        pytest.param((11, 1), lambda number: (11, 1 + number % 8), id="a held payer"),
+        pytest.param((14,), lambda number: range(11, 15), id="many legs"),
+    ],
+)
+def test_what_a_waiter_costs_does_not_grow_with_its_queue(holder, accounts_of):
+    assert reads_per_waiter(400, holder, accounts_of) < 1.5 * reads_per_waiter(50, holder, accounts_of)
 
 
 def test_places_at_a_receiver_and_before_local_transactions_count_for_nothing():

@@ -1,7 +1,7 @@
 """Mutations of the scheduler. They leave the logs valid, and let transfers wait or abort without a cause."""
 
 from consensus.core.replica.admission import Admission
-from consensus.core.scheduler import Scheduler
+from consensus.core.scheduler import Scheduler, Transaction
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Abort
 
@@ -46,3 +46,31 @@ def members_fail_with_their_convoys(patch):
             requeue(self, state, session, item, since_us)
 
     patch.setattr(Admission, "requeue", requeue_or_abort)
+
+
+def waiters_walk_past_given_up_places(patch):
+    """A place that was given up stays in the list that every waiter behind it goes through."""
+    waits_for = Scheduler.waits_for
+
+    def walk(self, waiter, accounts=None):
+        yield from (each for each in waits_for(self, waiter, accounts) if each.holds)
+        for account in (waiter.accounts if accounts is None else accounts) if waiter.respects_places else ():
+            for ahead in self.queue_of(account) if self._is_own(account) else ():
+                if ahead is waiter or account not in ahead.given_up:
+                    break
+        yield from (each for each in waits_for(self, waiter, accounts) if not each.holds)
+
+    patch.setattr(Scheduler, "waits_for", walk)
+
+
+def places_are_given_up_for_good(patch):
+    """After one lock wait, a client's transaction needs all its accounts free at once, and by chance."""
+
+    def extend(self, waiter):
+        waiter.deadline_us = self._ctx.now_us + self._wait_us
+        self.waiters[waiter.request.tx] = self.waiters.pop(waiter.request.tx)
+        self._changed += waiter.accounts
+        if self._ctx.has_convoys and type(waiter.request) is Transaction:
+            self._give_up_free_accounts(waiter)
+
+    patch.setattr(Scheduler, "_extend", extend)

@@ -9,9 +9,11 @@ from consensus.client.bank import age_now_us
 from consensus.client.errors import TransactionError
 from consensus.client.results import TRANSIENT, UNKNOWN
 from consensus.protocol.messages.client import Level
+from consensus.protocol.types import LEGS_MAX
 from consensus.verification.checker.history import READ
 from tests.virtual.books import current_payment
 from tests.virtual.saves import SAVE_S
+from tests.virtual.waiters import until_convoys
 
 BULK_SIZES = (1, 5, 60, 400, 1_500, 9_000)
 BULK_SIZE_WEIGHTS = (60, 60, 60, 15, 4, 1)
@@ -79,6 +81,10 @@ async def _result_of(call):
         return error.result
 
 
+def _one_each(sender, receivers):
+    return [(sender, -len(receivers)), *((receiver, 1) for receiver in receivers)]
+
+
 class Customers:
     def __init__(self, world):
         self._world, self._plan, self._books = world, world.plan, world.books
@@ -115,6 +121,9 @@ class Customers:
         (third,) = self._traffic.zipf(1)
         if random.random() < 0.1 and amount > 1 and third not in (sender, receiver):
             legs[1:] = [(receiver, amount - 1), (third, 1)]
+        if self._plan.legs_max > 3 and random.random() < 0.1:
+            others = set(self._traffic.zipf(random.randint(2, self._plan.legs_max - 2))) - {sender}
+            legs = _one_each(sender, sorted({receiver, *others}))
         age_us = age_now_us()
         if (await self._submit(client, legs, 0)).reason in TRANSIENT:
             await self._submit(client, legs, age_us)
@@ -141,6 +150,34 @@ class Customers:
         result = await _result_of(client.resolve(single.id, payer=single.legs[0][0]))
         self._books.answer(single, result)
         return result
+
+    # --- a rush ---
+
+    async def rush(self):
+        """Two payers pay one receiver, so the second is free while its transfers wait for those of the first.
+
+        Wide transactions of the first payer also need accounts that are each busy most of the time.
+        """
+        random, (here, there, *_, far) = self._random, self._world.bank.topology.clusters
+        first, second, *busy = range(here.first_account, here.first_account + LEGS_MAX + 1)
+
+        async def keep_busy(account):
+            while self._world.is_open:
+                await asyncio.sleep(random.uniform(0, 0.02))
+                await self._submit(client, _one_each(account, [there.first_account + account]), 0)
+
+        async with self._world.bank.client() as client, asyncio.TaskGroup() as group:
+            await client.ready()
+            for account in busy:
+                group.create_task(keep_busy(account))
+            await until_convoys(self._world.bank)
+            for payer in (first, second):
+                for _ in range(self._plan.rush // 2):
+                    group.create_task(self._submit(client, _one_each(payer, [far.last_account]), 0))
+            for _ in range(3):
+                await asyncio.sleep(random.uniform(0, 0.02))
+                receivers = random.sample([*busy, there.first_account], random.choice((8, LEGS_MAX - 1)))
+                group.create_task(self._submit(client, _one_each(first, receivers), 0))
 
     # --- bulks ---
 

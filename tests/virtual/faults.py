@@ -44,6 +44,9 @@ class Faults:
         if kinds == ("dead_coordinator",):
             await self.dead_coordinator(end_s)
             return
+        if kinds == ("stalled_participant",):
+            await self.stalled_participant()
+            return
         async with asyncio.TaskGroup() as group:
             while kinds and bank.loop.now + (wait_s := random.uniform(0, 2 * gap_s)) < end_s:
                 await asyncio.sleep(wait_s)
@@ -162,6 +165,15 @@ class Faults:
         self._seen["fault dead_coordinator"] += 1
         self.struck_s[last.id] = bank.loop.now
         await asyncio.gather(*(self.kill(node, end_s - bank.loop.now) for node in last.members))
+
+    async def stalled_participant(self):
+        """Pause the last cluster for two lock waits, as soon as a long queue has formed in the first."""
+        bank, (first, *_, last) = self._bank, self._bank.topology.clusters
+        await until(lambda: len(bank.leader(first.id).replica.scheduler.waiters) > 100, every_s=0.001)
+        self._seen["fault stalled_participant"] += 1
+        self.struck_s[last.id] = bank.loop.now
+        for node in last.members:
+            bank.processes[node].pause(2 * bank.topology.timings.lock_wait_ms / 1e3)
 
     def _some_program(self):
         return self._random.choice(list(self._programs.values()) or [None])

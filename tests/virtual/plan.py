@@ -7,7 +7,7 @@ another: a single transfer interrupts the stream of bulks that would have starve
 from dataclasses import dataclass, replace
 from random import Random
 
-from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, SESSIONS_MAX
+from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, SESSIONS_MAX
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
 from tests.virtual.bank import Setup
 from tests.virtual.faults import KINDS
@@ -58,6 +58,10 @@ class Plan:
     """Whether ``save`` functions are slow, and programs are killed in them."""
     cancels: bool
     """Whether programs cancel their calls."""
+    legs_max: int = 3
+    """One in ten transactions of a teller has more than two legs, and up to so many."""
+    rush: int = 0
+    """So many transfers to one receiver arrive at once, and wide transactions queue behind them."""
 
     @property
     def sessions_max(self):
@@ -69,6 +73,14 @@ class Plan:
 
 
 def draw_plan(seed):
+    plan, random = _draw_load(seed), Random(f"queues {seed}")
+    if random.random() < 0.1:
+        faults = ("stalled_participant",) if random.random() < 0.7 else ()
+        return _as_rush(plan, random.choice((1_000, 1_000, 2_500)), faults)
+    return replace(plan, legs_max=random.choice((3, 3, LEGS_MAX)))
+
+
+def _draw_load(seed):
     random = Random(f"plan {seed}")
     pick = random.choice
     tellers = pick((0, 1, 1, 2, 2, 3))
@@ -122,6 +134,23 @@ def _as_stream(plan, pattern, faults):
         has_bad_saves=False,
         cancels=False,
     )
+
+
+def _as_rush(plan, count, faults):
+    """The load lasts longer than any waiter may wait. Small clusters and large batches keep it cheap."""
+    setup = replace(
+        plan.setup,
+        clusters=3,
+        nodes=1,
+        accounts=120,
+        balance=10**6,
+        far_s=0.015,
+        timings={"lock_wait_ms": 100, "twopc_ms": 250},
+        limits={},
+        constants={},
+    )
+    quiet = {"has_bad_saves": False, "cancels": False, "moves": False, "backups": False}
+    return replace(plan, setup=setup, load_s=1.1, tellers=0, payers=0, rush=count, faults=faults, **quiet)
 
 
 def _draw_setup(random, is_payroll):

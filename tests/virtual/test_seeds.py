@@ -79,6 +79,8 @@ DETECTIONS = {
     ),
     scheduler.a_place_counts_as_a_lock: ("aborts have no cause", has_a_dead_coordinator),
     scheduler.members_fail_with_their_convoys: ("aborts have no cause", has_a_dead_coordinator),
+    scheduler.waiters_walk_past_given_up_places: ("a step reads waiters", lambda plan: plan.rush),
+    scheduler.places_are_given_up_for_good: ("a waiter has waited", lambda plan: plan.rush),
     restarts.outcomes_are_released_before_they_are_saved: (
         "on a healthy bank: session_expired",
         lambda plan: plan.has_bad_saves and plan.payers and not plan.evicts,

@@ -28,6 +28,7 @@ from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
 from tests.virtual.saves import Saves
 from tests.virtual.statements import check_after_restore, check_statements
+from tests.virtual.waiters import Waiters
 from tests.virtual.waits import Waits
 
 RESTORE_LOAD_S = 0.25
@@ -78,8 +79,10 @@ class World:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(bulk_call, "Run", self.books.new_run)
             self.waits.watch_copies(patch)
-            with _comparing_replicas(), Aborts(self.bank).watching() as aborts:
+            waiters = Waiters(self._faults.struck_s)
+            with _comparing_replicas(), Aborts(self.bank).watching() as aborts, waiters.watching():
                 await self._load(self._programs(), self.plan.load_s)
+            self.waits.shares |= waiters.shares
             self.seen += aborts.check(self._faults.struck_s)
             if self.plan.setup.init:
                 assert not await form(self.bank.topology, self.bank.secret), "the bank was formed twice"
@@ -98,6 +101,8 @@ class World:
         programs = {"reader": customers.reader, "auditor": operators.auditor}
         programs |= {f"teller {number}": customers.teller for number in range(plan.tellers)}
         programs |= {f"payer {number}": partial(customers.payer, number) for number in range(plan.payers)}
+        if plan.rush:
+            programs["rush"] = customers.rush
         if plan.evicts:
             programs["visitors"] = customers.visitors
         if plan.moves:

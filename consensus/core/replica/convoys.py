@@ -55,6 +55,10 @@ class Convoys:
         transfers = [first] if _can_pay(state, funds, first) else []
         held = set(accounts)
         for waiter in chain.from_iterable(map(scheduler.queue_of, accounts)):  # ``accounts`` grows
+            if len(transfers) >= self._members_max:
+                break
+            if waiter.watched not in held:  # it waits for another account
+                continue
             transfer = waiter.request
             if not isinstance(transfer, Transaction) or not isinstance(transfer.item, CrossItem):
                 continue
@@ -62,7 +66,7 @@ class Convoys:
             has_both_accounts = is_transfer(transfer.item) and len(waiter.accounts) == 2
             if not has_both_accounts or (further and any(scheduler.waits_for(waiter, further))):
                 continue
-            fits = 0 < len(transfers) < self._members_max and self._company(transfer) == company
+            fits = bool(transfers) and self._company(transfer) == company
             if fits and _can_pay(state, funds, transfer):
                 scheduler.withdraw(waiter)
                 transfers.append(transfer)
