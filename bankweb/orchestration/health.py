@@ -43,6 +43,7 @@ _HISTORY_GAUGES = {
     "missing_slots": "Slots that the node's history lacks.",
     "bytes": "Size of the node's history.",
     "trouble": "1: the node could not read or write its history.",
+    "gives_way": "1: the node's history has stopped growing, because its disk is nearly full.",
 }
 
 

@@ -50,6 +50,9 @@ class NodeHistory(Body):
     missing_slots: int
     bytes: int
     trouble: Annotated[str, about("Why it could not read or write its files; otherwise empty.")]
+    gives_way: Annotated[bool, about("Whether it has stopped growing, because the disk is nearly full.")] = (
+        False
+    )
 
 
 class Node(_NodeWithFigures):
