@@ -23,6 +23,7 @@ from tests.virtual.aborts import Aborts
 from tests.virtual.bank import run, until
 from tests.virtual.books import Books, current_payment
 from tests.virtual.customers import Customers, Traffic
+from tests.virtual.exports import Exports
 from tests.virtual.faults import Faults
 from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
@@ -63,6 +64,7 @@ class World:
         self._faults = Faults(bank, self.random("faults"), self._processes, self.seen)
         self._closes_at_s = 0
         self._first_incarnation = 0
+        self._exports = Exports(self)
 
     def random(self, purpose):
         return Random(f"{purpose} {self._seed}")
@@ -98,7 +100,11 @@ class World:
 
     def _programs(self):
         plan, customers, operators = self.plan, self._customers, self._operators
-        programs = {"reader": customers.reader, "auditor": operators.auditor}
+        programs = {
+            "reader": customers.reader,
+            "auditor": operators.auditor,
+            "exporter": self._exports.exporter,
+        }
         programs |= {f"teller {number}": customers.teller for number in range(plan.tellers)}
         programs |= {f"payer {number}": partial(customers.payer, number) for number in range(plan.payers)}
         if plan.rush:
@@ -167,6 +173,7 @@ class World:
         assert {row.id: row.cluster for row in rows} == self._operators.owners, "the mover's report is wrong"
         random, only_copies = self.random("statements"), self._faults.only_copies
         self.seen += await check_statements(self.bank, self.books, random, only_copies)
+        await self._exports.check()
 
     async def _restore(self, saved):
         programs = {
@@ -188,6 +195,7 @@ class World:
             balances = await self._balances_at_rest(admin)
         self.books.check_balances(balances, lambda single: outcomes[single.id])
         await check_after_restore(self.bank, balances, self.random("statements"), self._faults.only_copies)
+        await self._exports.check()
 
     async def _singles_after_restore(self, client, admin):
         """The outcomes by id, found as the site does: by the clusters' origins, or else by a resolve."""
