@@ -159,6 +159,7 @@ class BankClient:
         self._resolves = Resolves(self, self._channels)
         self._sessions = Sessions()
         self._bulks = Bulks(self, self._channels, self._sessions, self._resolves)
+        self._rerouting = self._bulks.rerouting
         self._eager_clusters: set[ClusterId] = set()
         """The clusters that are asked to open each new session ahead of its first transaction."""
         self._readiness_changed = asyncio.Event()
@@ -225,12 +226,18 @@ class BankClient:
         if len(session.opened) == len(self._channels):
             return True  # every cluster has opened the session
         payers = flatten(payers, 1, "payers")
-        owners = {owner for payer in payers if (owner := self.owner_of(payer)) is not None}
-        for cluster in owners:
-            self._channels[cluster].open_session(session)
-        return await self._wait_until(
-            lambda: owners <= session.opened, self._deadline_s if timeout_s is None else timeout_s
-        )
+
+        def ask_unopened() -> set[ClusterId]:  # a payer may turn out to have moved
+            unopened = {owner for payer in payers if (owner := self.owner_of(payer))} - session.opened
+            for cluster in unopened:
+                self._channels[cluster].open_session(session)
+            return unopened
+
+        self._rerouting.ask(payers)
+        with self._rerouting.watching(ask_unopened, payers):
+            return await self._wait_until(
+                lambda: not ask_unopened(), self._deadline_s if timeout_s is None else timeout_s
+            )
 
     async def _wait_until(self, is_done: Callable[[], bool], timeout_s: float) -> bool:
         try:
@@ -261,7 +268,7 @@ class BankClient:
                 self.give_up(pending)
         links = list(self._links.values())
         self._links.clear()
-        await asyncio.gather(*(link.close() for link in links))
+        await asyncio.gather(self._rerouting.close(), *(link.close() for link in links))
 
     @property
     def leaders(self) -> dict[ClusterId, NodeId]:
@@ -550,7 +557,10 @@ class BankClient:
         deadline = now + timeout_s
         pending = Pending(Item(number, legs, conditions, age_us), session, clusters, on_done, now, deadline)
         session.pending[number] = pending
-        self._channels[clusters[0]].submit(pending)
+        channel = self._channels[clusters[0]]
+        channel.submit(pending)
+        if channel.probing_since_s:
+            self._rerouting.ask((payer_of(legs),))
         return tx_id
 
     def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
@@ -626,6 +636,8 @@ class BankClient:
             self._reads.new_request_id(), accounts, level, bound_ms, versions, wait_ms if wait_ms > 0 else 1
         )
         self._reads.submit(PendingRead(item, clusters[0], on_done, now, now + timeout_s))
+        if self._channels[clusters[0]].probing_since_s:
+            self._rerouting.ask(accounts)
 
     async def read(
         self,
@@ -853,6 +865,14 @@ class BankClient:
         self._reads.leader_up(lane.id)
         self._resolves.leader_up(lane.id)
 
+    def leave(self, lane: ClusterChannel) -> list[AccountId]:
+        self._readiness_changed.set()  # for wait_open
+        return [
+            *lane.release_moved(),
+            *self._reads.release_moved(lane.id),
+            *self._resolves.release_moved(lane.id),
+        ]
+
     def session_lost(self, session: Session) -> None:
         _log.warning("%s: a cluster has forgotten session %s; starting another", self._name, session.id.hex())
         if session is self._sessions.current:
@@ -935,6 +955,7 @@ class BankClient:
                 self._reads.on_refused(link, message)
             elif message_type is Leads:
                 self._channel_by_node[link.node.id].on_leads(link, message)
+                self._rerouting.on_leads()
             elif message_type is Opened:
                 self._channel_by_node[link.node.id].on_opened(message)
                 self._resolves.on_opened(message)
@@ -1076,11 +1097,14 @@ class BankClient:
                     self._channels[cluster].resend((pending,))
             for pending in overdue:
                 self.give_up(pending)
-        for requests in (self._reads, self._resolves):
-            if requests:
-                requests.tick(now)
-                for cluster, started_at in requests.busy_since_s().items():
-                    busy_since_s[cluster] = min(started_at, busy_since_s.get(cluster, started_at))
+        awaited_since_s = self._rerouting.tick()
+        if self._reads:
+            self._reads.tick(now, self._rerouting.is_asking)
+        if self._resolves:
+            self._resolves.tick(now)
+        for since_s in (self._reads.busy_since_s(), self._resolves.busy_since_s(), awaited_since_s):
+            for cluster, started_at in since_s.items():
+                busy_since_s[cluster] = min(started_at, busy_since_s.get(cluster, started_at))
         for session in self._sessions.in_use:
             for cluster in self._eager_clusters - session.opened:
                 self._channels[cluster].open_session(session)

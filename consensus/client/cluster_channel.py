@@ -24,7 +24,7 @@ from consensus.protocol.messages.bulk import BulkRequest, level_of
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import AccountId, ClusterId, NodeId, SessionId
+from consensus.protocol.types import AccountId, ClusterId, NodeId, SessionId, payer_of
 
 SILENT_S: Final = 0.1
 """If the leader sends nothing for this long while requests are pending, the client asks it whether it still
@@ -33,6 +33,8 @@ PROBE_AFTER_SILENCE_S: Final = 0.15
 """If the leader sends nothing for this long, the client probes all nodes. Probing earlier would be
 costly: every client would connect to every node, which would slow down a leader that is merely busy.
 """
+HEARD_LATELY_S: Final = 0.4
+"""Less than ``twopc_ms`` by default, so a cluster that has missed a vote has not been heard from lately."""
 PROBE_IDLE_S: Final = 2.0
 """If the client has not probed for this long, it discards the nodes' earlier reports of a lost majority."""
 PROBE_WAIT_MAX_S: Final = 0.4
@@ -115,6 +117,8 @@ class ClusterChannel:
         self._probe_interval_s = SILENT_S
         self._silent_link: NodeLink | None = None
         """The connection to a leader that has been silent for long."""
+        self.probing_since_s = 0.0
+        """When the client began to probe for a leader that it has not heard from since; otherwise 0."""
 
     # --- leader -----------------------------------------------------------
 
@@ -137,6 +141,29 @@ class ClusterChannel:
         leader = self.leadership.leader
         links = [link for node in self._members if node != leader and (link := self._host.link(node)).up]
         return links[turn % len(links)] if links else self.leader_link
+
+    def _last_heard_s(self) -> float:
+        """When the leader last sent anything; 0 without a connection to it."""
+        link = self.leader_link
+        return 0.0 if link is None else link.last_frame_at
+
+    def was_heard_lately(self) -> bool:
+        return self.leader_link is not None and self._host.now() - self._last_heard_s() < HEARD_LATELY_S
+
+    def is_silent(self) -> bool:
+        """Whether probes have found no leader that answers. The cluster may only be electing one."""
+        if not self.probing_since_s:
+            return False
+        if self._last_heard_s() >= self.probing_since_s:
+            self.probing_since_s = 0.0
+            return False
+        now = self._host.now()
+        return now - self.probing_since_s >= SILENT_S or bool(self.outage.no_majority_message(now))
+
+    def ask_leader(self) -> None:
+        """Ask the leader, if it is connected, whether it still leads."""
+        if (link := self.leader_link) is not None:
+            link.send(codec.encode(WhoLeads()))
 
     def probe(self) -> None:
         """Ask every node of the cluster who leads. Does nothing if the last probe was too recent.
@@ -267,6 +294,26 @@ class ClusterChannel:
             self.flush()
         self._host.leader_up(self)
 
+    def release_moved(self) -> list[AccountId]:
+        """Send each transaction whose payer has a new owner there. Returns the payers of the others."""
+        host, payers = self._host, []
+        in_queue = set(self._queue)
+        for session in host.open_sessions():
+            for pending in session.pending.values():
+                awaits_retry = pending.queued and pending not in in_queue  # and is routed anew then
+                if pending.clusters[0] != self.id or pending.bulk is not None or awaits_retry:
+                    continue
+                payer = payer_of(pending.item.legs)
+                if host.owner_of(payer) in (self.id, None):
+                    payers.append(payer)
+                else:
+                    pending.queued = True
+                    host.route(pending)
+        self._queue = [
+            pending for pending in self._queue if not pending.done and pending.clusters[0] == self.id
+        ]
+        return payers
+
     # --- receiving --------------------------------------------------------
 
     def on_opened(self, message: Opened) -> None:
@@ -364,9 +411,11 @@ class ClusterChannel:
                 self.resend_all()  # it may have lost every attempt, and the next can be a second away
             self._silent_link = None
             self._probe_interval_s = SILENT_S
-        elif silent_s < PROBE_AFTER_SILENCE_S and link is not None:
-            link.send(codec.encode(WhoLeads()))
+        elif silent_s < PROBE_AFTER_SILENCE_S:
+            self.ask_leader()
         else:
+            if not self.is_silent():
+                self.probing_since_s = self.probing_since_s or now
             self.probe()
             if silent_s > PROBE_WAIT_MAX_S:
                 self._silent_link = link
@@ -381,5 +430,6 @@ class ClusterChannel:
     def reset(self) -> None:
         """Start over after a reset of the bank. The client, not the channel, gives up queued transactions."""
         self.leadership.reset()
+        self.probing_since_s = 0.0
         self._queue.clear()
         self._open_sent_at.clear()

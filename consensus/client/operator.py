@@ -47,6 +47,8 @@ class Operator:
     ) -> None:
         self.incarnation = 0
         """The count of resets to stamp on frames. It stays 0, which a node accepts after any reset."""
+        self.answered_in = 0
+        """The node's incarnation when it sent its latest reply."""
         self._node = Node(0, host, port, tls=tls)  # 0 is a placeholder: only the address is known
         self._secret = secret
         self._name = name
@@ -94,7 +96,8 @@ class Operator:
         while not link.up and not link.failure and time.monotonic() < until_s:
             self._link_changed.clear()
             with suppress(TimeoutError):  # a failed attempt is no event
-                await asyncio.wait_for(self._link_changed.wait(), _POLL_S)
+                async with asyncio.timeout(_POLL_S):  # Python 3.11's wait_for can lose a cancellation
+                    await self._link_changed.wait()
         return link.up
 
     def _opened_link(self) -> NodeLink:
@@ -122,6 +125,12 @@ class Operator:
         return self._link is not None and self._link.unauthorized
 
     @property
+    def bank(self) -> str:
+        """The identity of the node's bank; empty if it has none, or has not answered."""
+        welcome = self._link and self._link.welcome
+        return welcome.affiliation.bank if welcome and welcome.affiliation else ""
+
+    @property
     def _address(self) -> str:
         return f"{self._node.host}:{self._node.port}"
 
@@ -139,6 +148,7 @@ class Operator:
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
         for message in messages:
             if isinstance(message, CommandReply):
+                self.answered_in = incarnation
                 self._commands.on_reply(message)
             elif isinstance(message, Telemetry) and self._on_telemetry is not None:
                 self._on_telemetry(message)

@@ -12,7 +12,7 @@ Reads have no effect, so they are retried freely and their result is never ``unk
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 import msgspec
@@ -22,7 +22,7 @@ from consensus.client.connection import NodeLink
 from consensus.client.results import NO_MAJORITY, ReadValues, refusal_name, status_name
 from consensus.protocol import codec
 from consensus.protocol.messages.client import Level, Read, ReadItem, ReadRefused, ReadReplies, Refusal
-from consensus.protocol.types import ClusterId
+from consensus.protocol.types import AccountId, ClusterId
 
 READS_MAX: Final = 1_000
 REFUSED_WAIT_S: Final = 0.02
@@ -139,6 +139,22 @@ class Reads:
         if self._pending:
             self._send([read for read in self._pending.values() if read.cluster == cluster])
 
+    def release_moved(self, cluster: ClusterId) -> list[AccountId]:
+        """Redirect each read whose accounts have left ``cluster``. Returns the accounts of the others."""
+        now = self._host.now()
+        accounts: list[AccountId] = []
+        redirected: list[PendingRead] = []
+        for read in [read for read in self._pending.values() if read.cluster == cluster]:
+            if not self._redirect_to_owner(read):
+                self._refuse_with_code(read, Refusal.WRONG_OWNER, now)
+            elif read.cluster == cluster:
+                accounts += read.item.accounts
+            else:
+                read.attempts = 0
+                redirected.append(read)
+        self._send(redirected)
+        return accounts
+
     # --- receiving --------------------------------------------------------
 
     def on_replies(self, message: ReadReplies) -> None:
@@ -212,14 +228,16 @@ class Reads:
 
     # --- time -------------------------------------------------------------
 
-    def tick(self, now: float) -> None:
+    def tick(
+        self, now: float, may_have_moved: Callable[[Collection[AccountId]], bool] = lambda accounts: False
+    ) -> None:
         for read in [read for read in self._pending.values() if now >= read.deadline_s]:
             self._refuse_with_code(read, read.refusal, now)
         for cluster in self.busy_since_s():
             outage_message = self._channels[cluster].outage.no_majority_message(now)
             if outage_message:
                 for read in [read for read in self._pending.values() if read.cluster == cluster]:
-                    if self._needs_a_leader(read):
+                    if self._needs_a_leader(read) and not may_have_moved(read.item.accounts):
                         self._refuse(read, NO_MAJORITY, outage_message, now)
         self.send_due()
 

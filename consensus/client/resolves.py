@@ -151,6 +151,20 @@ class Resolves:
         if self._pending:
             self.send_due()
 
+    def release_moved(self, cluster: ClusterId) -> list[AccountId]:
+        """Redirect each request whose payer is not in ``cluster``. Returns the payers of the others."""
+        payers = []
+        for resolve in self._pending.values():
+            if resolve.clusters[0] != cluster or (owner := self._host.owner_of(resolve.payer)) is None:
+                continue
+            if owner == cluster:
+                payers.append(resolve.payer)
+            else:
+                self._redirect(resolve, owner)
+                resolve.owner, resolve.resend_s = owner, 0.0
+                self._send_soon()
+        return payers
+
     # --- receiving --------------------------------------------------------
 
     def on_outcome(self, tx_id: TxId, outcome: Outcome, epoch: int) -> bool:

@@ -35,6 +35,7 @@ from consensus.node.faults import Faults
 from consensus.node.history_filling import Filling
 from consensus.node.latency import Latencies
 from consensus.node.membership import Membership
+from consensus.node.missed_moves import MissedMoves
 from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.restore_inquiry import Finding, inquire, may_be_restore
 from consensus.node.telemetry import Telemetry
@@ -166,6 +167,7 @@ class Node:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
         self._filling = Filling(engine.history, engine.replica.ctx.others, self._history_peers)
+        self._missed_moves = MissedMoves(engine.replica, self._peer_wires, self._dial, self._is_of_this_bank)
         self.telemetry.set_incarnation(self.incarnation)
         engine.replica.trace_level = self.telemetry.level
         engine.replica.sample(*self.telemetry.sample)
@@ -211,6 +213,7 @@ class Node:
         warning_task.cancel()
         self._end_inquiry()
         self._filling.stop()
+        self._missed_moves.stop()
         await self._server.stop()
         await self._peers.stop()
         for site in self._sites:
@@ -618,6 +621,9 @@ class Node:
         tls = self.topology.nodes[node].tls
         return Operator(address.host, address.port, self._secret, name=f"node {self.me}", tls=tls)
 
+    def _is_of_this_bank(self, operator: Operator) -> bool:
+        return (operator.bank, operator.answered_in) == (self.label.bank, self.incarnation)
+
     def _history_peers(self) -> Replicas | None:
         source = Source(self.label.bank, self.incarnation, self.replica.ctx.cluster.id)
         return None if self.faults.failed else Replicas(source, self.replica.ctx.others, self._dial)
@@ -633,6 +639,7 @@ class Node:
         if self._inquiry is not None and (incarnation >= self._inquiry.incarnation or not is_joining):
             self._end_inquiry()
         self._filling.stop()
+        self._missed_moves.stop()
         self.engine.close()
         lives = self.replica.lives.known
         try:

@@ -1,0 +1,80 @@
+"""Asks a cluster which accounts it holds, to find those that have moved without the asker's knowledge.
+
+The former owner of an account names the new one, but only while it runs. The new owner always knows, since
+the account and its epoch are in its replicated state. Internal; docs/protocol/migration.md has the rules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final, Self, TypeVar
+
+import msgspec
+
+from consensus.client.errors import OperatorError
+from consensus.client.operator import Operator
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import AccountId, NodeId
+
+T = TypeVar("T")
+
+ACCOUNTS_PER_QUESTION: Final = 1_000
+ASK_TIMEOUT_S: Final = 0.5
+
+
+class _Held(msgspec.Struct):
+    accounts: list[tuple[AccountId, int, int, int]]
+    """The id, balance, version and epoch of each."""
+
+
+class _Moves(msgspec.Struct):
+    epoch: int
+
+
+class Informant:
+    """Connections to the nodes of ``cluster``. Each question goes to node ``first``, or else to the next.
+
+    ``is_current`` says whether an answer came from the asker's bank and incarnation. Epochs of another must
+    not get into a shard map, where no true claim might ever replace them.
+    """
+
+    def __init__(
+        self, cluster: Cluster, dial: Callable[[NodeId], Operator], is_current: Callable[[Operator], bool]
+    ) -> None:
+        self.cluster = cluster
+        self._dial = dial
+        self._is_current = is_current
+        self._operators: dict[NodeId, Operator] = {}
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.gather(*(operator.close() for operator in self._operators.values()))
+
+    async def claims(self, accounts: Sequence[AccountId], first: NodeId) -> tuple[int, ...] | None:
+        """The flat (account, cluster, epoch) of those ``accounts`` that it holds; None without an answer."""
+        held = await self._ask(first, "accounts", _Held, ids=accounts)
+        if held is None:
+            return None
+        return tuple(value for id, _, _, epoch in held.accounts for value in (id, self.cluster.id, epoch))
+
+    async def epoch(self, first: NodeId) -> int | None:
+        """How many batches of accounts have left or joined it; None without an answer."""
+        moves = await self._ask(first, "batches", _Moves)
+        return None if moves is None else moves.epoch
+
+    async def _ask(self, first: NodeId, name: str, reply_type: type[T], **args: Sequence[int]) -> T | None:
+        for node in sorted(self.cluster.members, key=lambda node: node != first):
+            if node not in self._operators:
+                self._operators[node] = self._dial(node)
+            operator = self._operators[node]
+            try:
+                if await operator.answers(ASK_TIMEOUT_S):
+                    reply = await operator.call(name, timeout_s=ASK_TIMEOUT_S, **args)
+                    if self._is_current(operator):
+                        return msgspec.convert(reply, reply_type)
+            except (TimeoutError, ConnectionError, OperatorError):
+                continue
+        return None

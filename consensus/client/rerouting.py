@@ -1,0 +1,178 @@
+"""While a cluster is silent, finds out which accounts have left it, and sends their requests on. Internal.
+
+A request follows its payer only when the shard map has a claim of a higher epoch, and it keeps its id. The
+new owner got the payer's outcomes with the account, so it recognises a payment that has run before.
+
+A bulk has no payer, and its outcome stays where it ran. So a bulk never changes its cluster, and neither does
+a resolve without a payer. ``transfer_many`` looks for the owners before it sends anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from itertools import islice
+from typing import Final, Protocol
+
+from consensus.client import cluster_channel
+from consensus.client.cluster_channel import ClusterChannel
+from consensus.client.connection import BankIdentity
+from consensus.client.informant import ACCOUNTS_PER_QUESTION, Informant
+from consensus.client.operator import Operator
+from consensus.client.routing import Directory
+from consensus.protocol.types import AccountId, ClusterId, NodeId
+
+ASK_AGAIN_S: Final = 0.5
+"""In each period of this length, a cluster is asked about an account at most once."""
+IDLE_S: Final = 2.0
+"""The connection to a cluster is closed after this time without a question."""
+
+
+class Host(cluster_channel.Host, Protocol):
+    identity: BankIdentity
+    incarnation: int
+    directory: Directory
+
+    def operator(self, node: NodeId) -> Operator: ...
+
+    def leave(self, lane: ClusterChannel) -> list[AccountId]:
+        """Send on what has moved away from a silent cluster, and return the accounts that still wait."""
+
+
+class Rerouting:
+    def __init__(self, host: Host, channels: Mapping[ClusterId, ClusterChannel]) -> None:
+        self._host = host
+        self._channels = channels
+        self._asked: set[AccountId] = set()
+        self._asked_until_s = 0.0
+        self._searching_since_s = 0.0
+        self._unanswered: dict[ClusterId, dict[AccountId, None]] = {}
+        """For each cluster that has a task, the accounts about which it has yet to answer, in order."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._watched: dict[object, tuple[Callable[[], Iterable[ClusterId]], Sequence[AccountId], float]] = {}
+        self._progress = asyncio.Event()
+
+    def ask(self, accounts: Iterable[AccountId]) -> None:
+        """Ask the other clusters about each of ``accounts`` whose supposed owner is silent."""
+        if (now := self._host.now()) >= self._asked_until_s:
+            self._asked, self._asked_until_s = set(), now + ASK_AGAIN_S
+        silent = self._silent()
+        for account in accounts:
+            if account not in self._asked and (owner := self._host.owner_of(account)) in silent:
+                self._asked.add(account)
+                for cluster in self._channels.keys() - {owner}:
+                    self._questions_for(cluster)[account] = None
+                self._progress.set()
+
+    def is_asking(self, accounts: Collection[AccountId]) -> bool:
+        """Whether a cluster that is not silent has yet to say if it holds one of ``accounts``."""
+        return any(
+            questions
+            and not self._channels[cluster].is_silent()
+            and not questions.keys().isdisjoint(accounts)
+            for cluster, questions in self._unanswered.items()
+        )
+
+    async def find(self, accounts: Collection[AccountId], timeout_s: float) -> None:
+        """:meth:`ask`, and wait for the answers."""
+        self.ask(accounts)
+        await self._wait(lambda: not self.is_asking(accounts), timeout_s)
+
+    async def silent_among(self, clusters: Collection[ClusterId], timeout_s: float) -> set[ClusterId]:
+        """Wait until each of ``clusters`` has either been heard from lately or counts as silent."""
+
+        def in_doubt() -> list[ClusterId]:
+            channels = (self._channels[cluster] for cluster in clusters)
+            return [each.id for each in channels if not each.was_heard_lately() and not each.is_silent()]
+
+        if unheard := in_doubt():
+            for cluster in unheard:
+                self._channels[cluster].ask_leader()
+            with self.watching(in_doubt):
+                await self._wait(lambda: not in_doubt(), timeout_s)
+        return self._silent().intersection(clusters)
+
+    @contextmanager
+    def watching(
+        self, clusters: Callable[[], Iterable[ClusterId]], accounts: Sequence[AccountId] = ()
+    ) -> Iterator[None]:
+        """Count a wait for ``clusters``, on behalf of ``accounts``, among the client's pending requests."""
+        key = object()
+        self._watched[key] = clusters, accounts, self._host.now()
+        try:
+            yield
+        finally:
+            del self._watched[key]
+
+    def on_leads(self) -> None:
+        self._progress.set()
+
+    def tick(self) -> dict[ClusterId, float]:
+        """Returns since when each cluster is awaited here, so that its channel notices a silence."""
+        busy_since_s: dict[ClusterId, float] = {}
+        for clusters, _, since_s in self._watched.values():
+            for cluster in clusters():
+                busy_since_s.setdefault(cluster, since_s)
+        self._searching_since_s = (self._searching_since_s or self._host.now()) if self._follow() else 0.0
+        if self._searching_since_s:
+            # The others are asked through their leaders, so the client must know who these are.
+            busy_since_s = dict.fromkeys(self._channels, self._searching_since_s) | busy_since_s
+        if self._watched or self._unanswered:
+            self._progress.set()
+        return busy_since_s
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        self._unanswered.clear()
+        self._progress.set()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    def _silent(self) -> set[ClusterId]:
+        return {cluster for cluster, channel in self._channels.items() if channel.is_silent()}
+
+    def _follow(self) -> bool:
+        """Returns whether any request still waits for a silent cluster."""
+        if len(self._channels) == 1 or not (silent := self._silent()):
+            return False
+        waiting = [account for cluster in silent for account in self._host.leave(self._channels[cluster])]
+        for _, accounts, _ in self._watched.values():
+            waiting += [account for account in accounts if self._host.owner_of(account) in silent]
+        self.ask(waiting)
+        return bool(waiting) or any(self._unanswered.values())
+
+    async def _wait(self, is_done: Callable[[], bool], timeout_s: float) -> None:
+        with suppress(TimeoutError):  # the caller goes on with what is known
+            async with asyncio.timeout(timeout_s):
+                while not is_done():
+                    self._progress.clear()
+                    await self._progress.wait()
+
+    def _questions_for(self, cluster: ClusterId) -> dict[AccountId, None]:
+        if cluster not in self._unanswered:
+            self._unanswered[cluster] = {}
+            task = asyncio.create_task(self._consult(self._channels[cluster], self._unanswered[cluster]))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        return self._unanswered[cluster]
+
+    async def _consult(self, channel: ClusterChannel, questions: dict[AccountId, None]) -> None:
+        """A cluster gets one question at a time, however many requests wait."""
+        host, leadership = self._host, channel.leadership
+        async with Informant(leadership.cluster, host.operator, self._is_current) as informant:
+            while questions:
+                accounts = list(islice(questions, ACCOUNTS_PER_QUESTION))
+                claims = await informant.claims(accounts, leadership.leader)
+                for account in list(questions) if claims is None else accounts:
+                    del questions[account]
+                if claims and host.directory.update_all(claims):
+                    self._follow()
+                self._progress.set()
+                await self._wait(lambda: bool(questions), IDLE_S)
+            del self._unanswered[channel.id]
+
+    def _is_current(self, operator: Operator) -> bool:
+        host = self._host
+        return operator.answered_in == host.incarnation and not host.identity.excludes(operator.bank)
