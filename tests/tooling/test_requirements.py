@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +64,12 @@ def test_each_problem_is_reported(text: str, problem: str) -> None:
 
 def test_dependency_group_must_be_pinned_in_the_file_that_includes_it() -> None:
     assert problems(requirements_text(groups=["dev"]), ["dev"]) == ["r.txt: gamma is not pinned"]
+
+
+def test_uv_run_installs_what_builds_the_manual() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    installed = requirements.declared_ranges(project, project["tool"]["uv"]["default-groups"])
+    assert any(name.startswith("zensical") for name in installed)
 
 
 def test_repository_requirements_files_are_up_to_date() -> None:
