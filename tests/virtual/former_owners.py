@@ -1,9 +1,16 @@
-"""Accounts leave a cluster, which then dies."""
+"""Accounts leave a cluster, which then dies. Its last answers may never have reached the customers."""
 
 import asyncio
 import os
+from itertools import pairwise
 
+from consensus.node.missed_moves import ROUND_S
 from consensus.redistribution.mover import AccountMove, Mover
+from tests.virtual.books import current_payment
+
+CUT_S = 4
+CHECKED_ACCOUNTS = 6
+UNAVAILABLE = "participant_unavailable"
 
 
 async def move(bank, targets, source):
@@ -17,3 +24,68 @@ async def move(bank, targets, source):
 
 async def _forget(batch):
     await asyncio.sleep(0)
+
+
+async def abandon_a_cluster(world, operators, struck_s):
+    """The mover of a seed with the fault ``dead_former_owner``."""
+    bank, plan, random = world.bank, world.plan, world.random("former owner")
+    source = bank.topology.cluster_by_id[operators.owners[world.traffic.hub]]
+    others = [cluster for cluster in bank.topology.clusters if cluster is not source]
+    accounts = [account for account, owner in operators.owners.items() if owner == source.id]
+    leaving = {world.traffic.hub, *random.sample(accounts, len(accounts) // random.choice((1, 1, 2)))}
+    await asyncio.sleep(random.uniform(0.1, 0.4))
+    struck_s[source.id] = bank.loop.now
+    if random.random() < 0.8:
+        customers = [f"{kind} {number}" for kind in ("teller", "payer") for number in range(3)]
+        bank.network.cut(source.members, ["reader", *customers], CUT_S)
+    moves = [AccountMove(account, source.id, random.choice(others).id) for account in sorted(leaving)]
+    async with bank.admin() as admin:
+        await operators.move(admin, "ended", moves=moves)
+    for node in source.members:
+        bank.kill(node)
+    world.seen["fault dead_former_owner"] += 1
+    if random.random() < 0.5:  # its nodes forget where the accounts went
+        restarted = random.choice(others)
+        struck_s[restarted.id] = bank.loop.now
+        for node in restarted.members:
+            bank.kill(node)
+            bank.start(node)
+    await asyncio.sleep(max(plan.load_s, 4 * ROUND_S))
+    if not plan.evicts:
+        await _check_service(world, operators.owners, source.id, leaving, random)
+    for node in source.members:
+        bank.start(node)
+
+
+async def _check_service(world, owners, dead, left, random):
+    """A new client reads and pays among the moved accounts, unless the dead cluster keeps them locked."""
+    bank, books = world.bank, world.books
+    states = [node.replica.machine.state for node in bank.nodes.values()]
+    locked = {
+        account
+        for state in states
+        for account, tx in state.cross.locks.items()
+        if state.cross.prepared[tx].coordinator == dead
+    }
+    usable = [account for account in sorted(left) if owners[account] != dead and account not in locked]
+    accounts = random.sample(usable, min(len(usable), CHECKED_ACCOUNTS))
+    if not (pairs := list(pairwise(accounts))):
+        return
+    async with bank.client() as client:
+        for account in accounts:
+            assert (read := await client.read([account])).outcome == "ok", (
+                f"a moved account is hidden: {read}"
+            )
+    async with bank.client() as client:
+        for sender, receiver in pairs:
+            single = books.new_single(client.new_tx_id(), [(sender, -1), (receiver, 1)])
+            books.answer(single, result := await client.submit(single.legs, tx_id=single.id))
+            is_served = result.final and result.reason != UNAVAILABLE
+            assert is_served, f"a moved account cannot pay: {result}"
+    async with bank.client() as client:
+        current_payment.set(payment := books.new_payment([(*pair, 1) for pair in pairs]))
+        payment.result = await client.transfer_many(*payment.columns)
+        payment.progress = payment.result.progress
+        is_served = payment.is_complete and UNAVAILABLE not in payment.statuses
+        assert is_served, f"moved accounts cannot pay in bulk: {payment.result} ({payment.result.reason})"
+    world.seen["moved account served"] += len(accounts)

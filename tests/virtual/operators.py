@@ -55,10 +55,11 @@ class Operators:
             except* BankResetError:
                 self._world.seen["plan outlived"] += 1
 
-    async def move(self, admin, load, to_its_end=False):
+    async def move(self, admin, load, to_its_end=False, moves=None):
         """Carry out a new plan, or the rest of the one whose mover was killed."""
         random, loop = self._random, self._bank.loop
-        self._move_plan = plan_id, moves = self._move_plan or (random.randbytes(16).hex(), self._draw_moves())
+        self._move_plan = self._move_plan or (random.randbytes(16).hex(), moves or self._draw_moves())
+        plan_id, moves = self._move_plan
         stored = list(map(copy.copy, self._batches.values()))
         mover = Mover(
             self._topology, plan_id, moves, admin.ask_one, self._save_batch, stored, self._p99_ms, load=load
