@@ -41,6 +41,7 @@ from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
 from bankweb.ledger import bulks, gateway, resolver, steps, unstored
 from bankweb.ledger.ambient import ambient
+from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import growth
@@ -152,7 +153,7 @@ SOCKETS: Final = [
 
 application = ProtocolTypeRouter(
     {
-        "http": BodyLimit(Handler()),
-        "websocket": SocketGate(SOCKETS),
+        "http": Visits(BodyLimit(Handler())),
+        "websocket": Visits(SocketGate(SOCKETS)),
     }
 )

@@ -4,7 +4,8 @@ The transfers use a few accounts near the end of each cluster's range. The riche
 account runs empty. The transaction ids start with ``types.AMBIENT_PREFIX``.
 
 The traffic pauses during experiments (such as benchmarks) and while there is a lot of other traffic. It skips
-clusters that do not answer, and accounts that somebody has just used by hand.
+clusters that do not answer, and accounts that somebody has just used by hand. Unless somebody has asked
+for the traffic, it also pauses while nobody visits the site.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ import logging
 import random
 import time
 from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cache
 from typing import Any, Final, NamedTuple
 
@@ -54,6 +57,9 @@ BACKOFF_S: Final = 5.0
 OTHER_TRAFFIC_MAX_TPS: Final = 100.0
 """Ambient traffic pauses while other traffic exceeds this rate."""
 RATE_WINDOW_S: Final = 3.0
+AFTER_VISIT_S: Final = 60.0
+"""Traffic that nobody has asked for goes on this long after the start, and after the last visit."""
+NOBODY_LOOKS: Final = "nobody is looking"
 _PACER: Final = "pacer"
 SWITCH_NAME: Final = "ambient"
 SWITCH_POLL_S: Final = 1.0
@@ -68,7 +74,7 @@ WAITING: Final = "waiting"
 
 * ``silent``: an experiment is running.
 * ``yielding``: there is a lot of other traffic.
-* ``waiting``: no cluster answers.
+* ``waiting``: no cluster answers, or nobody is looking.
 """
 
 
@@ -122,6 +128,8 @@ class Ambient(Listener):
         self._skipped_until: dict[ClusterId, float] = {}
         self._all_traffic, self._own_traffic = Rate(), Rate()
         self._jobs = Jobs("ambient traffic")
+        self._is_asked_for = False
+        self._open_visits, self._last_visit_at = 0, time.monotonic()
 
     # --- the switch --------------------------------------------------------------------
 
@@ -134,6 +142,8 @@ class Ambient(Listener):
         setting = settings.BANK_AMBIENT
         stored_value = None if setting in ("on", "off") else await read_switch(SWITCH_NAME)
         self._set_switch(setting in ("on", "fresh") if stored_value is None else stored_value)
+        self._is_asked_for = setting == "on" or stored_value is True
+        self._last_visit_at = time.monotonic()
 
     async def switch(self, *, on: bool, actor: str) -> None:
         """Turn the traffic on or off. The choice survives a restart of the site.
@@ -169,12 +179,29 @@ class Ambient(Listener):
                 return
 
     def _set_switch(self, on: bool) -> None:
-        self.switched_on = on
+        self.switched_on = self._is_asked_for = on
         if not on:
             self._jobs.cancel(_PACER)
             self._announce_mode(OFF)
-        elif _PACER not in self._jobs:
+        else:
+            self._start_pacer()
+
+    def _start_pacer(self) -> None:
+        if self.why == NOBODY_LOOKS:  # at once, so that the visitor who ends this pause is not told of it
+            self._announce_mode(*self._current_mode())
+        if _PACER not in self._jobs:
             self._jobs.start(self._run(), key=_PACER)
+
+    @contextmanager
+    def visit(self) -> Iterator[None]:
+        self._open_visits += 1
+        try:
+            if self.why == NOBODY_LOOKS:
+                self._start_pacer()
+            yield
+        finally:
+            self._open_visits -= 1
+            self._last_visit_at = time.monotonic()
 
     async def close(self) -> None:
         await self._jobs.close()
@@ -194,7 +221,7 @@ class Ambient(Listener):
 
     async def _run(self) -> None:
         next_send_at = time.monotonic()
-        while True:
+        while self.why != NOBODY_LOOKS:  # the next visit starts it again
             # If the loop falls behind, it does not send extra transfers to catch up.
             next_send_at = max(next_send_at + self._rng.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
             await asyncio.sleep(next_send_at - time.monotonic())
@@ -208,6 +235,9 @@ class Ambient(Listener):
         running_experiments = experiments().holders
         if running_experiments:
             return SILENT, ", ".join(experiment.title for experiment in running_experiments)
+        is_deserted = not self._open_visits and time.monotonic() - self._last_visit_at > AFTER_VISIT_S
+        if is_deserted and not self._is_asked_for:
+            return WAITING, NOBODY_LOOKS
         if self.others_tps() > OTHER_TRAFFIC_MAX_TPS:
             return YIELDING, "there is much other traffic"
         if not self._available_ranges():

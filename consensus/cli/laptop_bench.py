@@ -44,6 +44,8 @@ from consensus.supervisor.temporary_bank import private_bank, to_stderr
 
 SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
+AMBIENT_PAUSES_S: Final = 60.0
+"""A site without visitors pauses its ambient traffic after this time."""
 PAGE_TIMEOUT_S: Final = 30.0
 TIMED_IMPORTS: Final = 3
 RATE: Final = 100.0
@@ -150,6 +152,32 @@ async def _measure_idle_nodes(seconds: float) -> list[Figure]:
             "nine idle nodes, % of a core", 100 * nodes_usage.seconds / elapsed_s, target=5.0, details=details
         )
     ]
+
+
+async def _measure_unvisited_bank(seconds: float) -> list[Figure]:
+    """All processes of a bank as ``make run`` starts it: in its first minute, and after that."""
+    async with served_bank(standard_topology(), ambient=None) as bank:
+        pauses_at_s = time.monotonic() + AMBIENT_PAUSES_S
+        await asyncio.sleep(SETTLE_S)
+        processes = Processes.from_process_tree(bank.pid)
+        with_traffic = await _share_of_a_core(processes, min(seconds, AMBIENT_PAUSES_S - 2 * SETTLE_S))
+        await asyncio.sleep(pauses_at_s + SETTLE_S - time.monotonic())
+        nodes_pct, others_pct = await _share_of_a_core(processes, seconds)
+    details = {
+        "nodes %": nodes_pct,
+        "site and parent %": others_pct,
+        "with ambient traffic %": sum(with_traffic),
+    }
+    return [Figure("the whole bank without visitors, % of a core", nodes_pct + others_pct, details=details)]
+
+
+async def _share_of_a_core(processes: Processes, seconds: float) -> tuple[float, float]:
+    """In percent: of the nodes, and of the other processes."""
+    nodes_before, others_before, began_s = processes.nodes(), processes.others(), time.monotonic()
+    await asyncio.sleep(seconds)
+    nodes, others = processes.nodes() - nodes_before, processes.others() - others_before
+    elapsed_s = time.monotonic() - began_s
+    return 100 * nodes.seconds / elapsed_s, 100 * others.seconds / elapsed_s
 
 
 async def _send_transfers(client: BankClient, accounts: int, seconds: float) -> int:
@@ -348,6 +376,7 @@ ROWS: Final[dict[str, Row]] = {
     "start": Row("a start", seconds=0, run=_measure_start),
     "import": Row("an import", seconds=0, run=_measure_import),
     "idle": Row("idle nodes", seconds=15, run=_measure_idle_nodes),
+    "unvisited": Row("a bank without visitors", seconds=15, run=_measure_unvisited_bank),
     "transfer": Row("single transfers", seconds=15, run=_measure_transfer_cpu),
     "failover": Row("killed leaders", seconds=0, run=_measure_failover),
     "browser": Row("an open page", seconds=600, run=_measure_open_page),

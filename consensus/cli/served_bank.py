@@ -75,16 +75,18 @@ def runbank(
 
 @asynccontextmanager
 async def served_bank(
-    topology: Topology, *, ambient: bool = False, data_path: Path | None = None
+    topology: Topology, *, ambient: bool | None = False, data_path: Path | None = None
 ) -> AsyncIterator[ServedBank]:
     """Run a temporary bank and its site, from when each cluster has a leader with a majority.
 
-    ``data_path`` is its data folder, for a caller that needs to know where that is.
+    ``data_path`` is its data folder, for a caller that needs to know where that is. With ``ambient`` None,
+    the bank has the ambient traffic that nobody asks for.
     """
     with temporary_folder() as folder:
         data_path, topology_path = data_path or folder / "data", folder / "nodes.yaml"
         topology_path.write_text(topology_file.dump(topology), encoding="utf-8")
-        options = ("--config", str(topology_path), "--ambient" if ambient else "--no-ambient")
+        switch = {None: [], True: ["--ambient"], False: ["--no-ambient"]}[ambient]
+        options = ["--config", str(topology_path), *switch]
         with runbank(data_path, *options) as (url, child):
             deadline_s = time.monotonic() + START_TIMEOUT_S
             while await RestApi(url).status_of("health/ready/") != HTTPStatus.OK:

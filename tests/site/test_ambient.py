@@ -7,11 +7,13 @@ With the setting ``BANK_AMBIENT = "fresh"``, the traffic runs unless a user has 
 
 from __future__ import annotations
 
+import time
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from bankweb.ledger.ambient import ACCOUNTS_PER_CLUSTER, Ambient, ambient, ranges
+from bankweb.ledger.ambient import ACCOUNTS_PER_CLUSTER, SWITCH_NAME, Ambient, ambient, ranges, write_switch
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from consensus.protocol.types import AMBIENT_PREFIX
 from tests.site.database_faults import KINDS, DatabaseFaults
@@ -105,6 +107,71 @@ async def test_traffic_pauses_during_an_experiment(
     assert ambient().why == "Kill the leader"
     experiments().release_bank(EXPERIMENT)
     await until(lambda: bank.submitted)
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """Adding to ``ahead_s`` lets time pass for the ambient traffic alone."""
+    clock = SimpleNamespace(ahead_s=0.0, monotonic=lambda: time.monotonic() + clock.ahead_s)
+    monkeypatch.setattr("bankweb.ledger.ambient.time", clock)
+    return clock
+
+
+async def goes_on() -> None:
+    sent_before = ambient().sent
+    await until(lambda: ambient().sent > sent_before + 30, "more transfers")
+
+
+async def test_default_traffic_pauses_until_a_request_that_is_no_probe(
+    site: Site, bank: FakeBank, high_rate: None, settings: Any, clock: SimpleNamespace
+) -> None:
+    settings.BANK_AMBIENT = "fresh"
+    await ambient().begin()
+    clock.ahead_s += 30
+    await goes_on()
+    clock.ahead_s += 31
+    await until(lambda: ambient().mode == "waiting")
+    sent_before = ambient().sent
+    for path in ("health/live/", "health/ready/", "metrics/"):
+        await site.get(f"/api/{path}")
+    assert (ambient().mode, ambient().sent, ambient().switched_on) == ("waiting", sent_before, True)
+    assert (await site.get("/api/ambient/")).json["mode"] == "on"
+    await goes_on()
+
+
+async def test_default_traffic_runs_while_a_page_is_open(
+    site: Site, bank: FakeBank, high_rate: None, settings: Any, clock: SimpleNamespace
+) -> None:
+    settings.BANK_AMBIENT = "fresh"
+    await ambient().begin()
+    await site.sign_in()
+    socket = site.live()
+    await socket.connect()
+    clock.ahead_s += 3_600
+    await goes_on()
+    await socket.disconnect()
+    clock.ahead_s += 61
+    await until(lambda: ambient().mode == "waiting")
+    await ambient().switch(on=True, actor="")
+    await goes_on()
+
+
+@pytest.mark.parametrize(("setting", "is_stored"), [("on", False), ("fresh", True)])
+async def test_traffic_that_was_asked_for_runs_without_visitors(
+    site: Site,
+    bank: FakeBank,
+    high_rate: None,
+    settings: Any,
+    clock: SimpleNamespace,
+    setting: str,
+    is_stored: bool,
+) -> None:
+    settings.BANK_AMBIENT = setting
+    if is_stored:
+        await write_switch(SWITCH_NAME, on=True, actor="")
+    await ambient().begin()
+    clock.ahead_s += 3_600
+    await goes_on()
 
 
 async def test_traffic_pauses_while_other_traffic_is_heavy(
