@@ -149,3 +149,36 @@ def test_faulty_graph_is_refused_as_a_graph(text, line, fact):
 def test_faulty_graph_is_known_without_its_name(old, new, fact):
     with pytest.raises(HmetisError, match=fact):
         parse(CLIQUE.replace(old, new).encode(), "a.txt")
+
+
+@pytest.mark.parametrize("name", ["a.graph", "a.hgr", "upload"])
+@pytest.mark.parametrize(
+    ("text", "facts"),
+    [
+        ("%%MatrixMarket matrix coordinate pattern symmetric\n3 3 2\n2 1\n3 1\n", "Matrix Market"),
+        ("%%MatrixMarket matrix coordinate pattern general\n1 2 1\n1 2\n", "Matrix Market"),
+        ("c a path\np edge 3 2\ne 1 2\ne 2 3\n", "DIMACS"),
+        ('<?xml version="1.0"?>\n<graphml><graph/></graphml>', "GraphML"),
+        ('<?xml version="1.0"?>\n<gexf version="1.3"/>', "GEXF"),
+        ('Creator "me"\ngraph\n[\n node [ id 1 ]\n]', "GML"),
+        ("// a path\ndigraph G {\n a -> b\n}", "DOT"),
+        ("*Vertices 3\n*Edges\n1 2\n", "Pajek"),
+        ('{"nodes": [], "links": []}', "JSON"),
+        ("%PDF-1.7\n\xe2\xe3", "PDF"),
+        ("source,target\n1,2\n2,3\n", "table"),
+        ("# Nodes: 3\n0\t1\n1\t2\n", "list of edges"),
+        ("ann bob\nbob cy\ncy ann\n", "list of edges"),
+        ("1\t2\t0.5\n2\t3\t1.5\n", "list of edges"),
+        ("1 2\n1 3\n2 3\n3 4\n", "list of edges"),
+        ("0 1 5\n0 2 7\n1 2 1\n2 3 1\n", "list of edges"),
+        ("4 5\n1 2\n1 3\n2 3\n3 4\n1 4\n", "list of edges"),
+        ("2 1 10 2\n1 1 2\n1 1 1\n", "2 weights.*METIS graph"),
+        ("3 2 1\n2 7\n1 8 3 5\n2 5\n", "from 1 to 2.*METIS graph"),
+        ("4 6\n1 2 3\n0 2 3\n0 1 3\n0 1 2\n", "another vertex.*METIS graph"),
+        ("5 9\n2 3 4 5\n1 3 4\n1 2 4 5\n", "METIS graph of 9 edges"),
+        ("3 9\n1 2 7\n4 8 9\n5 6 12\n", "from 1 to 9, not '12'$"),
+    ],
+)
+def test_refusal_names_the_real_format_whatever_the_name(text, facts, name):
+    with pytest.raises(HmetisError, match=facts):
+        parse(text.encode(), name)

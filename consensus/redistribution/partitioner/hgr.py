@@ -28,7 +28,9 @@ from typing import Final, NamedTuple, NoReturn
 import numpy as np
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
-from consensus.spreadsheets import encoding_of, is_archive
+from consensus.spreadsheets import NoTextError, check_text, encoding_of, is_archive
+from consensus.text_files import graph_formats
+from consensus.text_files.tables import check_is_table
 
 VERTICES_MAX: Final = 10_000_000
 """As many as a bank can have accounts. A header may announce them in a few bytes, and each takes memory."""
@@ -42,6 +44,8 @@ CHUNK: Final = 8 << 20
 """The number of bytes parsed at a time. This limits memory use, which is several times this size."""
 GRAPH_SUFFIXES: Final = (".graph", ".metis")
 GZIP_MAGIC: Final = b"\x1f\x8b"
+_LIST_OF_EDGES: Final = "a list of edges"
+_SAMPLE_LINES: Final = 30
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
 _BLANKED_COMMENT: Final = b"\f"
 """White space that marks where a comment was: in a graph, an empty line is a vertex without neighbours."""
@@ -103,23 +107,35 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
     Raises:
         HmetisError: the file is not in the format, or has more than ``bytes_max`` bytes of text.
     """
-    text = _plain_text(data, name, bytes_max)
-    rows = _parse_rows(text, name)
+    text = _unpacked_text(data, name, bytes_max)
+    start = text[: graph_formats.START_CHARS].decode("utf-8", "replace")
+    if graph_formats.format_of(start) == graph_formats.MATRIX_MARKET:  # its numbers may pass for nets
+        _refuse_format(name, f"a graph in the format {graph_formats.MATRIX_MARKET}")
+    text = _without_comments(text)
+    try:
+        rows = _parse_rows(text, name)
+    except HmetisError:
+        if other_format := _format_with_words(start):
+            _refuse_format(name, other_format)
+        raise
     plain_name = name.lower().removesuffix(".gz")
     is_named_graph = plain_name.endswith(GRAPH_SUFFIXES)
     try:
         graph = _parse_graph(rows, text, name)
-    except HmetisError:
-        if not is_named_graph and (plain_name.endswith(".hgr") or not _resembles_graph(rows)):
-            return _parse_hypergraph(rows, name)
-        # A faulty graph must not pass for a hypergraph. It would leave the last vertices without a net.
-        with contextlib.suppress(HmetisError):
+    except HmetisError as graph_error:
+        may_be_graph = is_named_graph or (not plain_name.endswith(".hgr") and _resembles_graph(rows))
+        try:
             hypergraph = _parse_hypergraph(rows, name)
-            uses_last_vertex = hypergraph.pins.max(initial=0) + 1 == hypergraph.vertices
-            is_square = hypergraph.vertices == rows.numbers[0]
-            if uses_last_vertex and not is_square:
-                return hypergraph
-        raise
+        except HmetisError as hypergraph_error:
+            _refuse_numbers(rows, text, name, graph_error, hypergraph_error, may_be_graph=may_be_graph)
+        # A faulty graph must not pass for a hypergraph. It would leave the last vertices without a net.
+        uses_last_vertex = hypergraph.pins.max(initial=0) + 1 == hypergraph.vertices
+        is_square = hypergraph.vertices == rows.numbers[0]
+        if not may_be_graph or (uses_last_vertex and not is_square):
+            return hypergraph
+        if _is_list_of_edges(rows):
+            _refuse_format(name, _LIST_OF_EDGES)
+        _refuse_as_graph(graph_error, name)
     # With as many edges as vertices, both readings make sense, and only the name can tell.
     if not is_named_graph and rows.numbers[0] == rows.numbers[1]:
         with contextlib.suppress(HmetisError):
@@ -135,6 +151,92 @@ def _resembles_graph(rows: _Rows) -> bool:
     neighbours = rows.numbers[rows.start[1] :]
     counts = len(neighbours), np.count_nonzero(neighbours <= vertices)
     return vertices < edges and all(abs(count - 2 * edges) <= 1 + edges // 5 for count in counts)
+
+
+def _format_with_words(start: str) -> str | None:
+    """What a file is that has more than numbers. None if it may just have a slip of the pen."""
+    if graph_format := graph_formats.format_of(start):
+        return f"a graph in the format {graph_format}"
+    try:
+        check_text(start.encode())
+        check_is_table(start)
+    except NoTextError as error:
+        return str(error).removeprefix("is ").partition(";")[0]
+    lines = [line for line in start.splitlines()[:_SAMPLE_LINES] if line.strip()[:1] not in ("", "%", "#")]
+    if lines and all(re.search("[,;]", line) for line in lines):
+        return "a table with commas or semicolons"
+    rows = [line.split() for line in lines]
+    if len(rows) < 2 or set(map(len, rows)) not in ({2}, {3}):
+        return None
+    has_heading = start.startswith("#") or not any(map(str.isdecimal, rows[0]))
+    has_names_or_fractions = not any(all(map(str.isdecimal, row)) for row in rows)
+    return _LIST_OF_EDGES if has_heading or has_names_or_fractions else None
+
+
+def _refuse_numbers(
+    rows: _Rows,
+    text: bytes,
+    name: str,
+    as_graph: HmetisError,
+    as_hypergraph: HmetisError,
+    *,
+    may_be_graph: bool,
+) -> NoReturn:
+    """Give the error of the format that the numbers show. ``may_be_graph`` decides only if they do not."""
+    if _is_list_of_edges(rows):
+        _refuse_format(name, _LIST_OF_EDGES)
+    is_graph = _shows_graph(rows, text)
+    if may_be_graph if is_graph is None else is_graph:
+        _refuse_as_graph(as_graph, name)
+    raise as_hypergraph
+
+
+def _is_list_of_edges(rows: _Rows) -> bool:
+    """Whether each row is two vertices and perhaps a weight, and the first does not announce these rows."""
+    widths = np.diff(rows.start)
+    if len(widths) < 4 or widths[0] < 2 or set(widths[1:].tolist()) not in ({2}, {3}):
+        return False
+    (first, second), count = rows.numbers[:2].tolist(), len(widths) - 1
+    highest = max(rows.numbers[rows.start[1:-1]].max(), rows.numbers[rows.start[1:-1] + 1].max())
+    follows_counts = count == second and highest <= first  # the numbers of vertices and of edges
+    is_no_header = widths[0] == widths[1] and (highest > max(first, second) or count > 2 * first)
+    return bool(count != first and (follows_counts or is_no_header))
+
+
+def _shows_graph(rows: _Rows, text: bytes) -> bool | None:
+    """True if it lists most edges from both ends, False if its numbers are no neighbours, else None."""
+    header = rows.numbers[: rows.start[1]].tolist() if len(rows.line) > 1 else []
+    if len(header) < 2:
+        return None
+    vertex_count, edge_count, format_code = [*header, 0][:3]
+    if not re.fullmatch("[01]{3}", flags := f"{format_code:03}"):
+        return None
+    if len(header) == 4 or format_code not in FORMATS:
+        return True
+    prefix_length, stride = int(flags[1]), 1 + int(flags[2])
+    row_of = np.repeat(np.arange(len(rows.line) - 1), np.diff(rows.start[1:]))
+    rank = np.arange(rows.start[1], rows.start[-1]) - rows.start[1:][row_of] - prefix_length
+    is_neighbour = (rank >= 0) & (rank % stride == 0)
+    vertices = _lines_between(text, rows.line[0], rows.line[1:])[row_of[is_neighbour]]
+    numbers = rows.numbers[rows.start[1] :][is_neighbour]
+    listed_count = min(vertex_count, int(vertices.max(initial=0)) + 1)
+    for neighbours in (numbers - 1, numbers):  # its author may have counted from 0
+        has_line = (neighbours >= 0) & (neighbours < listed_count) & (vertices < listed_count)
+        one, other = vertices[has_line], neighbours[has_line]
+        is_mirrored = (one != other) & np.isin(one * listed_count + other, other * listed_count + one)
+        if len(one) and is_mirrored.mean() > 3 / 4:
+            return True
+    are_no_vertices = np.count_nonzero(numbers > vertex_count) > len(numbers) / 3
+    return False if are_no_vertices or len(numbers) > 3 * edge_count else None
+
+
+def _refuse_as_graph(error: HmetisError, name: str) -> NoReturn:
+    is_named = "METIS" in error.cause
+    _fail(name, error.line, error.cause if is_named else f"{error.cause} (read as a METIS graph)")
+
+
+def _refuse_format(name: str, description: str) -> NoReturn:
+    _fail(name, 0, f"it is {description}; convert it to a METIS graph or an hMETIS hypergraph")
 
 
 def _parse_hypergraph(rows: _Rows, name: str) -> ParsedHypergraph:
@@ -196,7 +298,11 @@ def text_of(sample: Sample, *, vertex_weights: bool = False) -> str:
 
 
 def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
-    """The uncompressed text in UTF-8, with LF as line ends and with comments blanked out."""
+    return _without_comments(_unpacked_text(data, name, bytes_max))
+
+
+def _unpacked_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
+    """In UTF-8, with LF as line ends."""
     bytes_max = TEXT_BYTES_MAX if bytes_max is None else bytes_max
     if data.startswith(GZIP_MAGIC):
         try:
@@ -214,6 +320,10 @@ def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
     data = data.removeprefix("\N{ZERO WIDTH NO-BREAK SPACE}".encode())  # the byte-order mark
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+    return data
+
+
+def _without_comments(data: bytes) -> bytes:
     return _COMMENT.sub(_BLANKED_COMMENT, data) if b"%" in data else data
 
 
