@@ -213,6 +213,10 @@ def describe_reading(trace: Trace) -> list[str]:
         lines.append("  no column of amounts: each transfer moves 1")
     if "time" not in columns:
         lines.append("  no column of times: the transfers are sent in the file's order, at full speed")
+    if trace.may_be_amounts:
+        lines.append(
+            "  column 3 is sorted, so it is read as times; for amounts, add --columns from=1,to=2,amount=3"
+        )
     if trace.clock:  # the name of a separate column with the time of day
         lines.append(f"  times of day: {trace.clock}")
     if trace.ignored_zone:

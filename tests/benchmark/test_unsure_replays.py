@@ -146,3 +146,68 @@ def test_only_zone_of_a_file_is_ignored_with_a_notice(replay, lines, zone):
 
 def test_impossible_date_does_not_become_another(replay):
     assert replay(*timed("1 Feb 2024 10:00", "31 Feb 2024 10:00", "1 Feb 2024 27:00")).left_out == 2
+
+
+@pytest.mark.parametrize(
+    ("header", "form"),
+    [
+        ("time", "23.01.2027 09:26:{}"),
+        ("time", "2027-01-23 09:26:{}"),
+        ("time", "23.01.2027 9:26:{} CET"),
+        ("time", "23 Jan 2027 09:26:{}"),
+        ("date;time", "23.01.2027;09:26:{}"),
+    ],
+)
+@pytest.mark.parametrize("mark", ",.")
+def test_milliseconds_are_no_zone(replay, header, form, mark):
+    rows = (f"{form.format(f'1{n}{mark}{111 * n}')};{n};{n + 1};5" for n in range(1, 7))
+    read = replay(f"{header};sender;receiver;amount", *rows)
+    assert (read.transfers, read.ignored_zone) == (6, "")
+    assert read.length_s == pytest.approx(5 * 1.111, abs=0.001)
+
+
+@pytest.mark.parametrize("mark", "%#")
+@pytest.mark.parametrize(
+    ("lines", "columns"),
+    [
+        (["% name: toy", "% year: 2026", "% kind: directed", "1 2", "2 3", "3 1"], "from=1,to=2"),
+        (["% from to", "% from to", "1 2", "% the rest", "2 3", "3 1"], ""),
+        (["% name, toy", "% kind, directed", "1,2", "%7,8", "2,3", "3,1"], "from=1,to=2"),
+        (["% name, toy", "1,2,5", "%7,8,9", "2,3,4", "3,1,6"], "from=1,to=2,amount=3"),
+        (["%name,toy", "%kind,directed", "1,2", "2,3", "3,1"], "from=1,to=2"),
+        (["% name, toy", "1,2,5", "2,3,4", "3,1,6"], "from=1,to=2"),
+        (["% friends", "% directed", "ann bob", "% more", "bob cy", "cy ann"], "from=1,to=2"),
+        (["% name, toy", "% kind, directed", "ann,bob", "bob,cy", "cy,ann"], "from=1,to=2"),
+    ],
+)
+def test_comments_of_a_list_are_not_paid(replay, lines, columns, mark):
+    read = replay(*(line.replace("%", mark) for line in lines), columns=columns)
+    assert [transfer[:2] for transfer in read.first] == [(1, 2), (2, 3), (3, 1)]
+    assert (read.transfers, read.left_out) == (3, 0)
+
+
+def test_names_may_begin_like_comments(replay):
+    assert replay("#1,#2,5", "#2,#3,4", "#3,#1,6", columns="from=1,to=2,amount=3").transfers == 3
+
+
+@pytest.mark.parametrize(
+    ("values", "options", "has_notice"),
+    [
+        ((2, 2, 9), {}, True),
+        ((0, 2, 9), {}, False),
+        ((1_700_000_001, 1_700_000_002, 1_700_000_003), {}, False),
+        ((2, 2, 9), {"columns": "from=1,to=2,time=3"}, False),
+        ((2, 2, 9), {"time_format": "hours"}, False),
+    ],
+)
+def test_sorted_third_column_is_read_as_times_with_a_notice_if_they_may_be_amounts(
+    replay, values, options, has_notice
+):
+    read = replay(*(f"{n},{n + 1},{value}" for n, value in enumerate(values, 1)), **options)
+    assert read.columns["time"] == "3"
+    assert ("--columns from=1,to=2,amount=3" in "".join(describe_reading(read))) == has_notice
+
+
+def test_graph_in_another_format_is_named(replay):
+    with pytest.raises(LoadError, match="Matrix Market"):
+        replay("%%MatrixMarket matrix coordinate pattern symmetric", "3 3 2", "2 1", "3 1")

@@ -163,9 +163,21 @@ class OwnFormatParser:
 
 
 class ForeignFormatParser:
-    """Skips rows that are not transfers. ``reversed`` counts the deposits (see ``DEPOSIT_TYPES``)."""
+    """Skips rows that are not transfers. ``reversed`` counts the deposits (see ``DEPOSIT_TYPES``).
 
-    def __init__(self, table: Table, numbers: Numbers, times: Times, *, counts_zeros: bool = False) -> None:
+    ``is_list_of_numbers`` says that no row begins with a name, so that ``#7`` begins a comment.
+    """
+
+    def __init__(
+        self,
+        table: Table,
+        numbers: Numbers,
+        times: Times,
+        *,
+        counts_zeros: bool = False,
+        is_list_of_numbers: bool = False,
+    ) -> None:
+        self._is_list_of_numbers = is_list_of_numbers
         self._counts_zeros = counts_zeros
         self._table = table
         self._number_parser = numbers
@@ -191,11 +203,9 @@ class ForeignFormatParser:
             [NO_AMOUNT, NEGATIVE, ZERO, NO_TIME],
             VALID,
         )
-        if len(self._table.columns) == 2:  # no cell must be a number, so a comment would pass for two names
-            first_bytes = block.heads(block.column(0)) & np.uint64(0xFF)
-            reasons[np.isin(first_bytes, (ord("#"), ord("%"))) & (block.widths != len(self._table.names))] = (
-                BLANK_OR_COMMENT
-            )
+        # With only two columns, no cell must be a number, so a comment would pass for two names.
+        if self._is_list_of_numbers or len(self._table.columns) == 2:
+            reasons[self._comments(block)] = BLANK_OR_COMMENT
         rows = np.flatnonzero(reasons == VALID)
         payers, payees = (
             self._name_parser.read(block, cells.select_rows(rows)) for cells in (payer_cells, payee_cells)
@@ -235,6 +245,16 @@ class ForeignFormatParser:
         records["payer"], records["payee"] = indexes[::2], indexes[1::2]
         self._reverse_deposits(block, rows, records)
         return records
+
+    def _comments(self, block: Block) -> Flags:
+        heads = block.heads(block.column(0))
+        is_marked = np.isin(heads & np.uint64(0xFF), (ord("#"), ord("%")))
+        if self._is_list_of_numbers:
+            return is_marked
+        # A name may begin with the mark too, as #1001 does.
+        mark_stands_alone = np.isin(heads >> np.uint64(8) & np.uint64(0xFF), (0, ord(" ")))
+        is_comment: Flags = is_marked & (mark_stands_alone | (block.widths != len(self._table.names)))
+        return is_comment
 
     def _parse_amounts(self, block: Block) -> tuple[IntArray, IntArray, Flags]:
         if "amount" in self._table.columns:

@@ -51,9 +51,11 @@ class Spaced(NamedTuple):
         """Of the comments at the top, only one that names the columns is kept, as the header."""
         first = next(index for index, line in enumerate(lines) if _is_row(line))
         width = len(lines[first].split())
-        top = (line.strip().lstrip("%#").split() for line in lines[:first])
+        top = [line.strip().lstrip("%#").split() for line in lines[:first]]
+        headers = [words for words in top if _is_header(words, width, user_mapping)]
+        header = max(headers, key=lambda words: len(find_columns(words, user_mapping)), default=None)
         return [
-            *(f"{' '.join(words) if _is_header(words, width, user_mapping) else ''}\n" for words in top),
+            *(f"{' '.join(words) if words is header else ''}\n" for words in top),
             *map(self.rewritten, lines[first:]),
         ]
 
@@ -86,6 +88,8 @@ def _is_header(words: list[str], width: int, user_mapping: Mapping[str, str]) ->
     if len(words) != width or any(re.fullmatch(_NUMBER, word) for word in words):
         return False
     found = find_columns(words, user_mapping)
+    if all(user_mapping.get(field, "").isdecimal() for field in found) and len(find_columns(words, {})) < 2:
+        return False  # the numbers of columns fit any comment
     # A sentence such as "from users to films" has these words, too.
     return {"from", "to"} <= found.keys() and (
         2 * len(found) > width or abs(found["to"] - found["from"]) == 1

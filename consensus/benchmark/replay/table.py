@@ -78,6 +78,10 @@ class Table(NamedTuple):
     clock: int | None = None
     row_width: int = 0
 
+    @property
+    def has_header(self) -> bool:
+        return self.names != _column_numbers(self.names)
+
 
 def read_sample(file: TextSource) -> list[str]:
     lines: list[str] = []
@@ -99,8 +103,11 @@ def find_table(
     best_names: list[str] = []
     best_indexes: dict[str, int] = {}
     partial_tables: list[Table] = []  # with a payer and a payee, but not with all four columns
+    has_only_numbers = bool(user_mapping) and all(map(str.isdecimal, user_mapping.values()))
     for separator, lines_before, line_number, row in _possible_headers(lines):
         names = unique_names(row[:COLUMNS_MAX])
+        if has_only_numbers and _is_comment(row, lines) and len(find_columns(names, {})) < 2:
+            continue  # the numbers of columns fit any comment
         table = Table(
             separator, line_number, names, find_columns(names, user_mapping), kind=find_type_column(names)
         )
@@ -275,6 +282,15 @@ def _fields_of_edges(rows: Sequence[Sequence[str]], has_weights: bool) -> tuple[
 
 def looks_like_comment(row: Sequence[str]) -> bool:
     return not any(map(str.strip, row)) or row[0].lstrip().startswith(("```", "#", "%"))
+
+
+def _is_comment(row: Sequence[str], lines: Sequence[str]) -> bool:
+    """Whether it surely is one. A row may also begin with a name such as ``#1001``."""
+    if not looks_like_comment(row):
+        return False
+    starts = [line.lstrip()[0] for line in lines[:HEADER_LINES] if not looks_like_comment([line])]
+    mark_stands_alone = not row or not row[0].strip().lstrip("#%")[:1].strip()
+    return mark_stands_alone or (bool(starts) and all(map(str.isdecimal, starts)))
 
 
 def _is_value(cell: str) -> bool:

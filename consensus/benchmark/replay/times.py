@@ -47,9 +47,10 @@ _DATE: Final = re.compile(
     r"(?:[T ,]+(\d{1,2}):(\d\d)(?::(\d\d(?:[.,]\d+)?))?)?\s*([AaPp][Mm])?\s*(?:UTC|GMT|Z)?"
 )
 """Matches a numeric date with an optional time of day, such as 31/01/2017 1:45 PM."""
-_TIME_OF_DAY: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:\.\d+)?))?\s*([AaPp][Mm])?")
+_TIME_OF_DAY: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:[.,]\d+)?))?\s*([AaPp][Mm])?")
 _TWELVE_HOURS: Final = re.compile(r"(\d{1,2})([:.]\d\d(?:[:.]\d\d)?)\s*([AaPp])\.?[Mm]\b\.?")
 _MONTH: Final = re.compile(r"(?i)(?<![a-z])(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*")
+_FRACTION_OF_SECOND: Final = re.compile(r"(?<=:\d\d:\d\d)[.,](\d+)")
 _SPACE_BEFORE_OFFSET: Final = re.compile(r"(?<=\d)\s+(?=[+-]\d\d:?\d\d$)")
 
 
@@ -120,7 +121,9 @@ def parse_time_of_day(cell: str) -> float:
         seconds = seconds_of_fraction(cell)
         return math.nan if seconds is None else float(seconds)
     hour, minute, second, am_pm = match.groups()
-    return _to_24_hour(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
+    return (
+        _to_24_hour(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float((second or "0").replace(",", "."))
+    )
 
 
 def _to_24_hour(hour: int, am_pm: str | None) -> int:
@@ -195,13 +198,18 @@ def _parse_date_with_month_name(text: str) -> float:
     """Parse a date like 31 Jan 2024 13:45 or Jan 31, 2024 as seconds since 1970, or NaN."""
     if len(text) >= CHARS_MAX or not _MONTH.search(text):
         return math.nan
+    fraction_s = 0.0
+    if fraction := _FRACTION_OF_SECOND.search(text):  # parsedate_tz knows only whole seconds
+        text, fraction_s = text[: fraction.start()] + text[fraction.end() :], float(f"0.{fraction[1]}")
     # parsedate_tz would take PM for an unknown time zone, and drop it.
     text = _TWELVE_HOURS.sub(lambda time: f"{_to_24_hour(int(time[1]), time[3])}{time[2]}", text)
     # Shorten the month to three letters, and replace the punctuation around it with spaces.
     cleaned_text = re.sub(r"[,-](?=\s*[A-Za-z])|(?<=[A-Za-z])[,.-]|(?<=\d),", " ", _MONTH.sub(r"\1", text))
     date_fields = parsedate_tz(cleaned_text if ":" in cleaned_text else f"{cleaned_text} 00:00:00")
+    if date_fields is None:
+        return math.nan
     try:
-        return math.nan if date_fields is None else datetime(*date_fields[:6], tzinfo=UTC).timestamp()
+        return datetime(*date_fields[:6], tzinfo=UTC).timestamp() + fraction_s
     except (ValueError, OverflowError):
         return math.nan
 

@@ -36,6 +36,7 @@ from consensus.benchmark.replay.table import (
     Table,
     TextSource,
     find_table,
+    looks_like_comment,
     parse_mapping,
     read_sample,
     with_time_of_day,
@@ -52,7 +53,7 @@ from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Wri
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import NoTextError, repair_legacy_encoding
-from consensus.text_files import DECOMPRESSION_ERRORS, whole_line, whole_lines
+from consensus.text_files import DECOMPRESSION_ERRORS, graph_formats, whole_line, whole_lines
 from consensus.text_files.headers import normalise
 from consensus.text_files.numbers import MARKS, Numbers
 from consensus.text_files.rows import DIVIDER, RowError, quote_cell
@@ -105,6 +106,7 @@ class Trace(msgspec.Struct, frozen=True):
         lowest: the lowest account in the transfers, as ``highest`` is the highest.
         busiest_payer: the name of the account that pays most often, and ``busiest_payments`` how often.
         may_be_dates: the seconds of a file in the project's own format may be a spreadsheet's dates.
+        may_be_amounts: a column without a name was read as times only because its values rise.
         ignored_zone: the zone of all times, if they were read as written, without its changes of the clocks.
     """
 
@@ -132,6 +134,7 @@ class Trace(msgspec.Struct, frozen=True):
     busiest_payments: int = 0
     may_be_dates: bool = False
     ignored_zone: str = ""
+    may_be_amounts: bool = False
 
 
 def prepare(
@@ -170,12 +173,18 @@ def prepare(
                     sample_lines, map(Meter(path).counted, whole_lines(file, CELL_CHARS_MAX))
                 )
                 sample_lines = read_sample(rest_of_file)
+            graph_format = graph_formats.format_of("".join(sample_lines))
             spacing = None if has_objects else spaced.detect(sample_lines)
             if spacing:
                 sample_lines = spacing.rewritten_sample(sample_lines, user_mapping)
-            table = find_table(
-                path, sample_lines, user_mapping, has_weights=bool(spacing and spacing.has_weights)
-            )
+            try:
+                has_weights = bool(spacing and spacing.has_weights)
+                table = find_table(path, sample_lines, user_mapping, has_weights=has_weights)
+            except LoadError as error:
+                if graph_format is None:
+                    raise
+                cause = f"is a graph in the format {graph_format}; convert it to a list with one edge a line"
+                raise LoadError(f"replay: {path} {cause}") from error
             plan = _make_plan(path, table, sample_lines, reading)
             with closing(Writer(Path(folder) / "rows", plan.steps_s)) as writer:
                 blocks = _read_blocks(
@@ -203,6 +212,7 @@ class _Plan(NamedTuple):
     parser: OwnFormatParser | ForeignFormatParser
     time_format: str
     may_be_dates: bool = False
+    may_be_amounts: bool = False
 
     @property
     def accounts(self) -> Accounts | None:
@@ -259,8 +269,20 @@ def _make_plan(path: str, table: Table, lines: Sequence[str], reading: ParseOpti
             )
         time_format = "days"
     time_parser = times.Times(time_format or "seconds", number_parser, reading.zones)
-    parser = ForeignFormatParser(table, number_parser, time_parser, counts_zeros=reading.counts_zeros)
-    return _Plan(table, parser, time_format)
+    first_cells = [row[0].strip() for row in rows if not looks_like_comment(row)]
+    is_list_of_numbers = not table.has_header and bool(first_cells) and all(map(str.isdecimal, first_cells))
+    parser = ForeignFormatParser(
+        table,
+        number_parser,
+        time_parser,
+        counts_zeros=reading.counts_zeros,
+        is_list_of_numbers=is_list_of_numbers,
+    )
+    is_guessed = not (table.has_header or reading.columns or reading.times) and "amount" not in table.columns
+    first_time = time_parser.read(time_cells[0]) if is_guessed and time_cells else 0
+    return _Plan(
+        table, parser, time_format, may_be_amounts=0 < first_time < dict(times.UNIX_TIME_MINIMUMS)["seconds"]
+    )
 
 
 def _read_blocks(
@@ -373,6 +395,7 @@ def _finish_trace(
         busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),
         busiest_payments=busiest_payments,
         may_be_dates=plan.may_be_dates,
+        may_be_amounts=plan.may_be_amounts,
         ignored_zone=plan.parser.times.ignored_zone if isinstance(plan.parser, ForeignFormatParser) else "",
     )
 

@@ -20,6 +20,7 @@ _HOURS: Final = {
 _ZONE: Final = re.compile(
     r"""(?: \d:\d\d(?::\d\d(?:[.,]\d+)?)?+ | \d{4}\s\d\d?\.\d\d(?:\.\d\d)?+ )  # the time of day
         (?:\s*[ap]\.?m\b\.?)?+ (?:\s\d{4})?+                                   # the year is on either side
+        (?!,\d)                                                                # a fraction of a second
         (?P<zone>\s*+[^\d:.].{0,80}?) (?:\s\d{4})?$""",
     re.VERBOSE | re.IGNORECASE,
 )
