@@ -50,6 +50,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: More arrives at node {{ $labels.node }} than its cluster can do. It refuses requests from 20,000 on.
+      - alert: BankHistoryGivesWay
+        expr: max by (job, cluster, node) (bank_node_history_gives_way unless bank_node_up == 0) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of node {{ $labels.node }} is nearly full, so its history drops the oldest transfers early.
       - alert: BankActionsNotLogged
         expr: increase(bank_site_unlogged_actions_total[10m]) > 0
         labels: {severity: warning}

@@ -52,12 +52,20 @@ def troubles() -> list[Trouble]:
 
 
 def history_warnings() -> list[str]:
-    """These stop nothing, and say nothing about room, so readiness and :data:`CHECK` leave them out."""
-    return [
-        f"The history of node {node} may have a gap, but payments go on: {encodable(text)}."
-        for node, view in connections().nodes.items()
-        if (text := view.status.get("history", {}).get("trouble")) and connections().is_up(node)
+    """These stop nothing, so readiness and :data:`CHECK` leave them out."""
+    views = connections().nodes.items()
+    histories = {node: view.status.get("history", {}) for node, view in views if connections().is_up(node)}
+    warnings = [
+        f"The history of node {node} may have a gap, but payments go on: {encodable(history['trouble'])}."
+        for node, history in histories.items()
+        if history.get("trouble")
     ]
+    if giving_way := [node for node, history in histories.items() if history.get("gives_way")]:
+        warnings.append(
+            f"The disk of {_process_names(giving_way)} is nearly full. So that payments go on, the history "
+            "has stopped growing, and drops its oldest transfers. Export it, and free some space."
+        )
+    return warnings
 
 
 class Watch:

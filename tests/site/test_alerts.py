@@ -75,6 +75,10 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "the only site gone": (report("a", "Lff", gone=True), ["SiteDown", "Unobserved"]),
     "never scraped": ({'up{job="bank"}': "0x10"}, ["Unobserved"]),
     "slow": (report("a", "Lff", lag=20_000) | report("b", "Lff", lag=20_000), ["NodeLags", "QueueGrows"]),
+    "a small disk": (
+        report("a", "Lff") | {'bank_node_history_gives_way{job="bank",cluster="1",node="2"}': "0 0 1x8"},
+        ["HistoryGivesWay"],
+    ),
     "unlogged": (report("a", "Lff") | {"bank_site_unlogged_actions_total": "0+1x10"}, ["ActionsNotLogged"]),
     "expiring": (report("a", "Lff") | {EXPIRY: f"{29 * DAY_S}x10"}, ["CertificateExpires"]),
 }

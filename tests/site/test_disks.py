@@ -70,12 +70,25 @@ async def test_trouble_with_a_history_is_shown_and_leaves_the_bank_ready(
     await until(disks.history_warnings)
     await _wait_until_ready(site, workers)
     nodes = (await site.get("/api/nodes/")).json["results"]
-    assert [node["history"] for node in nodes[:2]] == [None, history]
+    assert [node["history"] for node in nodes[:2]] == [None, history | {"gives_way": False}]
     page, metrics = (await site.get("/")).text, (await site.get("/api/metrics/")).text
     assert "KB, filling" in page and "writing x failed" in page
     assert await disks.Watch().event_if_changed() is None, "the disks still have room"
     for name in ("filling", "trouble"):
         assert f'bank_node_history_{name}{{cluster="1",node="2"}} 1' in metrics
+
+
+async def test_histories_that_give_way_are_shown_in_one_warning(site: Site, workers: Workers) -> None:
+    from bankweb.orchestration import disks
+
+    history = {"filling": False, "missing_slots": 0, "bytes": 2048, "trouble": "", "gives_way": True}
+    for node in (2, 3):
+        await workers[node].send(Telemetry(99, {**workers[node].status, "history": history}, [], 0))
+    await until(lambda: ["nodes 2, 3" in text for text in disks.history_warnings()] == [True])
+    await _wait_until_ready(site, workers)
+    page, metrics = (await site.get("/")).text, (await site.get("/api/metrics/")).text
+    assert "KB, giving way" in page and "is nearly full" in page
+    assert 'bank_node_history_gives_way{cluster="1",node="2"} 1' in metrics
 
 
 async def test_a_node_on_a_full_disk_says_why_it_is_down(
