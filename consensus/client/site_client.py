@@ -474,7 +474,7 @@ class SiteClient(BankClient):
         left, cursor = request.limit or sys.maxsize, str(request.cursor) if request.cursor else None
         while left > 0 and (cursor or not pages):
             query = urlencode(
-                {"limit": min(left, STATEMENT_LINES_MAX), **({"cursor": cursor} if cursor else times)}
+                {"limit": min(left, STATEMENT_LINES_MAX), **times, **({"cursor": cursor} if cursor else {})}
             )
             page = await self._statement_page(request.account, query, deadline_s)
             pages.append(page)
@@ -482,8 +482,12 @@ class SiteClient(BankClient):
             cursor = page.next and parse_qs(urlsplit(page.next).query)["cursor"][0]
         lines = [line for page in pages for line in page.results]
         gaps = [gap for page in pages for gap in page.gaps]
-        opening, closing = pages[-1].opening_balance, pages[0].closing_balance
-        return Statement(request.account, lines, gaps, opening, closing, not gaps, cursor)
+        opening = {
+            name: getattr(pages[-1], name) for name in ("opening_balance", "opening_known", "opening_time")
+        }
+        return msgspec.structs.replace(
+            pages[0], results=lines, gaps=gaps, complete=not gaps, next=cursor, **opening
+        )
 
     async def _statement_page(self, account: AccountId, query: str, deadline_s: float | None) -> Statement:
         until_s = self._absolute_deadline(STATEMENT_TIMEOUT_S if deadline_s is None else deadline_s)

@@ -87,6 +87,27 @@ async def test_statement_raises_what_it_would_by_folder(site: FakeSite, status, 
     assert raised.type is kind and len(site.received_requests) == 2
 
 
+async def test_a_statement_of_two_pages_has_the_times_of_both_its_balances(site: FakeSite) -> None:
+    path, days = "/api/accounts/1/statement/?limit=5", ["2027-01-01T00:00:00Z", "2027-01-02T00:00:00Z"]
+    page = {
+        "account": 1,
+        "results": [],
+        "gaps": [],
+        "opening_balance": 7,
+        "closing_balance": 7,
+        "complete": True,
+    }
+    site.answers[path] = (200, page | {"next": "?cursor=c", "closing_known": False, "closing_time": days[1]})
+    site.answers[f"{path}&cursor=c"] = (
+        200,
+        page | {"next": None, "opening_known": False, "opening_time": days[0]},
+    )
+    async with connect(f"{site.url}/?token=tok") as bank:
+        whole = await bank.statement(1, limit=5)
+    assert (whole.opening_known, whole.closing_known, whole.next) == (False, False, None)
+    assert (whole.opening_time.day, whole.closing_time.day) == (1, 2)
+
+
 async def test_lost_response_is_retried_with_the_same_idempotency_key(site: FakeSite) -> None:
     site.answers["/api/transactions/"] = (200, b"cut off")
     async with connect(site.url) as bank:
