@@ -156,6 +156,7 @@ async def _measure_idle_nodes(seconds: float) -> list[Figure]:
 
 async def _measure_unvisited_bank(seconds: float) -> list[Figure]:
     """All processes of a bank as ``make run`` starts it: in its first minute, and after that."""
+    await compile_first(to_stderr)  # or the site would do it during the measurement
     async with served_bank(standard_topology(), ambient=None) as bank:
         pauses_at_s = time.monotonic() + AMBIENT_PAUSES_S
         await asyncio.sleep(SETTLE_S)
