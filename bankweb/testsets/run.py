@@ -9,6 +9,7 @@ from django.urls import reverse
 from django.utils.safestring import SafeString
 from msgspec.structs import asdict
 
+from bankweb.orchestration.bank import topology as live_topology
 from bankweb.orchestration.experiments import TESTSET, Experiment
 from bankweb.testsets.banks import BankHandle
 from bankweb.testsets.files import Sizes
@@ -105,7 +106,11 @@ class Run:
 
     @property
     def upcoming(self) -> TestSet | None:
-        return self.sets[self.next_index] if self.next_index < len(self.sets) else None
+        if self.next_index >= len(self.sets):
+            return None
+        test_set = self.sets[self.next_index]
+        # The live bank may have gained a cluster since the file was read.
+        return test_set.on(live_topology().nodes) if self.on_show else test_set
 
     @property
     def verdict(self) -> Verdict | None:
@@ -139,7 +144,7 @@ class Run:
         If the set does not fit the sizes that the user chose, the topology has different ones and the note
         says so. Otherwise the note is empty.
         """
-        return (self.topology, "") if self.on_show else self.sizes.topology_for(test_set)
+        return (live_topology(), "") if self.on_show else self.sizes.topology_for(test_set)
 
     def summary(self) -> TestsetRun:
         upcoming, verdict = self.upcoming, self.verdict
@@ -185,8 +190,13 @@ class Run:
     ) -> Run:
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
+
+        def bank_of(result: StoredResult) -> Topology:
+            # Sizes do not say that an added cluster begins without accounts.
+            return topology if result.sizes == Sizes.of(topology) else result.sizes.topology()
+
         run.finished_sets = [
-            FinishedSet(test_set, result.report, result.sizes.topology(), result.guess, result.deviations)
+            FinishedSet(test_set, result.report, bank_of(result), result.guess, result.deviations)
             for test_set, result in zip(sets, ended, strict=False)
         ]
         run.next_index = len(run.finished_sets)
