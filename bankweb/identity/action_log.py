@@ -62,7 +62,10 @@ async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
 
 
 async def end(row: Action, result: str) -> None:
-    """Store the result of an action started with :func:`begin`; adds the entry if it is missing."""
+    """Store the result of an action started with :func:`begin`; adds the entry if it is missing.
+
+    The arguments are stored again, since the action may have added what it has created.
+    """
     row.result = result[:_RESULT_CHARS_MAX]
     await _write(_write_results, row)
 
@@ -110,7 +113,7 @@ def _write_results(rows: list[Action]) -> list[None]:
     for row in rows:
         # Match more than the id: if this entry was never committed, another entry may have the same id.
         stored_entry = Action.objects.filter(pk=row.pk, at=row.at, actor=row.actor, command=row.command)
-        if not stored_entry.update(result=row.result):
+        if not stored_entry.update(result=row.result, arguments=row.arguments):
             row.pk = None
             missing_rows.append(row)
     if missing_rows:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from consensus import project
 from consensus.cli import command, topology_edit
 from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.topology_hosts import nodes_by_host
 from consensus.protocol.topology_hosts import with_new_cluster as with_new_cluster
 from consensus.protocol.topology_keys import TopologyError
 
@@ -53,8 +54,12 @@ def main(options: dict[str, Any]) -> int:
         "Start the new nodes.",
         f"On a host, form the new cluster: {project.command('init')} --topology FILE",
         f"Restart the nodes with the new file: {project.command('rollout')} --topology FILE",
-        "Restart every site, and start a redistribution: it moves accounts to the new cluster.",
+        "Fill the new cluster with accounts, on the site's map.",
     )
     instructions = topology_edit.next_steps(path, topology, steps)
+    if len(nodes_by_host(topology)) == 1:
+        instructions += (
+            "If runbank runs this bank, just start it again with this file. It forms the cluster.\n"
+        )
     sys.stdout.write(f"{path}: cluster {new_cluster.id} with {nodes_text}\n{instructions}")
     return 0

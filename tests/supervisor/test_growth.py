@@ -1,0 +1,172 @@
+"""The supervisor adds a cluster: what it refuses, and how it gets over an interruption. There is no site."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from consensus.client.admin_client import AdminClient
+from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
+from consensus.protocol.topology_hosts import generate_hosts, with_new_cluster
+from consensus.supervisor import added_clusters, capacity, choice, control_socket, experiment_lock, growth
+from consensus.supervisor.added_clusters import AddedCluster
+from consensus.supervisor.control_socket import ControlError
+from consensus.supervisor.folder import DataFolder, FolderError
+from consensus.supervisor.launcher import LocalBank
+from consensus.supervisor.supervisor import Supervisor
+from tests.process.small_bank import small_topology
+from tests.waiting import until
+
+WAIT_S = 120.0
+
+
+def refusal_for(topology: Topology, folder: Path) -> str:
+    return Supervisor(LocalBank(topology, folder)).status()["growth"]["refusal"]
+
+
+def test_a_bank_grows_up_to_the_limit_of_nodes(tmp_path: Path) -> None:
+    assert refusal_for(topology_file.generate(clusters=9, nodes=3), tmp_path) == ""
+    refusal = refusal_for(topology_file.generate(clusters=10, nodes=3), tmp_path)
+    assert "33 nodes" in refusal and "only to 30" in refusal
+
+
+def test_a_bank_on_several_hosts_is_told_the_commands(tmp_path: Path) -> None:
+    refusal = refusal_for(generate_hosts(["a.example", "b.example", "c.example"], tls=""), tmp_path)
+    assert all(f"paxos-bank {command} --topology" in refusal for command in ("grow", "init", "rollout"))
+
+
+def folder_of_grown_bank(path: Path) -> DataFolder:
+    folder, small = DataFolder(path), small_topology(2, 1, 10, 10)
+    folder.store_topology(small)
+    folder.add_created(1)
+    added_clusters.store(folder, [AddedCluster(3, is_complete=True)])
+    folder.store_topology(with_new_cluster(small, ["127.0.0.1"]))
+    return folder
+
+
+def test_the_first_and_the_present_number_of_clusters_start_a_grown_bank(tmp_path: Path) -> None:
+    folder = folder_of_grown_bank(tmp_path)
+    for clusters in (2, 3, None):
+        assert len(choice.choose(folder, None, choice.Sizes(clusters, nodes=1)).clusters) == 3
+    with pytest.raises(FolderError, match="--clusters"):
+        choice.choose(folder, None, choice.Sizes(clusters=1))
+
+
+def test_a_grown_bank_does_not_start_with_its_earlier_topology(tmp_path: Path) -> None:
+    with pytest.raises(FolderError, match="3 clusters"):
+        folder_of_grown_bank(tmp_path).store_topology(small_topology(2, 1, 10, 10))
+
+
+@pytest.mark.parametrize("text", ["", "[oops", '{"format": 2, "clusters": []}'])
+def test_a_damaged_record_is_named(text: str, tmp_path: Path) -> None:
+    folder = folder_of_grown_bank(tmp_path)
+    (tmp_path / "added.json").write_text(text)
+    with pytest.raises(FolderError, match=r"added\.json cannot be read"):
+        choice.choose(folder, None, choice.Sizes(clusters=2))
+
+
+# --- with real nodes -------------------------------------------------------------------------------
+
+
+@asynccontextmanager
+async def running(folder: Path, nodes: int = 1, lines: list[str] | None = None) -> AsyncIterator[Supervisor]:
+    topology = DataFolder(folder).stored_topology() or small_topology(1, nodes, 10, 10)
+    supervisor = Supervisor(LocalBank(topology, folder), report=None if lines is None else lines.append)
+    await supervisor.start()
+    try:
+        await supervisor.bank.wait_ready()
+        yield supervisor
+    finally:
+        await supervisor.stop()
+
+
+async def begin(supervisor: Supervisor, key: str = "") -> int:
+    return await control_socket.ask(supervisor.bank.folder.socket_path, "grow", key=key)
+
+
+async def failure_at_end(supervisor: Supervisor) -> str:
+    await until(lambda: not supervisor.status()["growth"]["step"], "the adding ends", WAIT_S)
+    return supervisor.status()["growth"]["failure"]
+
+
+@pytest.mark.process
+async def test_a_refused_request_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with running(tmp_path, nodes=2) as supervisor:
+        bank = supervisor.bank
+        before = bank.topology
+
+        async def check_refusal(reason: str) -> None:
+            with pytest.raises(ControlError, match=reason):
+                await begin(supervisor, "k")
+            assert bank.topology == bank.folder.stored_topology() == before
+            assert supervisor.status()["growth"]["cluster"] == 0
+
+        lock = experiment_lock.claim(tmp_path, {"what": "benchmark", "title": "Benchmark 7"})
+        await check_refusal("Benchmark 7 uses the bank")
+        lock.release()
+        async with AdminClient(before, bank.secret) as admin:
+            async with admin.exclusive("A backup"):
+                await check_refusal("A backup")
+            await admin.call(2, "fail")
+            await check_refusal("node 2 must be up")
+            await admin.call(2, "recover")
+            await admin.call(1, "link", to=2, delay_ms=1)
+            await check_refusal("links of node 1")
+            await admin.call(1, "heal")
+        with monkeypatch.context() as patch:
+            patch.setattr(capacity, "this_machine", lambda: capacity.Machine(2, 1 << 20))
+            await check_refusal("120 MiB of memory")
+
+        def fail_to_write(*_: object) -> None:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+        with monkeypatch.context() as patch:  # the record has the cluster by then, but the topology never
+            patch.setattr("consensus.supervisor.folder.write_durably", fail_to_write)
+            await check_refusal("the disk is full")
+    async with running(tmp_path) as supervisor:
+        assert supervisor.bank.topology == before
+        assert (await begin(supervisor, "k"), await failure_at_end(supervisor)) == (2, "")
+
+
+@pytest.mark.process
+async def test_requests_at_one_time_and_repeated_keys_add_one_cluster(tmp_path: Path) -> None:
+    async with running(tmp_path) as supervisor:
+        assert await asyncio.gather(*(begin(supervisor, key) for key in ("a", "b", ""))) == [2, 2, 2]
+        assert await failure_at_end(supervisor) == ""
+        assert [await begin(supervisor, key) for key in "abc"] == [2, 2, 3]
+        assert await begin(supervisor, "a") == 2
+        assert await failure_at_end(supervisor) == ""
+        statuses = await supervisor.bank.statuses()
+        assert {(status["clusters"], status["role"]) for status in statuses.values()} == {(3, "leader")}
+        assert len({status["bank"] for status in statuses.values()}) == 1
+
+
+@pytest.mark.process
+@pytest.mark.deep
+async def test_the_next_request_completes_an_adding_that_has_given_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lines: list[str] = []
+    async with running(tmp_path, nodes=3, lines=lines) as supervisor:
+        await begin(supervisor)
+        await until(lambda: "(2 of 3)" in lines[-1], "the first node is done", WAIT_S)
+        (done,) = (line.partition(": ")[2].partition(" (")[0] for line in lines if "(1 of 3)" in line)
+        with monkeypatch.context() as patch:
+            patch.setattr(growth, "WAIT_S", 0.5)
+            supervisor.handle({"op": "kill", "node": 1})
+            assert "for node 1 to answer" in await failure_at_end(supervisor)
+        with pytest.raises(ControlError, match="node 1 must be up"):
+            await begin(supervisor)
+        supervisor.handle({"op": "restart", "node": 1})
+        await supervisor.bank.wait_ready()
+        assert (await begin(supervisor), await failure_at_end(supervisor)) == (2, "")
+        statuses = await supervisor.bank.statuses()
+        assert [status["clusters"] for status in statuses.values()] == [2] * 6
+        assert sum(done in line for line in lines) == 1, "a node that has the cluster is left alone"
+        assert not supervisor.bank.folder.stored_topology().init
