@@ -41,6 +41,8 @@ class Faults:
 
     async def run(self, kinds, gap_s, end_s):
         bank, random = self._bank, self._random
+        if kinds == ("dead_former_owner",):  # the mover causes it
+            return
         if kinds == ("dead_coordinator",):
             await self.dead_coordinator(end_s)
             return

@@ -77,7 +77,10 @@ def draw_plan(seed):
     if random.random() < 0.1:
         faults = ("stalled_participant",) if random.random() < 0.7 else ()
         return _as_rush(plan, random.choice((1_000, 1_000, 2_500)), faults)
-    return replace(plan, legs_max=random.choice((3, 3, LEGS_MAX)))
+    plan = replace(plan, legs_max=random.choice((3, 3, LEGS_MAX)))
+    if plan.moves and plan.wave_wait_s is None and random.random() < 0.25:
+        return replace(plan, faults=("dead_former_owner",), has_bad_saves=False)
+    return plan
 
 
 def _draw_load(seed):

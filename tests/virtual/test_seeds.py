@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutations import history, restarts, scheduler, users
+from tests.mutations import history, rerouting, restarts, scheduler, users
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
@@ -96,6 +96,14 @@ DETECTIONS = {
     restarts.a_checkpoint_forgets_who_is_in_a_convoy: (
         "replicas differ in slot",
         lambda plan: plan.tellers and plan.faults and not plan.backups,
+    ),
+    rerouting.a_rerouted_payment_gets_a_new_id: (
+        "went from version|the answers do not explain",
+        lambda plan: "dead_former_owner" in plan.faults and plan.tellers,
+    ),
+    rerouting.a_bulk_is_sent_again_to_another_cluster: (
+        "went from version|the answers do not explain",
+        lambda plan: "dead_former_owner" in plan.faults and plan.payers,
     ),
     history.a_restart_notes_a_transfer_twice: ("is noted twice", restarts_among_checkpoints),
     history.a_prepared_bulk_is_noted_as_committed: ("has what did not commit", lambda plan: plan.payers),

@@ -25,6 +25,7 @@ from tests.virtual.books import Books, current_payment
 from tests.virtual.customers import Customers, Traffic
 from tests.virtual.exports import Exports
 from tests.virtual.faults import Faults
+from tests.virtual.former_owners import abandon_a_cluster
 from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
 from tests.virtual.saves import Saves
@@ -113,6 +114,8 @@ class World:
             programs["visitors"] = customers.visitors
         if plan.moves:
             programs["mover"] = operators.mover
+        if "dead_former_owner" in plan.faults:
+            programs["mover"] = partial(abandon_a_cluster, self, operators, self._faults.struck_s)
         if plan.backups:
             programs["archivist"] = operators.archivist
         return programs
