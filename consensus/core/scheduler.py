@@ -321,6 +321,9 @@ class Scheduler:
             if (queue := self._queues.get(account)) is None:
                 self._queues[account] = _Queue(now_us, [waiter], [waiter])
                 self._note_holders(account)
+            elif queue.waiters[-1].place < place:  # the usual case needs no search
+                queue.waiters.append(waiter)
+                queue.places.append(waiter)
             else:
                 insort(queue.waiters, waiter, key=_place)
                 insort(queue.places, waiter, key=_place)
@@ -339,7 +342,11 @@ class Scheduler:
 
     def _watch(self, waiter: Waiter, account: AccountId) -> None:
         waiter.watched = account
-        insort(self._queues[account].watchers, waiter, key=_rank)
+        watchers = self._queues[account].watchers
+        if watchers and _rank(waiter) < _rank(watchers[-1]):
+            insort(watchers, waiter, key=_rank)
+        else:
+            watchers.append(waiter)
 
     def _stop_watching(self, waiter: Waiter) -> None:
         _remove(self._queues[waiter.watched].watchers, waiter, _rank)
@@ -414,9 +421,12 @@ class Scheduler:
             if len(queue.waiters) == 1:
                 del self._queues[account]
                 continue
-            _remove(queue.waiters, waiter, _place)
-            if account not in waiter.given_up:
+            index = 0 if queue.waiters[0] is waiter else bisect_left(queue.waiters, waiter.place, key=_place)
+            if len(queue.places) == len(queue.waiters):  # the usual case, in which both lists are equal
+                del queue.places[index]
+            elif account not in waiter.given_up:
                 _remove(queue.places, waiter, _place)
+            del queue.waiters[index]
             if is_prepare:
                 del queue.prepares[waiter.number]
             self._changed.append(account)
