@@ -174,9 +174,9 @@ class World:
         self.books.check_history()
         self.books.check_balances(balances)
         assert {row.id: row.cluster for row in rows} == self._operators.owners, "the mover's report is wrong"
+        await self._exports.check()  # before the statements, whose check ends by dropping files
         random, only_copies = self.random("statements"), self._faults.only_copies
         self.seen += await check_statements(self.bank, self.books, random, only_copies)
-        await self._exports.check()
 
     async def _restore(self, saved):
         programs = {
