@@ -54,7 +54,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterable, Iterator, KeysView, Mapping, Sequence
 from heapq import merge
-from itertools import count, takewhile
+from itertools import chain, count, takewhile
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
@@ -385,7 +385,7 @@ class Scheduler:
         queues = self._queues
         if self._ctx.has_convoys:  # not all places count, so the queues alone do not order them
             lines = [self._freed_watchers(account) for account in changed if queues[account].watchers]
-            return merge(*lines, key=_rank) if len(lines) > 1 else lines[0] if lines else ()
+            return merge(*lines, key=_rank) if len(lines) > 1 else chain(*lines)
         # The beats of the sandbox's links depend on this order.
         free = [account for account in changed if not self._holders(account)]
         return dict.fromkeys([waiter for account in free for waiter in queues[account].waiters])
@@ -552,9 +552,13 @@ class Scheduler:
             self._take_places_back(waiter)
 
     def _is_held_up(self, waiter: Waiter) -> bool:
-        """Whether, where it has kept its place, it is behind another place or has waited in vain."""
+        """Whether it has more to wait for than recent holders, at the accounts that it has not given up."""
         kept = [account for account in waiter.accounts if account not in waiter.given_up]
-        return any(not each.holds or self._was_held_throughout(each) for each in self.waits_for(waiter, kept))
+        for obstacle in self.waits_for(waiter, kept):
+            is_in_a_line = not obstacle.holds or not self._is_own(obstacle.account)
+            if is_in_a_line or self._was_held_throughout(obstacle):
+                return True
+        return False
 
     def _give_up_free_accounts(self, waiter: Waiter) -> None:
         free = [each for each in waiter.accounts if each not in waiter.given_up and not self._holders(each)]

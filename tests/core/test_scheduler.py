@@ -224,6 +224,15 @@ def test_a_waiter_gives_up_a_free_account_for_as_long_as_it_is_held_up():
     assert leader.aborted == {"B": TIMEOUT}
 
 
+def test_a_transfer_in_a_moving_line_for_its_receiver_gives_up_its_payer():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, 1), leader.cross("B", 12, 1), leader.cross("C", 13, 1), leader.cross("D", 13, 2)
+    leader.wait(60)
+    leader.end("A")
+    leader.wait(40)
+    assert leader.started == "ABD"
+
+
 def test_a_waiter_that_is_no_longer_held_up_takes_its_places_back():
     leader = Leader(has_convoys=True)
     leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12, 13)
