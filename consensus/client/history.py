@@ -182,15 +182,15 @@ class Replicas:
 
     def times_of(self, span: Span) -> tuple[int | None, int | None]:
         """Times before and after the commits of these slots, in milliseconds, as far as a node knows them."""
-        before, after = self._times.stamp_before(span.first), self._times.stamp_after(span.last)
-        return None if before is None else before[1], None if after is None else after[1]
+        return self._times.around(*span)
 
     def windows(self) -> list[Window]:
         """When the commits may have been decided that are not found."""
-        windows = [Window.of(*self.times_of(each.span)) for each in self.missing(Span(1, self.applied))]
+        times, unapplied = self._times, self.applied + 1
+        windows = [Window.of(*times.around(*each.span)) for each in self.missing(Span(1, self.applied))]
         if not self.has_leader:
-            windows.append(Window.of(self.times_of(Span(self.applied + 1, self.applied + 1))[0], None))
-        if bulks_ms := self._times.restored_bulks_ms:
+            windows.append(Window.of(times.around(unapplied, unapplied)[0], None))
+        if bulks_ms := times.restored_bulks_ms:
             windows.append(Window.of(None, bulks_ms))
         return windows
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable
 
 import msgspec
@@ -15,8 +16,8 @@ Stamp = tuple[Slot, int]
 class Times(msgspec.Struct, frozen=True):
     """A missing stamp only makes a gap seem longer, so release 0.7, which has none, is answered cautiously.
 
-    ``restored_bulks_ms`` is when the last bulk committed that was prepared in a backup. Its slot is no gap,
-    but its transfers are missing.
+    :func:`merged` sorts the ``stamps``, which the methods rely on. ``restored_bulks_ms`` is when the last
+    bulk committed that was prepared in a backup. Its slot is no gap, but its transfers are missing.
     """
 
     stamps: list[Stamp] = []
@@ -24,11 +25,18 @@ class Times(msgspec.Struct, frozen=True):
 
     def stamp_before(self, slot: Slot) -> Stamp | None:
         """The latest stamp that precedes the commits of ``slot``."""
-        return max((stamp for stamp in self.stamps if stamp[0] < slot), default=None)
+        index = bisect_left(self.stamps, (slot,))
+        return self.stamps[index - 1] if index else None
 
     def stamp_after(self, slot: Slot) -> Stamp | None:
         """The earliest stamp that follows the commits of ``slot``."""
-        return min((stamp for stamp in self.stamps if stamp[0] >= slot), default=None)
+        index = bisect_left(self.stamps, (slot,))
+        return self.stamps[index] if index < len(self.stamps) else None
+
+    def around(self, first: Slot, last: Slot) -> tuple[int | None, int | None]:
+        """Times before and after the commits of these slots, as far as they are known."""
+        before, after = self.stamp_before(first), self.stamp_after(last)
+        return None if before is None else before[1], None if after is None else after[1]
 
     def near(self, edges: Iterable[Slot]) -> Times:
         """Only the nearest stamps on both sides of each edge. An edge is the end of that slot."""

@@ -81,7 +81,7 @@ class History:
         self._threads = asyncio.Semaphore(QUERIES_AT_ONCE)
         self._early_writer: threading.Thread | None = None
         prepared_bulks = dict(self.files.marks.prepared_bulks)
-        self._notes = Notes(list(self.files.spans), prepared_bulks, self._seal, self._on_unknown_bulk)
+        self._notes = Notes(prepared_bulks, self._seal, self._on_unknown_bulk)
         replica.machine.witness = self._notes
 
     # --- noting and writing ------------------------------------------------------------------

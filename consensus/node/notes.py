@@ -38,7 +38,6 @@ class Notes:
     """The machine's ``Witness``.
 
     Args:
-        excluded: slots that are left out of the blocks, because the history has them already.
         prepared_bulks: the transfers of the bulks that wait for their decision, which the state lacks.
         on_full: must call :meth:`take`.
         on_unknown_bulk: called with a bulk that commits, but was prepared before the state that this node
@@ -47,7 +46,6 @@ class Notes:
 
     def __init__(
         self,
-        excluded: list[Span],
         prepared_bulks: dict[TxId, PackedBulk],
         on_full: Callable[[], None],
         on_unknown_bulk: Callable[[Prepared, Slot], bool],
@@ -55,7 +53,8 @@ class Notes:
         self.prepared_bulks = prepared_bulks
         self.stamps: list[Stamp] = []
         """Of the ends of its blocks, any of which may come to border on a gap."""
-        self._excluded = excluded
+        self._excluded: list[Span] = []
+        """The slots that are left out of the blocks, because they commit an unknown bulk."""
         self._on_full, self._on_unknown_bulk = on_full, on_unknown_bulk
         self._slot: Slot = 0
         self._time_ms = 0

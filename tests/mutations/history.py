@@ -4,12 +4,13 @@ from consensus.node.history import History
 from consensus.node.history_filling import Filling
 from consensus.node.notes import Notes
 from consensus.storage import history_file
+from consensus.storage.history import HistoryFiles
 
 
 def a_restart_notes_a_transfer_twice(patch):
-    """A node that replays its journal notes the slots again that its files have already."""
-    begin = Notes.__init__
-    patch.setattr(Notes, "__init__", lambda notes, excluded, *rest: begin(notes, [], *rest))
+    """A node that replays its journal keeps the files that have these slots already."""
+    begin = HistoryFiles.begin
+    patch.setattr(HistoryFiles, "begin", lambda files, checkpoint, times: begin(files, 2**62, times))
 
 
 def a_prepared_bulk_is_noted_as_committed(patch):

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from consensus.cli.replace_command import with_node_replaced
 from consensus.client import BankClient
 from consensus.client.admin_client import AdminClient
+from consensus.client.history import check_files
 from consensus.protocol import topology_file
 from consensus.supervisor import backup, ports
 from consensus.supervisor.launcher import LocalBank
@@ -150,3 +151,32 @@ async def test_an_upgrade_node_by_node_ends_with_true_statements_and_the_old_bac
             await client.wait_for_incarnation((await admin.statuses())[1]["incarnation"])
         async for _, lines, gaps in since.statements():
             assert not lines and [(gap.cause, gap.brought_forward) for gap in gaps] == [("restore", True)]
+
+
+async def test_nodes_clients_and_folders_of_0_7_work_beside_those_of_this_release(tmp_path):
+    released, upgraded = unpack_release(COMMITS["0.7"], tmp_path), set()
+    command = node_command(lambda node: ROOT if node in upgraded else released)
+    code = "import sys; from consensus.client import connect"
+    code += "; sys.exit(not connect(sys.argv[1]).open().statement(1, deadline_s=30).complete)"
+    async with (
+        LocalBank(topology(), tmp_path / "bank", command=command) as bank,
+        BankClient(bank.topology, bank.secret) as client,
+        AdminClient(bank.topology, bank.secret) as admin,
+    ):
+        async with trading(client) as books:
+            # Node 3 is rebuilt from nodes of this release, and node 4 from those of 0.7. Node 1 goes back.
+            for node, is_upgraded in ((1, True), (2, True), (3, False), (4, True), (1, False)):
+                (upgraded.add if is_upgraded else upgraded.discard)(node)
+                if node in (3, 4):
+                    bank.kill(node)
+                    shutil.rmtree(bank.data_dir / f"node-{node}")
+                bank.restart(node)
+                await bank.wait_ready()
+                await until_filled(bank, node)
+                await books.pay_more(50)
+        await check_files(admin)
+        await books.check_complete()
+        old = await asyncio.create_subprocess_exec(sys.executable, "-c", code, bank.data_dir, cwd=released)
+        assert await old.wait() == 0
+        lacking = [status["history"]["missing_slots"] for status in (await admin.statuses()).values()]
+        assert lacking == [0] * 6
