@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import random
 
+from consensus.simulation.sandbox.exercises.files import built_in
 from consensus.simulation.sandbox.play import Request, Run
+from consensus.simulation.stepping.rules import MOVE_RULES
 
 BANKS = (
     "1x1",
@@ -56,7 +58,7 @@ def random_move(bank, rng):
     return rng.choices(list(weights), list(weights.values()))[0]
 
 
-def random_moves(bank, rng, opening=(), variant="", draw=None):
+def random_moves(bank, rng, opening=(), variant="", draw=None, rule=""):
     made = [*opening]
 
     def choose():
@@ -76,7 +78,7 @@ def random_moves(bank, rng, opening=(), variant="", draw=None):
         if verb == "retry":
             return any(request.item for request in run.bank.client.requests)
         if verb == "move":
-            return can_move(run.bank, *map(int, operands.split()))
+            return rule in ("", *MOVE_RULES) and can_move(run.bank, *map(int, operands.split()))
         if verb not in ("kill", "stall", "stand", "announce"):
             return True
         replica = run.bank.nodes[int(operands)].replica
@@ -86,7 +88,7 @@ def random_moves(bank, rng, opening=(), variant="", draw=None):
             return replica.leader is None and not replica.acceptor.learner
         return replica.leader is not None and bool(replica.leader.commit_due_us)
 
-    run = Run(Request(bank, choose(), first=1_000, last=1_000, ahead=0, variant=variant))
+    run = Run(Request(bank, choose(), rule, first=1_000, last=1_000, ahead=0, variant=variant))
     for _ in run.beats():
         pass
     return tuple(made)
@@ -140,8 +142,18 @@ def random_migration(seed):
     return Request(bank, (*moves, "heal"), ahead=AHEAD)
 
 
+def random_puzzle(rule, seed):
+    """The rule's puzzle, some moves of its solution, and random ones. The rule must be switched off."""
+    rng, puzzle = random.Random(seed), built_in()[rule]
+    bank, opening = puzzle.bank, [*puzzle.start, *puzzle.solution[: rng.randrange(len(puzzle.solution))]]
+    if seed % 4 == 3:
+        bank, opening = "2x3", [rng.choice([*puzzle.start, "pay 1 1-6 5"])]
+    draw = move_around_a_migration if rule in MOVE_RULES else random_move
+    return Request(bank, random_moves(bank, rng, opening, draw=draw, rule=rule), rule, ahead=AHEAD)
+
+
 def can_move(bank, name, destination):
     account = bank.shape.account_named(name)
     owners = [cluster for cluster, state in bank.ahead.items() if account in state.accounts]
     leader = owners and bank.leader_of(bank.topology.cluster_by_id[owners[0]])
-    return bool(leader and leader.established) and owners != [destination]
+    return bool(leader and leader.established) and owners[0] != destination

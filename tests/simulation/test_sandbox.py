@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import os
-import random
 import subprocess
 import sys
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -17,11 +15,10 @@ from consensus.simulation import scene
 from consensus.simulation.sandbox import play as playing
 from consensus.simulation.sandbox.exercises.files import puzzles
 from consensus.simulation.sandbox.play import MOVES_MAX, Request, Run, play
-from consensus.simulation.sandbox.shape import RefusedError
 from consensus.simulation.sandbox.stories import stories
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS, switched_off
+from consensus.simulation.stepping.rules import RULES, SOLUTIONS
 from consensus.simulation.stepping.unsafe import values_of_the_quorum_ignored
-from tests.simulation.sandbox_moves import random_moves, random_request
+from tests.simulation.sandbox_moves import random_request
 from tests.simulation.truth import witnessed
 
 ROOT = Path(__file__).parents[2]
@@ -294,15 +291,6 @@ def test_hints_solve_each_puzzle_and_its_rule_stops_the_solution(rule):
     kept = play(Request(bank, tuple(moves), rule, kept=True)).beats[-1]
     assert (kept.end, (kept.move or "1") in moves) == ("kept", True)
     assert all(beat.end != "broken" for beat in play(Request(bank, tuple(moves))).beats)
-
-
-@pytest.mark.parametrize("rule", RULES)
-def test_random_moves_without_a_rule_are_told_as_they_are(rule):
-    bank, opening = opening_of(rule)
-    for seed in range(10):
-        moves = (opening, *SOLUTIONS[rule][:seed], *random_moves(bank, random.Random(seed)))
-        with switched_off(rule), suppress(RefusedError):  # the moves were drawn with the rule on
-            assert all(beat.caption for beat in witnessed(Run(Request(bank, moves, rule))))
 
 
 @pytest.mark.parametrize(

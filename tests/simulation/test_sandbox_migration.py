@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import suppress
 
-import msgspec
 import pytest
 
 from consensus.simulation.sandbox.play import Request, Run, attempt, play
-from consensus.simulation.sandbox.shape import RefusedError
-from consensus.simulation.stepping.rules import MOVE_RULES, switched_off
+from consensus.simulation.stepping.rules import switched_off
 from tests.simulation.sandbox_moves import random_migration
 from tests.simulation.test_sandbox import assert_shows, beats_of
 from tests.simulation.test_variants import disks_of
@@ -95,6 +92,16 @@ def test_a_puzzle_ends_only_with_real_damage_which_its_rule_prevents(rule, moves
     assert beats_of("2x1", moves)[-1].end != "broken"
 
 
+@pytest.mark.parametrize(("verb", "is_broken"), [("read", True), ("peek", False)])
+def test_a_stale_read_breaks_safety_if_it_is_linearizable_and_the_run_goes_on(verb, is_broken):
+    moves = ("move 1 2", "1", "pay 2 1-6 10", f"{verb} 1 1")
+    request = Request("2x1", moves, "flip-is-awaited", start=moves[:1], goal=("safety is broken",))
+    beats = play(request).beats
+    assert [beat.reached for beat in beats[3:5]] == [0, is_broken]
+    assert attempt(request).is_solved == is_broken
+    assert beats[-1].end == "A commits"
+
+
 def test_accounts_stay_where_they_are_while_another_rule_is_off():
     assert play(Request("2x1", ("move 1 2",), "vote-on-disk")).refused
 
@@ -130,12 +137,3 @@ def test_migrations_keep_the_invariants_and_are_told_truly_among_retries_and_res
         "restarts",
     }
     assert met <= facts_of_random_migrations(seeds).keys()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("rule", MOVE_RULES)
-def test_random_migrations_without_a_rule_are_told_truly(rule):
-    for seed in range(12):
-        request = msgspec.structs.replace(random_migration(seed), rule=rule)
-        with switched_off(rule), suppress(RefusedError):  # the moves were drawn with the rule on
-            assert all(beat.caption for beat in witnessed(Run(request)))

@@ -12,7 +12,8 @@ from consensus.simulation.sandbox.facts import SENTENCES, fact, held
 from consensus.simulation.sandbox.news import elections, rounds
 from consensus.simulation.sandbox.play import Request, Run
 from consensus.simulation.sandbox.stories import stories
-from tests.simulation.sandbox_moves import random_request
+from consensus.simulation.stepping.rules import RULES, switched_off
+from tests.simulation.sandbox_moves import random_puzzle, random_request
 from tests.simulation.truth import Claims, witnessed
 
 
@@ -37,6 +38,73 @@ def test_a_sentence_agrees_with_its_numbers_and_names_only_its_slots():
 @pytest.mark.parametrize("story", stories(), ids=lambda story: story.name)
 def test_the_beats_of_a_story_are_told_truly(story):
     assert list(witnessed(Run(Request(story.bank, tuple(story.moves), variant=story.variant))))
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(12), marks=pytest.mark.long), pytest.param(range(12, 150), marks=pytest.mark.deep)],
+    ids=str,
+)
+@pytest.mark.parametrize("rule", RULES)
+def test_random_moves_with_a_rule_off_are_told_truly(rule, seeds):
+    with switched_off(rule):
+        for seed in seeds:
+            assert all(beat.caption for beat in witnessed(Run(random_puzzle(rule, seed))))
+
+
+def kinds_told(bank, moves, rule=""):
+    with switched_off(rule):
+        run = Run(Request(bank, tuple(moves.split(",")), rule))
+        return [each.kind for _ in witnessed(run) for each in run.facts]
+
+
+@pytest.mark.parametrize(
+    ("bank", "rule", "moves", "kind"),
+    [
+        ("2x1", "", "move 1 2,1,drop 2-1 MoveReply 2", "resends"),
+        ("2x1", "frozen", "move 1 2,pay 1 1-6 5", "resends_put_off"),
+        (
+            "2x3",
+            "",
+            "move 1 2,until 1 flip proposed,hold 1-2 Accept 2,hold 1-3 Accept 2",
+            "resends_undecided",
+        ),
+    ],
+)
+def test_a_source_is_said_to_have_no_answer_only_if_none_has_come(bank, rule, moves, kind):
+    assert {each for each in kinds_told(bank, moves, rule) if each.startswith("resends")} == {kind}
+
+
+COPY_IS_LATE = "move 1 2,double 1-2 MoveInstall,hold 1-2 MoveInstall 2"
+DELIVER_COPY = "deliver 1-2 MoveInstall 2"
+
+
+@pytest.mark.parametrize(
+    ("moves", "kind"),
+    [
+        ("pay 1 1-6 5,2,double 1-2 TxDecision", "repeated_decision"),
+        ("pay 1 1-6 5,double 1-2 TxPrepare,hold 1-2 TxPrepare 2,9,deliver 1-2 TxPrepare 2", "late_request"),
+        ("move 1 2,double 1-2 MoveInstall", "repeated_copy"),
+        (f"{COPY_IS_LATE},9,{DELIVER_COPY}", "copy_after_activation"),
+        (f"{COPY_IS_LATE},1,wait 1,9,{DELIVER_COPY}", "copy_after_rollback"),
+        (f"{COPY_IS_LATE},9,move 2 2,9,{DELIVER_COPY}", "after_the_move"),
+        ("move 1 2,2,double 1-2 MoveFlip", "repeated_flip"),
+        ("move 1 2,1,wait 1,double 1-2 MoveRollback", "repeated_rollback"),
+    ],
+)
+def test_a_message_that_comes_again_or_too_late_gets_one_sentence(moves, kind):
+    assert kinds_told("2x1", moves).count(kind) == 1
+
+
+def test_without_the_freeze_a_copy_that_differs_is_not_called_safe_to_ignore():
+    moves = "move 1 2,1,drop 2-1 MoveReply 2,pay 1 1-2 5,restart 1,deliver 1-2 MoveInstall 2"
+    told = kinds_told("2x1", moves, "frozen")
+    assert "other_copy" in told and "repeated_copy" not in told
+
+
+def test_a_second_run_that_aborts_is_not_said_to_create_money():
+    told = kinds_told("2x1", "pay 1 1-6 10,9,retry 1", "once")
+    assert "two_outcomes" in told and "money_created" not in told
 
 
 def merged_report(patch):

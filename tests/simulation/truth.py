@@ -7,8 +7,10 @@ definition: a majority has accepted the value in one ballot.
 from __future__ import annotations
 
 from collections import defaultdict
+from itertools import dropwhile
 from typing import NamedTuple
 
+from consensus.core.bank.migration_state import Phase
 from consensus.core.scheduler import Prepare
 from consensus.core.step_io import Receive
 from consensus.protocol.codec import decode_batch
@@ -19,6 +21,13 @@ from consensus.protocol.vocabulary import ENTRIES, MESSAGES
 from consensus.simulation.sandbox.words import is_worth_naming
 from consensus.simulation.scene import SESSION
 from tests.simulation.arrows import Arrows
+
+ANSWERS = {
+    migration.MoveInstall: (migration.Step.INSTALLED, migration.Step.ACTIVE, migration.MoveActivate),
+    migration.MoveFlip: (migration.MoveActivate,),
+    migration.MoveRollback: (migration.Step.DROPPED,),
+}
+"""For each message of a move's source, its answers: the step of a reply, or another kind of message."""
 
 
 class Sent(NamedTuple):
@@ -36,6 +45,8 @@ class Witness:
         self.chosen = frozenset()
         """Each as (cluster, slot, value)."""
         self.ever_sent, self.ever_got, self.ever_replied, self.ever_events = [], [], [], []
+        self.term = defaultdict(list)
+        """By node: what it has got and sent since it began to serve as the leader."""
         self.outcomes_claimed = {}
         self.first_words = {}
         """By participant and attempt: whether it has first voted yes, or has first told a peer to abort."""
@@ -49,12 +60,16 @@ class Witness:
         step, finish_write = node.step, node.disk.finish_write
 
         def tapped_step(now_us, input):
+            if not node.replica.established:
+                self.term[node.id].clear()
             if type(input) is Receive:
                 got = [Sent(input.sender, node.id, message) for message in input.messages]
+                self.term[node.id] += got if node.replica.established else []
                 self.got += got
                 self.ever_got += got
             outputs, sends = step(now_us, input)
             sent = [Sent(node.id, target, send.message) for send in sends for target in send.to]
+            self.term[node.id] += sent
             self.sent += sent
             self.ever_sent += sent
             self.replies += [(node.id, reply.message) for reply in outputs.replies]
@@ -169,6 +184,11 @@ class Witness:
         )
         return next(outcome.status for outcome in (*stored, self.request(letter).outcome) if outcome)
 
+    @property
+    def forgets_outcomes(self):
+        """Then a transfer can end more than once, and only events tell how."""
+        return self.bank.watchman is not None and self.bank.watchman.rule == "once"
+
     def rows(self, node, kind, letter):
         """The rows about a request that the node has sent, each with the cluster to which it went."""
         return [
@@ -190,6 +210,14 @@ def _held(f):
 
 def _entries(f, kind):
     return [entry for entry in decode_batch(f.values[0]).entries if type(entry) is kind]
+
+
+def _ends_in(events, letter):
+    """For each time that a node has applied the request's end: "committed", or else why not."""
+    applied = [
+        fields for _, kind, fields in events if kind == "tx.apply" and fields["tx"] == str(_tx(letter))
+    ]
+    return {each.get("why") or each["outcome"] for each in applied}
 
 
 class Claims:
@@ -795,9 +823,13 @@ class Claims:
         return self._holders() == {self.tx} or ends_at_once
 
     def commits(self):
+        if self.w.forgets_outcomes:
+            return "committed" in _ends_in(self.w.events, self.tx)
         return self.w.stored_status(self.tx) == 0 and self.w.outcomes_claimed.setdefault(self.tx, True)
 
     def aborts(self):
+        if self.w.forgets_outcomes:
+            return self.f.word in _ends_in(self.w.events, self.tx)
         is_stored = client.reason_name(self.w.stored_status(self.tx)) == self.f.word
         return is_stored and not self.w.outcomes_claimed.setdefault(self.tx, False)
 
@@ -854,12 +886,23 @@ class Claims:
         return set(self._statuses()) == {0} and not self._is_prepared()
 
     def asks_again(self):
+        return self._asks_for_votes() and not any(
+            (to, row.attempt_slot) == (each.message.participant, vote.attempt_slot)
+            and vote.number == row.number
+            for tx in self.f.txs
+            for to, row in self.w.rows(self.node, txn.TxPrepare, tx)
+            for each in self.w.term[self.node]
+            if type(each.message) is txn.TxVote and each.target == self.node
+            for vote in each.message.rows
+        )
+
+    def _asks_for_votes(self):
         return self._goes_to_its_clusters(txn.TxPrepare) and all(
             self.replica.coordinator.is_open(_tx(tx)) for tx in self.f.txs
         )
 
     def takes_up(self):
-        return self.asks_again() and self._is_prepared()
+        return self._asks_for_votes() and self._is_prepared()
 
     def tells(self):
         told = {row.commit for tx in self.f.txs for _, row in self.w.rows(self.node, txn.TxDecision, tx)}
@@ -879,11 +922,120 @@ class Claims:
         was_locked = _tx(self.tx) in self.w.locks_before[self.w.home(self.node)].values()
         return self.cluster in voters and self.w.stored_status(self.tx) and not was_locked
 
-    def resends(self):
-        kinds = (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback)
-        return any(self.w.says(self.node, kind) for kind in kinds if MESSAGES[kind].noun == self.f.word)
+    def _moves_sent(self):
+        sent = [each.message for each in self.w.sent if each.source == self.node]
+        return [each for each in sent if type(each) in ANSWERS and MESSAGES[type(each)].noun == self.f.word]
 
-    carries_on = resends
+    def _is_answered(self, message):
+        """Since the leader has first sent such a message."""
+        batch = (message.source, message.number)
+        about = [
+            each.message
+            for each in self.w.term[self.node]
+            if type(each.message) in (type(message), migration.MoveReply, migration.MoveActivate)
+            and (each.message.source, each.message.number) == batch
+        ]
+        since = dropwhile(lambda each: type(each) is not type(message), about)
+        return any(
+            getattr(each, "step", type(each)) in ANSWERS[type(message)]
+            for each in since
+            if type(each) is not type(message)
+        )
+
+    def carries_on(self):
+        return self._moves_sent()
+
+    def resends(self):
+        return not all(map(self._is_answered, self._moves_sent()))
+
+    def resends_asked(self):
+        asked = {number for each in self.w.hears(self.node, migration.MoveResolve) for number in each.numbers}
+        return any(each.number in asked for each in self._moves_sent())
+
+    def resends_undecided(self):
+        batches = self.replica.machine.state.moves.batches
+        return self.f.word == "copy" and any(
+            self._is_answered(each) and batches[each.number].phase != Phase.FLIPPED
+            for each in self._moves_sent()
+        )
+
+    def resends_put_off(self):
+        locked = {
+            each for _, kind, fields in self.w.ever_events if kind == "tx.lock" for each in fields["accounts"]
+        }
+        batches = self.replica.machine.state.moves.batches
+        is_about_a_lock = any(
+            locked.intersection(batches[each.number].accounts) for each in self._moves_sent()
+        )
+        return self.resends_undecided() and is_about_a_lock and self.w.bank.watchman.rule == "frozen"
+
+    # --- what comes again or too late ---
+
+    def _chosen_entries(self, kind):
+        values = [value for cluster, _, value in self.w.chosen if cluster == self.cluster]
+        return [each for value in values for each in decode_batch(value).entries if isinstance(each, kind)]
+
+    def _rows_heard(self, kind):
+        rows = [row for each in self.w.hears(self.node, kind) for row in each.rows]
+        return [row for row in rows if row.number == _tx(self.tx).number]
+
+    def repeated_decision(self):
+        logged = self._logged(self.node, entries.PartDecide, self.tx)
+        return any(row in logged for row in self._rows_heard(txn.TxDecision))
+
+    def late_request(self):
+        decided = [
+            row
+            for cluster in self.w.bank.topology.clusters
+            for row in self._logged(cluster.members[0], entries.PartDecide, self.tx)
+        ]
+        answered = {row.attempt_slot for _, row in self.w.rows(self.node, txn.TxVote, self.tx)}
+        return any(
+            each.commit or each.attempt_slot >= row.attempt_slot
+            for row in self._rows_heard(txn.TxPrepare)
+            if row.attempt_slot not in answered
+            for each in decided
+        )
+
+    def _follows_entry(self, message, entry):
+        logged = {(each.source, each.number) for each in self._chosen_entries(entry)}
+        return any((each.source, each.number) in logged for each in self.w.hears(self.node, message))
+
+    def _copies_agree(self):
+        """For each pair of a copy that has arrived and a logged one of its batch."""
+        return [
+            list(copy.accounts) == list(logged.accounts)
+            for copy in self.w.hears(self.node, migration.MoveInstall)
+            for logged in self._chosen_entries(entries.MoveInstall | entries.MoveInstallOpen)
+            if (copy.source, copy.number) == (logged.source, logged.number)
+        ]
+
+    def repeated_copy(self):
+        return True in self._copies_agree()
+
+    def other_copy(self):
+        return False in self._copies_agree()
+
+    def copy_after_activation(self):
+        return self._follows_entry(migration.MoveInstall, entries.MoveActivate)
+
+    def copy_after_rollback(self):
+        return self._follows_entry(migration.MoveInstall, entries.MoveDrop)
+
+    def repeated_flip(self):
+        return self._follows_entry(migration.MoveFlip, entries.MoveActivate)
+
+    def repeated_rollback(self):
+        return self._follows_entry(migration.MoveRollback, entries.MoveDrop)
+
+    def after_the_move(self):
+        (kind,) = (each for each in ANSWERS if MESSAGES[each].noun == self.f.word)
+        return self._follows_entry(kind, entries.MoveActivate | entries.MoveDrop) and any(
+            each.number not in self.w.state(each.source).moves.batches
+            for each in self.w.hears(self.node, kind)
+        )
+
+    # --- migrations ---
 
     def _is_left_out(self):
         """A freeze that was applied in this beat names the accounts, and has not taken them."""
@@ -991,6 +1143,9 @@ class Claims:
         return any(
             account == request.accounts[0] and version > request.result.values[0] for account, version in seen
         )
+
+    def not_linearizable(self):
+        return self.stale() and self.w.request(self.tx).level == client.Level.LINEARIZABLE
 
     def _is_refused(self, reason):
         refusals = self._replies(client.Refused, client.ReadRefused)
@@ -1192,6 +1347,8 @@ class Claims:
         return all(self._serving(account) == set(self.f.clusters) for account in self._accounts())
 
     def two_outcomes(self):
+        if self.w.forgets_outcomes:
+            return {"committed"} < _ends_in(self.w.ever_events, self.tx)
         return self._ends(self.w.request(self.tx)) == {True, False}
 
     def violation(self):

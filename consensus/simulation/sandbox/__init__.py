@@ -7,6 +7,7 @@ file or Django. The modules are internal; a sandbox's link is the stable format 
 * ``network``, ``client``, ``bank``: messages on their links, requests and their retries, and time.
 * ``moves``: what the visitor does.
 * ``moment``, ``news``, ``ending``: what is worth a beat. All else passes in silence.
+* ``repetitions``: what a node ignores, because it comes again or too late.
 * ``facts``, ``words``: what a caption claims, and the sentences that say it.
 * ``picture``, ``cards``: the scene of a beat, read from the replicas.
 * ``records``, ``variants``: two-phase commit in the words of textbooks, and with their ways to recover.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, TypeGuard
 
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.paxos import Phase
@@ -17,20 +17,23 @@ from consensus.core.step_io import Input, Receive, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submit
 from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.migration import MoveActivate, MoveReply, Step
 from consensus.protocol.messages.paxos import Commit, Heartbeat, NewViewNotice, Promise
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
 from consensus.protocol.messages.txn import TxPrepare, TxVote
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, TxId, parse_tx_id
+from consensus.protocol.types import AccountId, Ballot, ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
 from consensus.simulation.node import FAR_US
 from consensus.simulation.sandbox.client import Client, Request
 from consensus.simulation.sandbox.damage import Watchman
+from consensus.simulation.sandbox.facts import Fact
 from consensus.simulation.sandbox.network import Network, Trip
+from consensus.simulation.sandbox.repetitions import ignored
 from consensus.simulation.sandbox.shape import RefusedError, Shape
-from consensus.simulation.sandbox.variants import Variants
+from consensus.simulation.sandbox.variants import COOPERATIVE, Variants
 from consensus.simulation.scene import SESSION, Mark, cells_of, deeds_of, letter_of
 from consensus.simulation.stepping.cluster import Unchecked
 from consensus.simulation.stepping.unwritten_votes import unwritten_votes
@@ -60,6 +63,8 @@ class Bank(ManualCluster):
         """What has happened since the caller last replaced this list."""
         self.arrivals: dict[Trip, int] = {}
         """The messages that have arrived since the caller last cleared this, each with its time."""
+        self.ignored: list[Fact] = []
+        """Likewise what is to be said about those of them that came again or too late."""
         self.taken: dict[tuple[NodeId, Request], int] = {}
         """Likewise the transfers that a node has taken, and has not run yet."""
         self.ahead: dict[ClusterId, BankState] = {}
@@ -74,6 +79,8 @@ class Bank(ManualCluster):
         """The acceptances that a leader has counted for a slot. It forgets them when it applies the slot."""
         self.effective: set[tuple[ClusterId, Slot, str]] = set()
         """The slots in which a request has taken a lock or paid, with its letter; or a freeze, with none."""
+        self.confirmed: dict[tuple[Ballot, int], bool] = {}
+        """By leader and batch: whether an account was locked when it last heard that the copy is logged."""
         self.batches = 0
         """How many moves of accounts were asked for."""
         self.crashes: Counter[NodeId] = Counter()
@@ -329,11 +336,23 @@ class Bank(ManualCluster):
                 for message in messages:
                     self.watchman.before(source, self.replica(target), message)
                 del self.network.trips[-len(frame) :]
+            for message in () if crashes else messages:
+                self._note_arrival(self.replica(target), message)
             self.step(target, Receive(source, messages))
             if crashes:
                 self.start(target)
             else:
                 self.settle(target)
+
+    def _note_arrival(self, replica: Replica, message: Message) -> None:
+        """Only an established leader acts on a message from another cluster."""
+        if not replica.established:
+            return
+        state, log = replica.machine.state, self.acceptances[replica.ctx.cluster.id]
+        self.ignored += ignored(replica, log, message, COOPERATIVE in self.variants.on)
+        if _confirms_a_copy(message) and (batch := state.moves.batches.get(message.number)):
+            is_locked = not state.cross.locks.keys().isdisjoint(batch.accounts)
+            self.confirmed[replica.acceptor.promised, message.number] = is_locked
 
     def ask(self, request: Request, node: NodeId) -> None:
         """The client reaches every node that is up, whatever is cut between the nodes."""
@@ -396,3 +415,9 @@ class Bank(ManualCluster):
 
     def _remember_disk(self, node: NodeId) -> None:
         self.on_disk[node] = self.cells_on_disk(node)
+
+
+def _confirms_a_copy(message: Message) -> TypeGuard[MoveReply | MoveActivate]:
+    return isinstance(message, MoveActivate) or (
+        isinstance(message, MoveReply) and message.step in (Step.INSTALLED, Step.ACTIVE)
+    )

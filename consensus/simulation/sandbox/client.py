@@ -63,6 +63,10 @@ class Request:
         return self.outcome is None and self.result is None
 
     @property
+    def breaks_linearizability(self) -> bool:
+        return self.is_stale and self.level == Level.LINEARIZABLE
+
+    @property
     def read(self) -> ReadItem:
         return ReadItem(self.number, self.accounts, self.level)
 

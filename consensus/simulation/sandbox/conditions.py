@@ -238,6 +238,11 @@ def _leads(at: BankAtBeat, node: NodeId) -> bool:
     return replica is not None and replica.leader is not None
 
 
+def _is_broken(at: BankAtBeat) -> bool:
+    """A stale read leaves the nodes intact, so the run may go on after it."""
+    return at.end == "broken" or any(request.breaks_linearizability for request in at.bank.client.requests)
+
+
 _OF_A_BANK: Final = (
     _Kind("A is accepted by 3 nodes", _request_is_held),
     _Kind("A is chosen", lambda at, letter: any(deed.tx == letter for deed in _chosen_deeds(at)), True),
@@ -264,7 +269,7 @@ _OF_A_BANK: Final = (
     _event("cluster 2 votes yes", lambda at, cluster: at.bank.votes[cluster, True]),
     _event("cluster 2 votes no", lambda at, cluster: at.bank.votes[cluster, False]),
     _event("n1 commits a transfer", lambda at, node: list(at.bank.committers.values()).count(node)),
-    _Kind(BROKEN, lambda at: at.end == "broken", True),
+    _Kind(BROKEN, _is_broken, True),
 )
 
 

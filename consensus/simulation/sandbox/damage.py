@@ -59,6 +59,7 @@ class Watchman:
         self._paid_in: dict[int, Slot] = {}
         self._parts: dict[tuple[int, ClusterId], tuple[Slot, str]] = {}
         """By request and cluster: the newest slot that has prepared, committed or aborted it there."""
+        self._committed: set[tuple[int, ClusterId]] = set()
 
     def before(self, source: NodeId, replica: Replica, message: Message) -> None:
         """Stop a message that would replace a chosen value, at which the replica would only crash."""
@@ -130,8 +131,7 @@ class Watchman:
             if commits.count(True) > 1:
                 yield self._paid_twice(request)
             elif len(set(commits)) > 1:
-                facts = [fact("two_outcomes", txs=(request.letter,))]
-                yield Damage(facts, letter=request.letter, harm="two outcomes")
+                yield _two_outcomes(request)
 
     def _paid_twice(self, request: Request) -> Damage:
         payer = request.payers[0]
@@ -174,6 +174,8 @@ class Watchman:
         if is_across and outcome == "committed" and not state:
             outcome = "forgotten"  # without a prepare entry, a commit changes no balance
         self._parts[request.number, cluster] = (slot, outcome or "prepared")
+        if outcome == "committed":
+            self._committed.add((request.number, cluster))
         if is_across:
             for payer, payee in product(request.payers, request.payees):
                 self._check_both_sides(request, payer, payee)
@@ -186,6 +188,8 @@ class Watchman:
             state in ("forgotten", "aborted") if state else not self._may_prepare(self._home(side), request)
             for side, state in zip(sides, states, strict=True)
         ):
+            if all((request.number, self._home(side)) in self._committed for side in sides):
+                raise DamageError(_two_outcomes(request))  # one run is whole, and a second has aborted
             harm = "lost" if states[0] == "committed" else "created"
             names = tuple(self._shape.names[account] for account in sides)
             half = fact(f"money_{harm}", txs=(request.letter,), accounts=names, number=request.amount)
@@ -200,6 +204,10 @@ class Watchman:
         owner = self._shape.topology.initial_owner(account)
         assert owner is not None
         return owner.id
+
+
+def _two_outcomes(request: Request) -> Damage:
+    return Damage([fact("two_outcomes", txs=(request.letter,))], letter=request.letter, harm="two outcomes")
 
 
 def _outcomes(states: States, request: Request) -> list[Outcome]:

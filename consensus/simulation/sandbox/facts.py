@@ -166,6 +166,9 @@ _TRANSACTIONS: Final = {
     "undecided": "{nodes} answers that it knows of no decision on {txs}.",
     "late_vote": "{clusters}’s vote on {txs} comes after the abort, and changes nothing.",
     "resends": "{nodes} has no answer, and sends the {word} again.",
+    "resends_asked": "{nodes} is asked how the move ends, and sends the {word} again.",
+    "resends_put_off": "{nodes} has put off the flip because of a lock, and sends the copy again.",
+    "resends_undecided": "{nodes} has the confirmation, but has not applied a flip. It sends the copy again.",
     "left_out": (
         "{accounts} {accounts:is/are} left out of the move, because {txs} has locked {accounts:it/them}."
     ),
@@ -184,6 +187,17 @@ _TRANSACTIONS: Final = {
     "ignores_freeze": "Against the rule, {clusters} goes on taking transfers for {accounts}.",
     "serves_early": "Against the rule, {clusters} serves {accounts} without waiting for the flip.",
 }
+_REPETITIONS: Final = {
+    "repeated_decision": "{nodes} ignores a decision on {txs}. That is safe: its log has that one already.",
+    "late_request": "{nodes} ignores a late request to vote on {txs}. That is safe: the attempt is decided.",
+    "repeated_copy": "{nodes} ignores a repeated copy. That is safe: its log has that one already.",
+    "other_copy": "{nodes} ignores a copy that differs from the one in its log.",
+    "copy_after_activation": "{nodes} ignores a late copy. That is safe: it has activated an earlier one.",
+    "copy_after_rollback": "{nodes} ignores a late copy. That is safe: the source has rolled the move back.",
+    "repeated_flip": "{nodes} ignores the news of a flip. That is safe: it has activated that copy already.",
+    "repeated_rollback": "{nodes} ignores a repeated rollback. That is safe: it has logged the drop already.",
+    "after_the_move": "{nodes} ignores a late {word}. That is safe: both clusters have finished that move.",
+}
 _REQUESTS: Final = {
     **{kind: CAPTIONS[kind].replace("n{node}", "{nodes}") for kind in ("asks_index", "asks_confirmation")},
     "confirms": "{nodes} {nodes:has/have} promised no higher ballot, and {nodes:says/say} so.",
@@ -191,6 +205,7 @@ _REQUESTS: Final = {
     "remembers": "{nodes} does not run {txs} twice, but answers with the stored outcome: {word}.",
     "answers": "{nodes} answers {number}.",
     "stale": "That is stale: an earlier answer to the client came from a later state of the account.",
+    "not_linearizable": "That is stale, and breaks linearizability: the client had seen a later state.",
     "frozen": "{txs} needs an account that is moving, and is turned away for now.",
     "wrong_owner": "{nodes} turns {txs} away: it does not own {accounts}.",
     "updates_map": "It names {clusters}, and the client updates its map.",
@@ -242,10 +257,12 @@ _DAMAGE: Final = {
     "two_owners": (
         "After the rollback, {clusters} both take transfers for {accounts}. Its money can be spent twice."
     ),
-    "two_outcomes": "{txs} has run twice: it has committed in one cluster, and aborted in another.",
+    "two_outcomes": "{txs} has run twice: it has committed once, and aborted once.",
     "violation": "{word}",
 }
-SENTENCES: Final = _MOVES | _ELECTIONS | _ROUNDS | _TRANSACTIONS | _REQUESTS | _ENDINGS | _DAMAGE
+SENTENCES: Final = (
+    _MOVES | _ELECTIONS | _ROUNDS | _TRANSACTIONS | _REPETITIONS | _REQUESTS | _ENDINGS | _DAMAGE
+)
 """By kind of fact. ``{nodes:is/are}`` takes the singular or the plural, as ``nodes`` requires."""
 
 

@@ -41,6 +41,8 @@ SILENCE_US: Final = 1_000_000
 """After this long without news, none will come: it is longer than any timeout of the nodes or the client."""
 CAPTION_MAX: Final = 180
 """Minor news is left out of a caption that would get longer than this."""
+FULL_CAPTION_MAX: Final = 260
+"""The same for a sentence on an ignored message, which never takes the place of news."""
 _UNDRAWN: Final = 10**6
 """As the ``first`` beat, this spares the work of every scene."""
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
@@ -387,6 +389,7 @@ class Run:
 
     def _broken(self, damage: Damage) -> Beat:
         self._end = "broken"
+        self.bank.ignored.clear()  # the caption is about the damage alone
         is_misled = self._request.rule == "same-ballot" and damage.slot
         cause = rounds.misread_announcement(self._moment, damage.slot) if is_misled else []
         return self._beat([*cause, *damage.facts], [], damage)
@@ -404,9 +407,19 @@ class Run:
         bank.taken.clear()
         steps = [f"{moment.cluster(each.node)} {step}" for each in news for step in each.steps]
         self._steps += steps
-        self.facts = self._caption(opening, news)
+        self.facts = self._with_ignored(self._caption(opening, news), len(opening))
         caption = " ".join(each.sentence for each in self.facts)
         return Beat(caption, (bank.now_us - bank.start_us) / 1_000, marks, moment.move, steps, self._end)
+
+    def _with_ignored(self, facts: list[Fact], opening: int) -> list[Fact]:
+        """What a move delivers is ignored after the ``opening``. All else was ignored before the beat."""
+        place, told = opening if self._moment.move else 0, list[Fact]()
+        for each in self.bank.ignored:
+            if (each,) not in self._told and _length_of([*facts, *told, each]) <= FULL_CAPTION_MAX:
+                self._told.add((each,))
+                told.append(each)
+        self.bank.ignored.clear()
+        return [*facts[:place], *told, *facts[place:]]
 
     def _caption(self, opening: list[Fact], news: list[News]) -> list[Fact]:
         """It ends with what has been chosen or held up since the last beat."""
@@ -422,10 +435,14 @@ class Run:
         minor = [each for each in news if not each.steps and not each.is_aside and each is not first]
         while True:
             facts = [*opening, *(one for each in news for one in each.facts), *closing]
-            if not minor or sum(len(each.sentence) + 1 for each in facts) <= CAPTION_MAX:
+            if not minor or _length_of(facts) <= CAPTION_MAX:
                 return facts
             least = minor.pop()
             news = [each for each in news if each is not least]
+
+
+def _length_of(facts: list[Fact]) -> int:
+    return sum(len(each.sentence) + 1 for each in facts)
 
 
 def _violation(text: str) -> Damage:

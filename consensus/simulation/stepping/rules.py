@@ -220,7 +220,7 @@ RULES: Final[dict[str, Rule]] = {
         without="A destination serves an account as soon as it has logged the copy.",
         fewest_moves=2,
         switch_off=copy_is_activated_at_once,
-        goal="Make both clusters take transfers for one account at the same time.",
+        goal="Make both clusters take transfers for one account, or make a linearizable read stale.",
     ),
     "outcomes-move": Rule(
         title="Outcomes move with their payer",

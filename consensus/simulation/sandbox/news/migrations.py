@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from consensus.protocol.messages import entries
+from consensus.protocol.messages.migration import MoveFlip, MoveInstall, MoveResolve, MoveRollback
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.simulation.sandbox.bank import Bank
 from consensus.simulation.sandbox.facts import Fact, fact
@@ -57,6 +58,16 @@ def _locks_after(moment: Moment, node: NodeId, slot: Slot) -> dict[AccountId, Tx
         elif event.kind == "tx.apply":
             locks = {account: tx for account, tx in locks.items() if str(tx) != event.fields["tx"]}
     return locks
+
+
+def why_again(moment: Moment, node: NodeId, message: MoveInstall | MoveFlip | MoveRollback) -> str:
+    """The kind of fact that says why a source repeats its message."""
+    if any(asked == node and message.number in each.numbers for asked, each in moment.received(MoveResolve)):
+        return "resends_asked"
+    was_locked = moment.bank.confirmed.get((moment.bank.replica(node).acceptor.promised, message.number))
+    if was_locked is None or not isinstance(message, MoveInstall):
+        return "resends"
+    return "resends_put_off" if was_locked else "resends_undecided"
 
 
 def whereabouts(bank: Bank) -> list[Fact]:

@@ -49,7 +49,8 @@ def replies(moment: Moment) -> Iterator[News]:
                     yield News(facts, node, ("remembers", request, request.tries))
             elif request.result is not None:
                 facts = [fact("answers", node, txs=txs, number=request.result.values[1])]
-                stale = [fact("stale", txs=txs)] if request.is_stale else []
+                kind = "not_linearizable" if request.breaks_linearizability else "stale"
+                stale = [fact(kind, txs=txs)] if request.is_stale else []
                 yield News([*facts, *stale], node, ("answers", request))
 
 

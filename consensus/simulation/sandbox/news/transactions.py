@@ -228,11 +228,11 @@ def reminders(moment: Moment) -> Iterator[News]:
 
 def _move_reminders(moment: Moment, is_takeover: bool) -> Iterator[News]:
     for move_kind in (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback):
-        for node, _ in moment.sent(move_kind):
+        for node, message in moment.sent(move_kind):
             if moment.leads(node):
                 noun = MESSAGES[move_kind].noun
-                facts = [fact("carries_on" if is_takeover else "resends", node, word=noun)]
-                yield News(facts, node, ("resends", node, noun))
+                kind = "carries_on" if is_takeover else migrations.why_again(moment, node, message)
+                yield News([fact(kind, node, word=noun)], node, ("resends", node, noun))
 
 
 def _reminder(moment: Moment, node: NodeId, message: Message, row: Any, is_takeover: bool) -> Fact:
