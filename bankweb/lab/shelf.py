@@ -42,7 +42,10 @@ def shelf() -> dict[str, Any]:
             | {"chapter": "partitioner" if each.nets else chapter_of(each.bank, each.start), "number": number}
             for number, each in enumerate(exercises(), 1)
         ],
-        "puzzles": msgspec.to_builtins(puzzles()),
+        "puzzles": [
+            msgspec.to_builtins(each) | {"chapter": chapter_of(each.bank, each.start + each.solution)}
+            for each in puzzles()
+        ],
         "bank_rules": {
             name: {"without": rule.without, "source": rule.source} for name, rule in BANK_RULES.items()
         },

@@ -2,7 +2,8 @@
 
 Its script reads the link, and asks here with ``steps=1`` for the planner's steps on a graph. A piece of the
 bank's traffic (``account=N``, or ``account=`` for the busiest) and an uploaded file redirect to such a link,
-in which ``accounts`` and ``clusters`` name the vertices and the two sides.
+in which ``accounts`` and ``clusters`` name the vertices and the two sides. ``unweighted``
+says that a file's vertices had different weights, which a link does not hold.
 """
 
 from __future__ import annotations
@@ -160,4 +161,5 @@ def _query_of_file(data: bytes, name: str) -> dict[str, str]:
         checked = SmallGraph(sides, nets if is_whole else nets[: small_graph.NETS_MAX])
     except ValueError as error:
         raise ValueError(f"{name if is_whole else f'The busiest piece of {name}'} has {error}.") from None
-    return _query(vertices, sides, checked.nets)
+    weights = [] if parsed.vertex_weight is None else parsed.vertex_weight[vertices].tolist()
+    return _query(vertices, sides, checked.nets) | ({"unweighted": "1"} if len(set(weights)) > 1 else {})

@@ -202,10 +202,21 @@ def test_numpy_loads_only_for_a_graph_of_ones_own_and_again_after_a_failure(page
     expect(page.locator("[data-reached]")).to_have_count(1, timeout=ENGINE_MS)
     assert not any("numpy" in url for url in requested)
     page.context.route("**/numpy.zip.packed", lambda route: route.fulfill(status=503), times=1)
-    page.goto("shards/by-hand/?nets=1-2x3,2-3-4&sides=0101")
+    page.goto("shards/by-hand/#nets=1-2x3,2-3-4&sides=0101")
     expect(page.locator(".hand-problem")).to_contain_text("503", timeout=ENGINE_MS)
-    page.goto("shards/by-hand/?nets=1-2x3,2-3-4&sides=0101#at=1")
-    expect(page.locator(".gain text")).to_have_text(["+3", "+3", "+1", "0"], timeout=ENGINE_MS)
+    page.get_by_label("Nets, such as").fill("1-2x3,2-3-4")
+    page.get_by_label("Sides of").fill("0101")
+    page.get_by_role("button", name="Use these nets").click()
+    expect(page.locator(".account")).to_have_count(4, timeout=ENGINE_MS)
+    page.get_by_role("button", name="One beat forward").click()
+    expect(page.locator(".gain text")).to_have_text(["+3", "+3", "+1", "0"])
+
+
+def test_p_presents_the_page_of_fm(page):
+    page.goto("shards/by-hand/")
+    expect(page.get_by_role("button", name="Practise a pass")).to_be_visible()
+    page.keyboard.press("p")
+    expect(page.get_by_role("button", name="Practise a pass")).to_be_hidden()
 
 
 def test_the_engine_does_not_load_before_the_story(page):

@@ -268,14 +268,7 @@ def test_learn_has_five_chapters_and_leads_on_to_the_map_and_to_real_processes(v
         ("scenarios and lessons", "/lab/scenarios/"),
     ):
         page.goto("/lab/")
-        chapters = [
-            "One value",
-            "A log",
-            "Two-phase commit",
-            "Moving accounts",
-            "The partitioner",
-            "Break Paxos",
-        ]
+        chapters = ["One value", "A log", "Two-phase commit", "Moving accounts", "The partitioner"]
         expect(page.get_by_role("main").get_by_role("heading", level=2)).to_contain_text(chapters)
         page.get_by_role("link", name=name).click()
         expect(page).to_have_url(re.compile(re.escape(path)))

@@ -20,7 +20,9 @@ import { toast } from "../shell/toasts.js";
 
 const GRAPH = ["nets", "sides", "limit"];
 const LABELS = ["accounts", "clusters"];
-const FIELDS = ["exercise", "story", ...GRAPH, ...LABELS, "title", "task", "start", "goal", "homework", "practice"];
+/** What a link says about where its graph comes from. */
+const ORIGIN = [...LABELS, "unweighted"];
+const FIELDS = ["exercise", "story", ...GRAPH, ...ORIGIN, "title", "task", "start", "goal", "homework", "practice"];
 const UNCHECKED = "Nothing is checked here. To change a move, go back. In the end, copy your answer and hand it in.";
 
 const only = (fields, names) =>
@@ -39,7 +41,12 @@ function addressOf(fields) {
   return `${location.pathname}#${fragment.replaceAll("%2C", ",")}`;
 }
 
-const go = (fields) => location.assign(addressOf(fields));
+/** The browser does not announce an address that it has already, but that link may have failed to open. */
+function go(fields) {
+  const { href } = new URL(addressOf(fields), location.href);
+  if (href === location.href) dispatchEvent(new HashChangeEvent("hashchange", { newURL: href }));
+  else location.assign(href);
+}
 
 function labelsOf(link, count) {
   const [accounts, clusters] = LABELS.map((name) => listOf(link[name]).map(Number));
@@ -163,7 +170,8 @@ class ByHand {
 
   async #practise(link, graph, exercise, at) {
     const task = exercise?.homework ? { blind: true } : only(exercise ?? {}, ["start", "goal"]);
-    const practice = new Practice(this.player, this.engine, { ...graph, ...task }, (count) => labelsOf(link, count));
+    const labels = (count) => labelsOf(link, count);
+    const practice = new Practice(this.player, this.engine, { ...graph, ...task }, labels, exercise?.start);
     const refused = await practice.load(link.moves ? listOf(link.moves) : (exercise?.start ?? []));
     this.#begin({ link, exercise, practice, lessons: [] });
     if (exercise?.homework) this.banner.advice = UNCHECKED;
@@ -173,6 +181,7 @@ class ByHand {
 
   #begin({ link, story, exercise, practice, lessons }) {
     Object.assign(this, { link, story, exercise, practice, lessons, own: null, hasEnded: false });
+    show(this.parts.unweighted, Boolean(link.unweighted));
     this.banner.sandbox = practice;
     this.banner.begin(exercise);
     const { title = "The partitioner by hand" } = story ?? exercise ?? {};
@@ -199,7 +208,7 @@ class ByHand {
   /** The link to the graph as the picture has it. */
   get graphNow() {
     return {
-      ...only(this.link, LABELS),
+      ...only(this.link, ORIGIN),
       ...only(this.practice?.setup ?? this.lesson.graph, GRAPH),
       sides: this.sides.join(""),
     };
@@ -258,7 +267,7 @@ class ByHand {
   /** The words on the button that leads on from here, and what it does. */
   #leadOnGraph() {
     const { practice, own, link } = this;
-    const subject = only(link, [...GRAPH, ...LABELS]);
+    const subject = only(link, [...GRAPH, ...ORIGIN]);
     if (own) return ["Let FM go on", () => go({ ...this.graphNow, at: 1 })];
     if (!practice) return ["Practise a pass", () => go({ ...subject, practice: 1 })];
     const { end, scene } = practice.beat;

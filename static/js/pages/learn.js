@@ -22,6 +22,12 @@ function showProgress() {
   }
   const share = (kind) => `${findAll(`[data-${kind}][data-seen]`).length} of ${findAll(`[data-${kind}]`).length}`;
   text(find("[data-progress]"), `${share("story")} done, ${share("exercise")} solved`);
+  for (const link of findAll(".learn-index a")) {
+    const cards = findAll("[data-story], [data-exercise]", find(link.hash).parentElement);
+    const done = cards.filter((card) => "seen" in card.dataset).length;
+    text(find("[data-done]", link), `${done} of ${cards.length}`);
+    link.style.setProperty("--done", done / cards.length);
+  }
 }
 
 /** The partitioner's styles and script load with the first of its cards. */

@@ -1,19 +1,20 @@
 /** The picture of the partitioner by hand: two territories with accounts and nets, the gain buckets, and the cut's curve. */
 
-import { attribute, find, make, show } from "../base/dom.js";
+import { attribute, find, make, show, text } from "../base/dom.js";
 import { Asking } from "../stage/asking.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
+import { followPresentingKeys } from "../stage/presenting.js";
 import { cutSum, gainSum, netList, padlock, transfers } from "./cutsum.js";
 import { isCut, nameOf, namesOf, partOfGain, signed } from "./passes.js";
-import { distanceToLine, Seating } from "./seats.js";
+import { Seating } from "./seats.js";
 import { netsInWords, tableOf } from "./table.js";
+import { mean, outlineOf, WeightPlaces } from "./weights.js";
 
 const GAP = 14;
 /** Of a wide picture. css/hand.css puts the table beside it. */
 const BOARD_SHARE = 0.67;
-const mean = (points) => ({ x: points.reduce((sum, { x }) => sum + x, 0) / points.length, y: points.reduce((sum, { y }) => sum + y, 0) / points.length });
 const through = (points) => `M${points.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}`;
 const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
 /** Two clusters that are six apart would look alike. */
@@ -26,9 +27,9 @@ const aside = ({ chosen, nets }, vertex) => (
   Number.isInteger(chosen) && !nets.some(({ pins }) => pins.includes(chosen) && pins.includes(vertex)) && vertex !== chosen ? "is-remote" : ""
 );
 
-function layOut({ names }, width, height) {
+function layOut({ names, table }, width, height) {
   const isNarrow = width < 1.15 * height;
-  const board = { x: 0, y: 0, width: isNarrow ? width : width * BOARD_SHARE, height: isNarrow ? height * 0.66 : height };
+  const board = { x: 0, y: 0, width: isNarrow ? width : width * BOARD_SHARE, height: isNarrow ? height * (table ? 0.58 : 0.66) : height };
   const half = (board.width - GAP) / 2;
   const territories = [0, 1].map((side) => ({ x: side * (half + GAP), y: 0, width: half, height: board.height }));
   const rest = isNarrow ? { y: board.height + GAP, width: half, height: height - board.height - GAP } : { x: board.width + 2.4 * GAP, width: width - board.width - 2.4 * GAP };
@@ -51,30 +52,38 @@ export class HandPicture extends Picture {
     this.svg.classList.add("hand");
     /** The vertex that is being dragged, and where it is. */
     this.dragged = null;
-    this.sheet = make("div", { class: "hand-sheet", tabindex: 0, role: "group", "aria-label": "The table of the pass", hidden: "" });
+    this.rows = make("div", { tabindex: 0, role: "group", "aria-label": "The table of the pass" });
+    this.netList = make("p", { tabindex: 0 });
+    this.sheet = make("div", { class: "hand-sheet", hidden: "" }, this.rows, this.netList);
     root.append(this.sheet);
   }
 
-  /** The table is HTML, and lies where the panels would be. */
+  /** The table is HTML, and lies where the panels would be. Its rows scroll, so that the list of nets stays in view. */
   show(scene) {
-    const { sheet } = this;
+    const { sheet, rows } = this;
     if (scene.table && scene !== this.scene) {
       const focused = sheet.contains(document.activeElement) && document.activeElement.dataset.keep;
       const onKeep = scene.isPractice ? this.onPick.prefix : undefined;
-      sheet.replaceChildren(tableOf(scene.table, scene.names, "The pass", onKeep), make("p", {}, netsInWords(scene)));
+      rows.replaceChildren(tableOf(scene.table, scene.names, "The pass", onKeep));
+      text(this.netList, netsInWords(scene));
       if (focused) find(`[data-keep="${focused}"]`, sheet)?.focus();
     }
     show(sheet, Boolean(scene.table));
     attribute(sheet, "data-short", Number.isInteger(scene.chosen) && "");
     super.show(scene);
-    const row = scene.table && find("[data-row=kept], [data-row=refused], tbody tr:last-child", sheet);
-    if (row) sheet.scrollTop = row.offsetTop + row.offsetHeight - sheet.clientHeight;
+  }
+
+  #scrollToRow() {
+    const { rows } = this;
+    const row = find("[data-row=kept], [data-row=refused], tbody tr:last-child", rows);
+    if (row) rows.scrollTop += row.getBoundingClientRect().bottom - rows.getBoundingClientRect().top - rows.clientHeight;
   }
 
   describe(width, height) {
     const { scene } = this;
     const layout = layOut(scene, width, height);
     attribute(this.sheet, "data-narrow", layout.isNarrow && "");
+    if (scene.table) this.#scrollToRow();
     const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
     const context = { scene, layout, seats, canPick: "account" in this.onPick, hueOf: (side) => hue(scene, side) };
     return {
@@ -190,21 +199,12 @@ function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
   // The head of the move's arrow.
   if (Number.isInteger(scene.chosen)) taken.push({ x: board.width / 2 + (scene.sides[scene.chosen] ? -2 : 2) * radius, y: seats[scene.chosen].y, radius: 14 });
-  const lines = scene.nets.filter(({ pins }) => pins.length === 2);
-  /** The first of these places that is clear of accounts, other weights and other nets' lines, or else the clearest. */
-  const claim = (net, places) => {
-    const room = (place) => Math.min(
-      16, ...taken.map((other) => Math.hypot(place.x - other.x, place.y - other.y) - other.radius),
-      ...lines.filter((other) => other !== net).map(({ pins }) => distanceToLine(place, seats[pins[0]], seats[pins[1]])),
-    );
-    const place = places.reduce((best, other) => (room(other) > room(best) ? other : best));
-    taken.push({ ...place, radius: 14 });
-    return place;
-  };
-  const drawn = (scene.shown ?? scene.nets).map((net) => {
-    const corners = net.pins.map((pin) => seats[pin]);
-    const centre = mean(corners);
-    const angle = ({ x, y }) => Math.atan2(y - centre.y, x - centre.x);
+  const shown = scene.shown ?? scene.nets;
+  const outlines = shown.map(({ pins }) => (pins.length > 2 ? outlineOf(pins.map((pin) => seats[pin])) : pins.map((pin) => seats[pin])));
+  const rim = radius + 8;
+  const places = new WeightPlaces(outlines, rim, taken);
+  const drawn = shown.map((net, number) => {
+    const corners = outlines[number];
     const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
@@ -214,12 +214,12 @@ function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
       isHull,
       shape: mark("path", key, {
         class: `net ${isHull ? "is-hull" : ""} ${state}`,
-        d: isHull ? `${through(corners.sort((a, b) => angle(a) - angle(b)))}Z` : through(corners),
-        "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
+        d: isHull ? `${through(corners)}Z` : through(corners),
+        "stroke-width": isHull ? 2 * rim : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
       label: isNamed && group(
-        key, claim(net, [centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]),
+        key, places.claim(number),
         { class: `weight ${state}${isHull ? " is-hull" : ""}` }, !isHull && mark("circle", "disc", { r: 13 }),
         words("weight", 0, 5, isHull && scene.hasKey && !scene.hasTerms && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
       ),
@@ -409,6 +409,9 @@ export function start(root, beats, onPick, onAnswer) {
   const picture = new HandPicture(find("[data-picture]", root), onPick);
   const player = new BeatPlayer(root, ({ scene }) => picture.show(scene));
   new Asking(player, onAnswer);
-  if (beats.length > 0) player.open(beats);
+  if (beats.length > 0) {
+    followPresentingKeys();
+    player.open(beats);
+  }
   return { picture, player };
 }

@@ -5,13 +5,17 @@
 
 import { namesOf } from "./passes.js";
 
+const GIVEN = "The start of the exercise is given. Go forward to your turn.";
+const OTHER_START = "The link’s moves do not begin with the start of the exercise, so they are left out.";
+
 export class Practice {
   /**
    * @param {object} setup the fields of each request to the `engine`
    * @param {(count: number) => object} labelsOf the numbers of so many accounts, and of the clusters
+   * @param {string[]} start the moves that an exercise gives. An answer that changes them earns no point
    */
-  constructor(player, engine, setup, labelsOf) {
-    Object.assign(this, { player, engine, setup, labelsOf, showsGains: false, branches: {} });
+  constructor(player, engine, setup, labelsOf, start = []) {
+    Object.assign(this, { player, engine, setup, labelsOf, start, showsGains: false, branches: {} });
     /** The engine's beats. The player has them with their tables. */
     this.answered = [];
   }
@@ -31,10 +35,11 @@ export class Practice {
 
   /** Returns why a move was refused, if one was. Throws if there is not even a start. */
   async load(moves) {
-    const { beats, refused } = await this.engine({ ...this.setup, moves });
+    const hasStart = this.start.every((move, index) => move === moves[index]);
+    const { beats, refused } = await this.engine({ ...this.setup, moves: hasStart ? moves : this.start });
     if (beats.length === 0) throw new Error(refused);
     this.answered = beats;
-    return refused;
+    return hasStart ? refused : OTHER_START;
   }
 
   show(_branch, index = Infinity) {
@@ -49,22 +54,24 @@ export class Practice {
   /** A pick takes the place of a wrong one, and of an earlier prefix. One against the rules changes nothing. */
   async make(move) {
     const path = this.beat.end ? this.path.slice(0, -1) : this.path;
+    if (move === this.start[path.length]) return this.show(null, path.length + 1);
+    if (path.length < this.start.length) return this.player.say(`Not ${move.replace("move ", "")}. ${GIVEN}`);
     const { beats, refused } = await this.engine({ ...this.setup, moves: [...path, move] });
     if (!refused) this.answered = beats;
     this.show(null, refused ? path.length : Infinity);
-    if (refused) this.player.say(refused);
+    return refused && this.player.say(refused);
   }
 
   #beatAfter(count) {
     const { caption, scene, end, reached } = this.answered[count];
     const positions = this.answered.slice(0, end ? count : count + 1).map((beat) => beat.scene);
-    const hidesGains = !this.showsGains;
+    const [hidesGains, isGiven] = [!this.showsGains, count < this.start.length];
     const prefix = { [end === "wrong" ? "refused" : "kept"]: scene.kept };
     return {
       kind: "practice",
-      caption,
+      caption: isGiven ? GIVEN : caption,
       end,
-      reached: this.setup.blind ? 0 : reached,
+      reached: this.setup.blind && !isGiven ? 0 : reached,
       scene: {
         ...scene,
         ...this.labelsOf(scene.sides.length),

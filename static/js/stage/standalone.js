@@ -1,9 +1,9 @@
 /** The script of a file that save.js has made. */
 
 import { find, make, text } from "../base/dom.js";
-import { shortcutOf } from "../base/keys.js";
 import { Asking } from "./asking.js";
 import { clockOf } from "./player.js";
+import { followPresentingKeys } from "./presenting.js";
 import { Stage } from "./stage.js";
 
 /** @param {Function} [drawing] draws the scenes, if not `drawingOf` */
@@ -14,11 +14,7 @@ export function start(root, beats, drawing = undefined) {
   const clock = make("span", { class: "stage-clock" });
   find(".stage-bar", root).append(clock);
   stage.player.addEventListener("beat", () => text(clock, clockOf(stage.player) ?? ""));
-  addEventListener("keydown", (event) => {
-    const key = shortcutOf(event);
-    if (key === "p" || key === "Escape")
-      document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
-  });
+  followPresentingKeys();
   stage.play(beats, { plays: false });
   // In a deck of slides, the beats start when their slide is shown.
   const observer = new IntersectionObserver(([{ isIntersecting }]) => {

@@ -134,19 +134,22 @@ function squeezedStep(columns, width) {
   return Math.max(SQUEEZED_STEP, Math.min(STEP.arrow, Math.floor((width - STEP.plain) / steps)));
 }
 
-/** The distance of each column from the first, and last the room for the messages that are on their way. */
-function offsetsOf({ columns, arrows }, arrowStep) {
-  const stepAfter = ({ label, step }, column) => {
+/** The room after each column, unless messages need more between two columns. */
+export const stepsOf = ({ columns, arrows }, arrowStep = STEP.arrow) =>
+  columns.map(({ label, step }, column) => {
     if (step) return step;
     if (arrows.some(({ start }) => start === column)) return arrowStep;
     return label || columns[column + 1]?.label || columns[column + 1]?.pauseMs ? STEP.label : STEP.plain;
-  };
-  const instants = [...new Set(arrows.flatMap(({ start, end }) => [start, end]))];
+  });
+
+/** The distance of each column from the first, and last the room for the messages that are on their way. */
+function offsetsOf(exchange, arrowStep) {
+  const instants = [...new Set(exchange.arrows.flatMap(({ start, end }) => [start, end]))];
   const offsets = [0];
-  for (const [column, step] of columns.map(stepAfter).entries()) {
+  for (const [column, step] of stepsOf(exchange, arrowStep).entries()) {
     const between = instants.filter((instant) => instant > column && instant < column + 1);
     const room = between.length && Math.min(BETWEEN.most, (between.length + 1) * BETWEEN.step);
-    offsets.push(offsets.at(-1) + Math.max(step, room));
+    offsets.push(offsets.at(-1) + Math.max(step, room * (exchange.manner?.between ?? 1)));
   }
   return offsets;
 }
@@ -324,7 +327,9 @@ function restOf({ way, label, tx, start, from, to, look, tone, cargo = [] }, tak
   const places = [0, 0.5, -0.5].flatMap((side) => shares.map((share) => areaAt(share, side)));
   const area =
     !isCopy &&
-    [...places, ...[0.3, 0.15, 0.7].map((share) => areaAt(share, 0))].find((one) => overlap(one, taken) === 0);
+    [...places, ...[0.3, 0.15, 0.7, 0.45, 0.08, 0.58].map((share) => areaAt(share, 0))].find(
+      (one) => overlap(one, taken) === 0,
+    );
   if (!area) return { isDot: true, tone: tone ?? (isCopy ? "copy" : null), width: DOT, place: dotPlaceOf(way, taken) };
   taken.push({ ...area, label, start, from, to });
   return { width, hasBadge: Boolean(tx), place: area };

@@ -13,6 +13,7 @@ const FONT = 14;
 const LINE = 20;
 const FOLD = 7;
 const GAP = 3;
+const STEP_MIN = 62;
 const PHONE_WIDTH = 700;
 /** How far from its receiver's lane an arrow runs. */
 const BEND = 34;
@@ -117,6 +118,17 @@ function remarkOf({ state, doubt, hasRestarted, written, was, isFirst }) {
   return { text: doubt, x, y: 18, look: doubt === "blocked" ? "is-bad" : "is-doubt" };
 }
 
+/** The least room after a column, in which the records and words on each lane stay clear of the next column's. */
+export function leastStepAfter(columns, index) {
+  const half = (node) => Math.max(0, ...(node?.written ?? []).map(recordWidth)) / 2;
+  const needs = columns[index].clusters.map(({ nodes: [node] }) => {
+    const remark = remarkOf(node);
+    const word = remark ? remark.x + widthOf(remark.text, FONT) / (remark.x ? 1 : 2) : 0;
+    return Math.max(half(node), word) + half(nodeAt(columns[index + 1], node.id)) + 2 * GAP;
+  });
+  return Math.max(STEP_MIN, ...needs);
+}
+
 /** A node in each column that is shown. */
 const instantsOf = (id, { columns, first, x }) =>
   columns
@@ -198,3 +210,11 @@ export const RECORDS = {
 
 /** A disk then lists one more account, and the stored outcomes. */
 export const RECORDS_OF_MOVES = { ...RECORDS, pitch: RECORDS.pitch + 2 * LINE };
+
+/** That manner in lanes so high that two pills fit above each other, and therefore narrower by up to a `share` of 1. */
+export const stacking = (manner, share) => ({
+  ...manner,
+  pitch: Math.max(manner.pitch, 104),
+  between: 1 - 0.35 * share,
+  marginsAt: () => [168, 14 + DISK_WIDTH],
+});
