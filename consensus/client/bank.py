@@ -186,6 +186,7 @@ class BankClient:
         """
         self._loop = asyncio.get_running_loop()
         self._running = True
+        self._rerouting.start()
         self._eager_clusters = set(self._channels if clusters is None else clusters)
         for cluster in self._eager_clusters:
             self._channels[cluster].open_session(self._sessions.current)
@@ -670,6 +671,9 @@ class BankClient:
             )
         future: asyncio.Future[ReadValues] = self.loop.create_future()
         versions = flatten(versions, width=1, name="versions")
+        if len(account_ids) > 1 and len(self.clusters_of_accounts(account_ids)) > 1:
+            # If one of these clusters is down, the client may know of only some of the accounts' moves.
+            await self._rerouting.find(account_ids, self._timeout_s(deadline_s))
         self.read_nowait(account_ids, partial(complete_future, future), level, bound_ms, versions, deadline_s)
         values = await future
         return checks.require_answered(values) if self._raises else values

@@ -72,9 +72,13 @@ class Canaries:
                 async with asyncio.timeout(timeout_s):  # Python 3.11's wait_for can lose a cancellation
                     await self._opening[cluster].wait()
 
-    def new_bids(self, home: ClusterId) -> bytes:
-        """Name a session of bids after the latest canary, preferably in ``home``. See :func:`place_of`."""
-        confirmed = {each: canary for each in (home, *self._clusters) if (canary := self._canary_in(each))}
+    def new_bids(self, home: ClusterId, owner: ClusterId | None = None) -> bytes:
+        """Name a session of bids after the latest canary. See :func:`place_of`.
+
+        It is preferably in ``owner``, which has the call's first sender now, and so is needed anyway.
+        """
+        clusters = (owner or home, *self._clusters)
+        confirmed = {each: canary for each in clusters if (canary := self._canary_in(each))}
         if not confirmed:
             return secrets.token_bytes(SESSION_BYTES)
         cluster = min(confirmed, key=lambda each: each in self._opening)

@@ -24,7 +24,7 @@ from consensus.protocol.messages.bulk import BulkRequest, level_of
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import AccountId, ClusterId, NodeId, SessionId, payer_of
+from consensus.protocol.types import BALLOT_NONE, AccountId, ClusterId, NodeId, SessionId, payer_of
 
 SILENT_S: Final = 0.1
 """If the leader sends nothing for this long while requests are pending, the client asks it whether it still
@@ -148,7 +148,9 @@ class ClusterChannel:
         return 0.0 if link is None else link.last_frame_at
 
     def was_heard_lately(self) -> bool:
-        return self.leader_link is not None and self._host.now() - self._last_heard_s() < HEARD_LATELY_S
+        is_connected = self.leader_link is not None
+        is_confirmed = self.leadership.ballot != BALLOT_NONE  # at first, the client only supposes a leader
+        return is_connected and is_confirmed and self._host.now() - self._last_heard_s() < HEARD_LATELY_S
 
     def is_silent(self) -> bool:
         """Whether probes have found no leader that answers. The cluster may only be electing one."""
@@ -295,24 +297,27 @@ class ClusterChannel:
         self._host.leader_up(self)
 
     def release_moved(self) -> list[AccountId]:
-        """Send each transaction whose payer has a new owner there. Returns the payers of the others."""
-        host, payers = self._host, []
-        in_queue = set(self._queue)
-        for session in host.open_sessions():
-            for pending in session.pending.values():
-                awaits_retry = pending.queued and pending not in in_queue  # and is routed anew then
-                if pending.clusters[0] != self.id or pending.bulk is not None or awaits_retry:
-                    continue
-                payer = payer_of(pending.item.legs)
-                if host.owner_of(payer) in (self.id, None):
-                    payers.append(payer)
-                else:
-                    pending.queued = True
-                    host.route(pending)
-        self._queue = [
-            pending for pending in self._queue if not pending.done and pending.clusters[0] == self.id
-        ]
-        return payers
+        """Send each transaction whose payer has a new owner there. Returns the payers of the others.
+
+        A bulk that cannot have run is handed back to its call instead, and any other bulk stays.
+        """
+        host, in_queue = self._host, set(self._queue)
+        waiting: list[AccountId] = []
+        for pending in [each for session in host.open_sessions() for each in session.pending.values()]:
+            awaits_retry = pending.queued and pending not in in_queue  # and is routed anew then
+            if pending.clusters[0] != self.id or awaits_retry or (pending.bulk and pending.unanswered):
+                continue
+            bulk = pending.bulk
+            payers = set(bulk.senders) if bulk else {payer_of(pending.item.legs)}
+            if all(host.owner_of(payer) in (self.id, None) for payer in payers):
+                waiting += payers
+            elif bulk:
+                host.give_up(pending)
+            else:
+                pending.queued = True
+                host.route(pending)
+        self._queue = [each for each in self._queue if not each.done and each.clusters[0] == self.id]
+        return waiting
 
     # --- receiving --------------------------------------------------------
 

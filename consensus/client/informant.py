@@ -7,7 +7,7 @@ the account and its epoch are in its replicated state. Internal; docs/protocol/m
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Self, TypeVar
 
 import msgspec
@@ -33,7 +33,7 @@ class _Moves(msgspec.Struct):
 
 
 class Informant:
-    """Connections to the nodes of ``cluster``. Each question goes to node ``first``, or else to the next.
+    """Connections to the nodes of ``cluster``. Each question goes to ``nodes`` in turn, until one answers.
 
     ``is_current`` says whether an answer came from the asker's bank and incarnation. Epochs of another must
     not get into a shard map, where no true claim might ever replace them.
@@ -53,20 +53,22 @@ class Informant:
     async def __aexit__(self, *_: object) -> None:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
-    async def claims(self, accounts: Sequence[AccountId], first: NodeId) -> tuple[int, ...] | None:
+    async def claims(self, accounts: Sequence[AccountId], nodes: Iterable[NodeId]) -> tuple[int, ...] | None:
         """The flat (account, cluster, epoch) of those ``accounts`` that it holds; None without an answer."""
-        held = await self._ask(first, "accounts", _Held, ids=accounts)
+        held = await self._ask(nodes, "accounts", _Held, ids=accounts)
         if held is None:
             return None
         return tuple(value for id, _, _, epoch in held.accounts for value in (id, self.cluster.id, epoch))
 
-    async def epoch(self, first: NodeId) -> int | None:
+    async def epoch(self, nodes: Iterable[NodeId]) -> int | None:
         """How many batches of accounts have left or joined it; None without an answer."""
-        moves = await self._ask(first, "batches", _Moves)
+        moves = await self._ask(nodes, "batches", _Moves)
         return None if moves is None else moves.epoch
 
-    async def _ask(self, first: NodeId, name: str, reply_type: type[T], **args: Sequence[int]) -> T | None:
-        for node in sorted(self.cluster.members, key=lambda node: node != first):
+    async def _ask(
+        self, nodes: Iterable[NodeId], name: str, reply_type: type[T], **args: Sequence[int]
+    ) -> T | None:
+        for node in nodes:
             if node not in self._operators:
                 self._operators[node] = self._dial(node)
             operator = self._operators[node]

@@ -3,8 +3,8 @@
 A request follows its payer only when the shard map has a claim of a higher epoch, and it keeps its id. The
 new owner got the payer's outcomes with the account, so it recognises a payment that has run before.
 
-A bulk has no payer, and its outcome stays where it ran. So a bulk never changes its cluster, and neither does
-a resolve without a payer. ``transfer_many`` looks for the owners before it sends anything.
+A bulk has no payer, and its outcome stays where it ran. So a bulk that may have run never changes its
+cluster, and neither does a resolve without a payer. ``transfer_many`` looks for the owners before it sends.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ class Rerouting:
         self._tasks: set[asyncio.Task[None]] = set()
         self._watched: dict[object, tuple[Callable[[], Iterable[ClusterId]], Sequence[AccountId], float]] = {}
         self._progress = asyncio.Event()
+        self._is_closed = False
 
     def ask(self, accounts: Iterable[AccountId]) -> None:
         """Ask the other clusters about each of ``accounts`` whose supposed owner is silent."""
@@ -83,10 +84,14 @@ class Rerouting:
         """Wait until each of ``clusters`` has either been heard from lately or counts as silent."""
 
         def in_doubt() -> list[ClusterId]:
-            channels = (self._channels[cluster] for cluster in clusters)
-            return [each.id for each in channels if not each.was_heard_lately() and not each.is_silent()]
+            channels = (self._channels[cluster] for cluster in unheard)
+            unheard[:] = [
+                each.id for each in channels if not each.was_heard_lately() and not each.is_silent()
+            ]
+            return unheard
 
-        if unheard := in_doubt():
+        unheard = list(clusters)
+        if in_doubt():
             for cluster in unheard:
                 self._channels[cluster].ask_leader()
             with self.watching(in_doubt):
@@ -123,6 +128,7 @@ class Rerouting:
         return busy_since_s
 
     async def close(self) -> None:
+        self._is_closed = True
         for task in self._tasks:
             task.cancel()
         self._unanswered.clear()
@@ -130,7 +136,12 @@ class Rerouting:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
+    def start(self) -> None:
+        self._is_closed = False
+
     def _silent(self) -> set[ClusterId]:
+        if self._is_closed:
+            return set()
         return {cluster for cluster, channel in self._channels.items() if channel.is_silent()}
 
     def _follow(self) -> bool:
@@ -146,7 +157,7 @@ class Rerouting:
     async def _wait(self, is_done: Callable[[], bool], timeout_s: float) -> None:
         with suppress(TimeoutError):  # the caller goes on with what is known
             async with asyncio.timeout(timeout_s):
-                while not is_done():
+                while not self._is_closed and not is_done():
                     self._progress.clear()
                     await self._progress.wait()
 
@@ -161,17 +172,23 @@ class Rerouting:
     async def _consult(self, channel: ClusterChannel, questions: dict[AccountId, None]) -> None:
         """A cluster gets one question at a time, however many requests wait."""
         host, leadership = self._host, channel.leadership
+
+        def nodes_from_leader() -> list[NodeId]:
+            return sorted(leadership.cluster.members, key=lambda node: node != leadership.leader)
+
         async with Informant(leadership.cluster, host.operator, self._is_current) as informant:
-            while questions:
-                accounts = list(islice(questions, ACCOUNTS_PER_QUESTION))
-                claims = await informant.claims(accounts, leadership.leader)
-                for account in list(questions) if claims is None else accounts:
-                    del questions[account]
-                if claims and host.directory.update_all(claims):
-                    self._follow()
-                self._progress.set()
-                await self._wait(lambda: bool(questions), IDLE_S)
-            del self._unanswered[channel.id]
+            try:
+                while questions:
+                    accounts = list(islice(questions, ACCOUNTS_PER_QUESTION))
+                    claims = await informant.claims(accounts, nodes_from_leader())
+                    for account in list(questions) if claims is None else accounts:
+                        del questions[account]
+                    self._progress.set()
+                    if claims and host.directory.update_all(claims):
+                        self._follow()
+                    await self._wait(lambda: bool(questions), IDLE_S)
+            finally:  # also if the callback of a read has raised
+                self._unanswered.pop(channel.id, None)
 
     def _is_current(self, operator: Operator) -> bool:
         host = self._host

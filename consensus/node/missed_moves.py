@@ -82,7 +82,7 @@ class MissedMoves:
         if replica.frozen or not (members := self._connected_in(cluster)):
             return
         node = members[(turn + replica.ctx.me) % len(members)]
-        epoch = await informant.epoch(node)
+        epoch = await informant.epoch([node])
         if epoch is None or epoch <= self._known_epochs[cluster.id]:
             return
         all_accounts = range(1, replica.topology.accounts + 1)
@@ -93,7 +93,7 @@ class MissedMoves:
             )
             owners = zip(page, replica.shards.owners(page), strict=True)
             if accounts := [each for each, owner in owners if owner != cluster.id and each not in own.places]:
-                if (claims := await informant.claims(accounts, node)) is None:
+                if (claims := await informant.claims(accounts, [node])) is None:
                     return
                 replica.shards.update_all(claims)
             await asyncio.sleep(PAUSE_S)

@@ -26,6 +26,11 @@ def kill_a_majority(bank):
         bank.kill(node)
 
 
+def kill_the_followers(bank):
+    for node in (2, 3):
+        bank.kill(node)
+
+
 def fail(bank):
     for node in (1, 2, 3):
         bank.nodes[node].fail()
@@ -36,7 +41,7 @@ def pause(bank):
         bank.processes[node].pause(60)
 
 
-ENDS = pytest.mark.parametrize("end", [kill, kill_a_majority, fail, pause])
+ENDS = pytest.mark.parametrize("end", [kill, kill_a_majority, kill_the_followers, fail, pause])
 
 
 async def read_at_each_level(client):
@@ -45,6 +50,10 @@ async def read_at_each_level(client):
 
 async def read_with_another_cluster(client):
     return await client.balances([1, 2, 3]) == {1: 100, 2: 100, 3: 100}
+
+
+async def read_one_and_then_both(client):
+    return [(await client.read(accounts)).outcome for accounts in ([1], [1, 2])] == ["ok"] * 2
 
 
 async def pay(client):
@@ -67,6 +76,10 @@ async def pay_in_bulk_with_saves(client):
     return result.committed == 2
 
 
+async def pay_in_bulk_in_a_hurry(client):
+    return (await client.transfer_many([1, 1], [2, 2], [1, 1], deadline_s=0.4)).committed == 2
+
+
 async def resolve(client):
     tx = client.new_tx_id()
     return (await client.resolve(tx, payer=1)).reason == "coordinator_timeout"
@@ -80,8 +93,8 @@ async def read_a_statement(client):
 @pytest.mark.parametrize("is_client_new", [True, False])
 @on_virtual_bank(SETUP)
 async def test_a_client_that_has_missed_the_moves_is_served(bank, end, is_client_new):
-    uses = [read_at_each_level, read_with_another_cluster, read_a_statement, resolve]
-    uses += [pay, pay_under_a_stored_id, pay_in_bulk, pay_in_bulk_with_saves]
+    uses = [read_at_each_level, read_with_another_cluster, read_one_and_then_both, read_a_statement, resolve]
+    uses += [pay, pay_under_a_stored_id, pay_in_bulk, pay_in_bulk_with_saves, pay_in_bulk_in_a_hurry]
     clients = [bank.client() for _ in uses]
     for client in [] if is_client_new else clients:
         await client.start()
@@ -161,9 +174,9 @@ async def test_the_others_are_asked_about_an_account_twice_a_second_however_many
 ):
     questions, claims = Counter(), Informant.claims
 
-    async def counted(informant, accounts, first):
+    async def counted(informant, accounts, nodes):
         questions[informant.cluster.id] += 1
-        return await claims(informant, accounts, first)
+        return await claims(informant, accounts, nodes)
 
     monkeypatch.setattr(Informant, "claims", counted)
     kill(bank)
@@ -220,3 +233,31 @@ async def test_a_coordinator_that_did_not_get_the_news_learns_it_while_the_forme
         await client.transfer(21, 1, 1)  # where connections stay open, only this shows the silence
         await asyncio.sleep(4 * ROUND_S)
         assert (await client.transfer(21, 1, 1)).outcome == "committed"
+
+
+@on_virtual_bank(SETUP)
+async def test_a_call_that_began_after_the_move_is_resumed_without_the_former_owner(bank):
+    saved = []
+
+    async def save(progress):
+        saved.append(progress)
+        raise ConnectionError
+
+    await move(bank, {1: 2, 2: 2}, source=1)
+    async with bank.client() as client:
+        await client.transfer_many([1, 1], [2, 2], [1, 1])
+        with pytest.raises(ConnectionError):
+            await client.transfer_many([1, 1], [2, 2], [5, 5], save=save)
+    kill(bank)
+    async with bank.client() as client:
+        assert (await client.transfer_many([1, 1], [2, 2], [5, 5], resume=saved[0])).committed == 2
+
+
+@on_virtual_bank(SETUP)
+async def test_closing_the_client_ends_a_call_that_looks_for_owners(bank):
+    async with bank.client() as client:
+        await asyncio.sleep(1)
+        paying = asyncio.create_task(client.transfer_many([1], [2], [1], deadline_s=60))
+        await asyncio.sleep(0)
+    async with asyncio.timeout(0.1):
+        assert (await paying).reason == "closed"
