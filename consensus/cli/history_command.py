@@ -23,6 +23,7 @@ from consensus import project
 from consensus.cli import command, target_bank
 from consensus.client.admin_client import AdminClient, Status
 from consensus.client.bank import BankClient
+from consensus.client.history import check_files
 from consensus.client.history_export import BEGAN_ANEW, Export, Position
 from consensus.supervisor.folder import replaced_durably
 from consensus.supervisor.position_file import Piece, PositionError, PositionFile
@@ -196,6 +197,12 @@ async def _status(options: dict[str, Any]) -> int:
     if options.get("position"):
         raise command.UsageError("--position: goes with FILE, not with --status")
     async with AdminClient(*target_bank.locate(options)) as admin:
+        try:
+            await check_files(admin)
+            is_checked = True
+        except (TimeoutError, ConnectionError):
+            command.print_error(NAME, "a node has not finished checking its files; ask again")
+            is_checked = False
         statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
     nodes = admin.topology.nodes
     if options["json"]:
@@ -203,7 +210,7 @@ async def _status(options: dict[str, Any]) -> int:
     else:
         sys.stdout.writelines(f"node {node}: {_describe(statuses.get(node))}\n" for node in nodes)
     is_filling = any(status.get("history", {}).get("filling") for status in statuses.values())
-    return command.EXIT_FAILED if is_filling or len(statuses) < len(nodes) else 0
+    return command.EXIT_FAILED if is_filling or not is_checked or len(statuses) < len(nodes) else 0
 
 
 def _describe(status: Status | None) -> str:
@@ -214,4 +221,6 @@ def _describe(status: Status | None) -> str:
     words = ["filling" if history["filling"] else "filled", f"{history['bytes'] / 2**20:,.1f} MiB in files"]
     if history["missing_slots"]:
         words.append(f"lacks {history['missing_slots']:,} slots")
+    if history.get("gives_way"):
+        words.append("gives way to payments, because the disk is nearly full")
     return ", ".join(filter(None, (*words, history["trouble"])))

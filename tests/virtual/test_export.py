@@ -170,3 +170,14 @@ async def test_the_status_fails_while_a_node_fills_and_names_a_nodes_trouble(ban
     code, lines = await status()
     assert code == 0 and all(": filled" in line and "lacks" not in line for line in lines)
     assert lines[bank.leader(2).me - 1].endswith(", reading failed")
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=20, limits={"checkpoint_slots": 10}))
+async def test_the_status_notices_a_deleted_file(bank, monkeypatch, capsys):
+    monkeypatch.setattr(history_command.target_bank, "locate", lambda _: ())
+    monkeypatch.setattr(history_command, "AdminClient", bank.admin)
+    await pay(bank)
+    await asyncio.sleep(1)
+    next(bank.folder.glob("node-1/*/history/*.blocks")).unlink()
+    await history_command._status({"json": False})
+    assert "lacks" in capsys.readouterr().out
