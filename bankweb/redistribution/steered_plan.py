@@ -69,7 +69,10 @@ class _Planner:
         moves: list[list[int]] = table.tolist()
         row.total, row.method = len(moves), METHODS[row.purpose]
         row.digest = hashlib.sha256(table[:, :3].tobytes()).hexdigest()[:16]
-        row.before, row.predicted = _figures(sample, current, self._was_open), self._predicted(sample, target)
+        row.before = _figures(sample, current, self._was_open)
+        row.predicted = _figures(sample, target, self._is_open)
+        if row.purpose != MOVE and sample.count > FEW_MAX:
+            row.before["cross_shard_pct"], row.predicted["cross_shard_pct"] = self._trial(sample)
         row.picture = records.packed({**picture.document(moves), "search": []})
         row.plan = records.packed(
             {
@@ -94,15 +97,13 @@ class _Planner:
         is_told = (groups >= 0) | ((sample.uses() > 0) & coverage_of(sample).is_enough)
         return np.where(is_told | (self._earlier_groups < 0), groups, self._earlier_groups + groups.max() + 1)
 
-    def _predicted(self, sample: Sample, target: Ids) -> dict[str, Any]:
-        """A placement overfits its traffic, so the share is that of a trial on transactions new to it."""
-        figures = _figures(sample, target, self._is_open)
-        if self._row.purpose == MOVE or sample.count <= FEW_MAX:
-            return figures
+    def _trial(self, sample: Sample) -> tuple[float, float]:
+        """The shares across before and after, on the newest transactions. A placement overfits the others."""
         shown, held_back = sample.shown_and_held_back()
         groups = find_groups(shown) if coverage_of(shown).is_enough else np.full(shown.vertices, -1)
         trial = self._place(shown, self._with_earlier_groups(shown, groups))
-        return figures | {"cross_shard_pct": round(held_back.cross_shard_pct(trial), 3)}
+        before_pct = held_back.cross_shard_pct(self._placement.blocks)
+        return round(before_pct, 3), round(held_back.cross_shard_pct(trial), 3)
 
 
 def _figures(sample: Sample, blocks: Ids, is_open: Mask) -> dict[str, Any]:

@@ -184,6 +184,16 @@ async def test_bad_move_names_its_field_and_moves_nothing(nodes, body, field):
     assert (await nodes.site.get("/api/redistributions/")).json["results"] == []
 
 
+async def test_move_of_a_plan_from_before_a_cluster_was_added_is_explained(nodes):
+    from bankweb.redistribution import records
+
+    row = await records.find((await nodes.run("redistributions/move", {"accounts": [1], "to": 2}))["id"])
+    plan = records.unpacked(row.plan) | {"weights": [[30, 10], [90, 90]]}
+    await records.change(row, plan=records.packed(plan))
+    reason = (await nodes.site.get(f"/api/redistributions/{row.key}/moves/1/")).json
+    assert [share["before"] for share in reason["load_pct"]] == [75, 25]
+
+
 # --- drains --------------------------------------------------------------------------------
 
 
@@ -209,6 +219,15 @@ async def test_drain_rejoin_and_fill_even_out_the_counts_without_traffic(nodes, 
     assert nodes.sizes() == [60, 60, 60]
     assert (await nodes.run("clusters/1/fill"))["status"] == "refused"
     assert not bank.submitted
+
+
+async def test_drain_joins_partners_and_predicts_on_transactions_that_it_has_not_seen(nodes):
+    record(
+        [[first, 61 + (first - 1) // 30 * 60] for first in range(1, 61)] * 5 + [[1, 2]] * 50 + [[1, 60]] * 25
+    )
+    row = await nodes.run("clusters/1/drain")
+    assert [nodes.owner(account) for account in (1, 2, 30, 31, 60)] == [2, 2, 2, 3, 2]
+    assert (row["before"]["cross_shard_pct"], round(row["predicted"]["cross_shard_pct"])) == (0, 33)
 
 
 async def test_last_active_cluster_and_unknown_ones_cannot_be_drained(nodes):
