@@ -69,9 +69,7 @@ async def reshard(
         PlanError: no plan could be made.
     """
     on_progress("The bank collects which accounts pay each other.")
-    placement = Placement(fleet.topology)
-    for node in fleet.topology.nodes:
-        await placement.read(node, fleet.ask_one)
+    placement = await read_placement(fleet)
     if transactions is not None:
         exact_moves, before_pct, predicted_pct = await partition_exactly(transactions, placement)
         return await _move_accounts(
@@ -84,6 +82,25 @@ async def reshard(
         return Reshard("refused", plan["reason"], before_pct, predicted_pct, 0, [])
     moves = [AccountMove(account, source, target) for account, source, target, *_ in plan["moves"]]
     return await _move_accounts(fleet, moves, before_pct, predicted_pct, on_progress)
+
+
+async def move_to(admin: AdminClient, accounts: Iterable[AccountId], cluster: ClusterId) -> Reshard:
+    """Move ``accounts``, which must exist. No traffic is read, so the result's percentages are 0."""
+    placement = await read_placement(admin)
+    moves = [AccountMove(account, placement.owner(account), cluster) for account in sorted(accounts)]
+    moves = [move for move in moves if move.source != cluster]
+    if not moves:
+        return Reshard(
+            "refused", f"nothing to move: these accounts are in cluster {cluster} already", 0, 0, 0, []
+        )
+    return await _move_accounts(admin, moves, 0.0, 0.0, lambda text: None)
+
+
+async def read_placement(admin: AdminClient) -> Placement:
+    placement = Placement(admin.topology)
+    for node in admin.topology.nodes:
+        await placement.read(node, admin.ask_one)
+    return placement
 
 
 async def logged_transactions(fleet: AdminClient) -> list[tuple[AccountId, ...]]:

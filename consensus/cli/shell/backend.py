@@ -8,11 +8,12 @@ from typing import Any, Protocol
 import msgspec
 
 from consensus.client.results import BulkResult
+from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level
-from consensus.protocol.types import AccountId, NodeId
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.reshard import Reshard
 
 
@@ -124,6 +125,19 @@ class Backend(Protocol):
 
         The moves are planned from ``transactions`` or, if that is None, from the bank's past traffic.
         """
+
+    async def clusters(self) -> list[ClusterState]: ...
+
+    async def move(self, accounts: Sequence[range], to: ClusterId) -> Redistribution:
+        """Like :meth:`fill` and :meth:`drain`, it returns when the moves have ended or are paused."""
+
+    async def add_cluster(self) -> ClusterState: ...
+
+    async def fill(self, cluster: ClusterId) -> Redistribution: ...
+
+    async def drain(self, cluster: ClusterId) -> Redistribution: ...
+
+    async def rejoin(self, cluster: ClusterId) -> ClusterState: ...
 
     async def fail(self, node: NodeId) -> None:
         """Make a node act as if it were disconnected, until :meth:`recover` is called."""

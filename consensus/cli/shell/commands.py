@@ -13,10 +13,11 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Column, Table
 
-from consensus.cli.shell import payments
+from consensus.cli.shell import payments, steering
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
+from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
@@ -50,6 +51,12 @@ COMMANDS: Final[dict[str, Command]] = {
     "printreshard": Command(
         "", "redistribute accounts based on the last test set or past traffic; prints (account, from, to)"
     ),
+    "clusters": Command("", "each cluster's state, and how many accounts it owns"),
+    "move": Command("IDS C", "move accounts to cluster C; IDS is a list such as 21,22,30..40"),
+    "addcluster": Command("", "start a further cluster, without accounts (needs --site)"),
+    "fill": Command("C", "move whole groups of accounts to cluster C until it has its share (needs --site)"),
+    "drain": Command("C", "move cluster C's accounts to their partners, and give it no more (needs --site)"),
+    "rejoin": Command("C", "end the drain of cluster C (needs --site)"),
     "performance": Command("", "latency of this shell's transfers, and the leaders' figures"),
     "fail": Command("N", "node N ignores all messages and timers, as if disconnected (F in a test set)"),
     "recover": Command("N", "reconnect node N (R in a test set)"),
@@ -270,6 +277,38 @@ class Shell:
         for row in await self._backend.performance():
             metrics = {name: value for name, value in row.items() if name != "cluster"}
             self._console.print(f"c{row['cluster']}: {escape(_metrics_text(metrics))}")
+
+    # --- moving accounts --------------------------------------------------
+
+    async def _clusters(self, arguments: list[str]) -> None:
+        for cluster in await self._backend.clusters():
+            self._console.print(steering.state_text(cluster))
+
+    async def _move(self, arguments: list[str]) -> None:
+        accounts, to = steering.parse_accounts(arguments[0]), steering.parse_cluster(arguments[1])
+        self._print_moves(await self._backend.move(accounts, to))
+
+    async def _addcluster(self, arguments: list[str]) -> None:
+        self._console.print("adding a cluster …")
+        self._print_joined(await self._backend.add_cluster())
+
+    async def _fill(self, arguments: list[str]) -> None:
+        self._print_moves(await self._backend.fill(steering.parse_cluster(arguments[0])))
+
+    async def _drain(self, arguments: list[str]) -> None:
+        self._print_moves(await self._backend.drain(steering.parse_cluster(arguments[0])))
+
+    async def _rejoin(self, arguments: list[str]) -> None:
+        self._print_joined(await self._backend.rejoin(steering.parse_cluster(arguments[0])))
+
+    def _print_joined(self, cluster: ClusterState) -> None:
+        advice = "" if cluster.accounts else f"; fill {cluster.id} gives it its share"
+        self._console.print(steering.state_text(cluster) + advice)
+
+    def _print_moves(self, result: Redistribution) -> None:
+        self._console.print(escape("\n".join(steering.result_lines(result))))
+        if result.progress.moved < result.progress.total:
+            raise ShellError(result.reason or f"the redistribution is {result.status}")
 
     # --- faults -----------------------------------------------------------
 

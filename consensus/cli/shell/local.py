@@ -22,6 +22,7 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import VERSION_UNKNOWN, BulkResult
 from consensus.client.seen_versions import SeenVersions
+from consensus.client.site_clusters import ClusterState, Progress, Redistribution
 from consensus.client.statement import Statement
 from consensus.course.testset import prints
 from consensus.course.testset.errors import FaultError
@@ -30,13 +31,14 @@ from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S, SetRunner
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, NodeId
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.plans import PlanError
-from consensus.redistribution.reshard import Reshard, reshard
+from consensus.redistribution.reshard import Reshard, move_to, read_placement, reshard
 
 LOG_ENTRIES_MAX: Final = 500
 """The maximum number of log slots that a node returns in one reply. The REST API has the same limit."""
 CATCH_UP_TIMEOUT_S: Final = 1.0
+NEEDS_SITE: Final = "this needs the site of a running bank; start the shell with --site URL"
 
 
 class LocalBackend:
@@ -195,6 +197,35 @@ class LocalBackend:
                 return await reshard(self._admin, transactions=transactions)
         except PlanError as error:
             raise BackendError(str(error)) from error
+
+    async def clusters(self) -> list[ClusterState]:
+        with _backend_errors():
+            placement = await read_placement(self._admin)
+        sizes = zip(placement.clusters, placement.sizes(), strict=True)
+        return [ClusterState(cluster, accounts, "active") for cluster, accounts in sizes]
+
+    async def move(self, accounts: Sequence[range], to: ClusterId) -> Redistribution:
+        if to not in self._topology.cluster_by_id:
+            raise BackendError(f"there is no cluster {to}")
+        last = self._topology.accounts
+        if missing := [end for each in accounts for end in (each[0], each[-1]) if not 1 <= end <= last]:
+            raise BackendError(f"there is no account {missing[0]}; they are 1..{last}")
+        with _backend_errors():
+            result = await move_to(self._admin, set().union(*accounts), to)
+        progress = Progress(len(result.moves), result.planned)
+        return Redistribution("", result.status, result.reason, None, progress, None, None, [], result.moves)
+
+    async def add_cluster(self) -> ClusterState:
+        raise BackendError(NEEDS_SITE)
+
+    async def fill(self, cluster: ClusterId) -> Redistribution:
+        raise BackendError(NEEDS_SITE)
+
+    async def drain(self, cluster: ClusterId) -> Redistribution:
+        raise BackendError(NEEDS_SITE)
+
+    async def rejoin(self, cluster: ClusterId) -> ClusterState:
+        raise BackendError(NEEDS_SITE)
 
     async def fail(self, node: NodeId) -> None:
         with _backend_errors():

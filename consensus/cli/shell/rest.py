@@ -9,9 +9,10 @@ import asyncio
 import json
 import os
 import secrets
+import time
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import urlencode
 
 import msgspec
@@ -33,19 +34,23 @@ from consensus.client.rest import NoResponseError, RestApi
 from consensus.client.results import VERSION_UNKNOWN, BulkResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.client.site_client import open_site
+from consensus.client.site_clusters import Clusters, ClusterState, Redistribution
 from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level
-from consensus.protocol.types import AccountId, NodeId
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.reshard import Reshard
 from consensus.supervisor.temporary_bank import to_stderr
+
+T = TypeVar("T")
 
 TOKEN_VARIABLE: Final = "PAXOS_BANK_TOKEN"
 TIMEOUT_S: Final = 120.0
 """The timeout of a request. Planning the redistribution of a million accounts takes half a minute."""
 PAGE_SIZE: Final = 1_000
 POLL_S: Final = 0.2
+PROGRESS_EVERY_S: Final = 2.0
 
 
 class _HttpError(BackendError):
@@ -66,6 +71,7 @@ class SiteBackend:
         except ValueError as error:
             raise BackendError(f"--site {error}") from error
         self._url, self._token = url, token
+        self._clusters = Clusters(url, token)
         self._seen_versions = SeenVersions()
         self._paid_in_bulks: set[AccountId] = set()
         """A site tells no versions of a bulk, so only a linearizable read is sure to see these writes."""
@@ -191,6 +197,35 @@ class SiteBackend:
             moves=moves,
         )
 
+    async def clusters(self) -> list[ClusterState]:
+        return await _in_thread(self._clusters.states)
+
+    async def move(self, accounts: Sequence[range], to: ClusterId) -> Redistribution:
+        return await self._follow_moves(await _in_thread(self._clusters.move, accounts, to))
+
+    async def add_cluster(self) -> ClusterState:
+        return await _in_thread(self._clusters.add)
+
+    async def fill(self, cluster: ClusterId) -> Redistribution:
+        return await self._follow_moves(await _in_thread(self._clusters.fill, cluster))
+
+    async def drain(self, cluster: ClusterId) -> Redistribution:
+        return await self._follow_moves(await _in_thread(self._clusters.drain, cluster))
+
+    async def rejoin(self, cluster: ClusterId) -> ClusterState:
+        return await _in_thread(self._clusters.rejoin, cluster)
+
+    async def _follow_moves(self, run: Redistribution) -> Redistribution:
+        """A thread that waited until the end would keep the shell from ending at Ctrl-C."""
+        told_at = time.monotonic()
+        while run.is_under_way:
+            if time.monotonic() - told_at > PROGRESS_EVERY_S:
+                told_at = time.monotonic()
+                to_stderr(run.reason or f"{run.progress.moved:,} of {run.progress.total:,} so far")
+            await asyncio.sleep(POLL_S)
+            run = await _in_thread(self._clusters.now, run)
+        return run
+
     async def post(
         self, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
@@ -291,6 +326,13 @@ class SiteBackend:
         if response.status >= 400:
             raise _HttpError(response.status, response.body)
         return response.body
+
+
+async def _in_thread(call: Callable[..., T], *arguments: Any) -> T:
+    try:
+        return await asyncio.to_thread(call, *arguments)
+    except ClientError as error:
+        raise BackendError(str(error)) from error
 
 
 def site_backend(options: dict[str, Any]) -> SiteBackend:

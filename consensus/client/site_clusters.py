@@ -1,0 +1,135 @@
+"""Moves accounts, and adds, fills, drains and rejoins clusters, through a bank's site. Every call blocks."""
+
+from __future__ import annotations
+
+import json
+import operator
+import secrets
+import time
+from collections.abc import Iterable
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from consensus.client.errors import ClientError, SecretError, UnreachableError
+from consensus.client.rest import NoResponseError, RestApi
+from consensus.client.site_client import TOKEN_REFUSED
+from consensus.protocol.types import AccountId, ClusterId
+
+T = TypeVar("T")
+
+TIMEOUT_S: Final = 600.0
+"""Adding a cluster restarts every node in turn."""
+POLL_S: Final = 0.2
+
+
+class ClusterState(msgspec.Struct, frozen=True):
+    """``state`` is ``active``, ``draining`` or ``drained``."""
+
+    id: ClusterId
+    accounts: int
+    state: str
+
+
+class Progress(msgspec.Struct, frozen=True):
+    moved: int
+    total: int
+
+
+class Share(msgspec.Struct, frozen=True):
+    """So many percent of ``window`` transactions cross clusters."""
+
+    cross_shard_pct: float
+    window: int
+
+
+class Redistribution(msgspec.Struct, frozen=True):
+    """Some fields of ``/api/redistributions/ID/``. Each of the ``moves`` is an account, from and to."""
+
+    id: str
+    status: str
+    reason: str | None
+    ended: str | None
+    progress: Progress
+    before: Share | None
+    predicted: Share | None
+    remarks: list[str]
+    moves: list[tuple[AccountId, ClusterId, ClusterId]]
+
+    @property
+    def is_under_way(self) -> bool:
+        """A paused one is not."""
+        return self.ended is None and self.status in ("running", "aborted")
+
+
+class _Page(msgspec.Struct):
+    results: list[ClusterState]
+
+
+class Clusters:
+    """The clusters behind the site at ``url``, which may include ``?token=``.
+
+    A call that starts a redistribution returns while it runs; see :meth:`wait`. A refusal raises
+    :class:`ClientError`. After an :class:`UnreachableError`, the site may have carried out the call. Every
+    call may be repeated, :meth:`add` with the same ``key``.
+    """
+
+    def __init__(self, url: str, token: str = "") -> None:
+        self._api = RestApi(url, token)
+
+    def states(self) -> list[ClusterState]:
+        return self._ask(_Page, "GET", "clusters/").results
+
+    def move(self, accounts: Iterable[AccountId | range], to: ClusterId) -> Redistribution:
+        """``accounts`` may be a range, and so may each of its items."""
+        items = [accounts] if isinstance(accounts, range) else accounts
+        singles: list[int] = []
+        ranges: list[tuple[int, int]] = []
+        for item in items:
+            if isinstance(item, range) and item.step == 1 and item:
+                ranges.append((item[0], item[-1]))
+            else:
+                singles += item if isinstance(item, range) else [operator.index(item)]
+        body = {"accounts": singles, "ranges": ranges, "to": operator.index(to)}
+        return self._ask(Redistribution, "POST", "redistributions/move/", body)
+
+    def add(self, key: str = "") -> ClusterState:
+        headers = {"Idempotency-Key": key or secrets.token_hex(16)}
+        return self._ask(ClusterState, "POST", "clusters/", None, headers)
+
+    def fill(self, cluster: ClusterId) -> Redistribution:
+        return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/fill/")
+
+    def drain(self, cluster: ClusterId) -> Redistribution:
+        return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/drain/")
+
+    def rejoin(self, cluster: ClusterId) -> ClusterState:
+        return self._ask(ClusterState, "POST", f"clusters/{cluster:d}/rejoin/")
+
+    def now(self, redistribution: Redistribution) -> Redistribution:
+        return self._ask(Redistribution, "GET", f"redistributions/{redistribution.id}/")
+
+    def wait(self, redistribution: Redistribution) -> Redistribution:
+        """Return it when it has ended or is paused. It waits for a cluster that is down."""
+        while redistribution.is_under_way:
+            time.sleep(POLL_S)
+            redistribution = self.now(redistribution)
+        return redistribution
+
+    def _ask(
+        self, kind: type[T], method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
+    ) -> T:
+        address = self._api.address
+        try:
+            status, _, data = self._api.send(method, path, body, headers, timeout_s=TIMEOUT_S)
+        except NoResponseError as error:
+            raise UnreachableError(f"{address} cannot be reached: {error}") from error
+        if status == 401:
+            raise SecretError(TOKEN_REFUSED)
+        try:
+            if status < 400:
+                return msgspec.json.decode(data, type=kind)
+            detail = json.loads(data)["detail"]
+        except (ValueError, msgspec.DecodeError, LookupError, TypeError) as error:
+            raise UnreachableError(f"{address} is not the site of a bank of release 0.8 or later") from error
+        raise ClientError(detail)
