@@ -17,6 +17,7 @@ import random
 import secrets
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -250,6 +251,31 @@ async def large_moves(table: Table) -> None:
     await asyncio.gather(all_move_in_large_batches(table), table.world.release())
 
 
+async def drain(table: Table) -> None:
+    """Cluster 1 gives away the payers of its prepared transactions, dies, and gets them back."""
+    world = table.world
+    await hold_and_pay(table)
+    await world.release()
+
+    async def begin(path: str) -> str:
+        answer = await asyncio.to_thread(world.rest, "POST", path)
+        assert answer.ok, answer.text
+        return answer.json()["id"]
+
+    async def check_state(state: str, accounts: range) -> None:
+        first = (await world.get("clusters/"))["results"][0]
+        assert first["state"] == state and first["accounts"] in accounts
+        assert (await world.get("map/now/"))["redistribution"] is None
+
+    run = await eventually(partial(begin, "clusters/1/drain/"))
+    await eventually(partial(check_state, "drained", range(1)))
+    world.kill_cluster(1)
+    await table.answered()
+    world.start_cluster(1)
+    await eventually(partial(begin, f"redistributions/{run}/rollback/"))
+    await eventually(partial(check_state, "active", range(1, ACCOUNTS)))
+
+
 async def dead_cluster(table: Table) -> None:
     await hold_and_pay(table)
     table.world.kill_cluster(2)
@@ -291,7 +317,7 @@ Change = Callable[[Table], Awaitable[None]]
 QUICK = (restore, restore_of_what_was_in_flight, site_ends_beside_a_dead_cluster, grow)
 CHANGES = (
     *QUICK, reset, replace, moves, dead_cluster, killed_site, site_stops_beside_a_dead_cluster, dead_database,
-    large_moves,
+    large_moves, drain,
 )  # fmt: skip
 
 
