@@ -153,10 +153,11 @@ class Growth:
             self._start(held, earlier)
 
     async def interrupt(self) -> None:
-        self._has_started = False
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
+        async with self._beginning:  # a request that is being checked would start the nodes after the stop
+            self._has_started = False
+            if self._task is not None:
+                self._task.cancel()
+                await asyncio.wait([self._task])
 
     # --- a request -----------------------------------------------------------------------
 

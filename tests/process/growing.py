@@ -13,7 +13,7 @@ from random import Random
 from typing import Any
 
 from consensus.client.bank import BankClient
-from consensus.client.rest import RestApi
+from consensus.client.rest import NoResponseError, RestApi
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder
 from consensus.verification.checker.history import collect
@@ -42,7 +42,7 @@ def wait_until_ready(bank: RunningBank, clusters: int) -> None:
     def is_ready() -> bool:
         try:
             rows = bank.rest("GET", "clusters/")[1]["results"]
-        except ConnectionError:  # the site is starting again
+        except NoResponseError:  # the site is starting again
             return False
         roles = {(node["state"], node["role"]) for row in rows for node in row["nodes"]}
         is_led = all(row["leader"] for row in rows)
