@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -18,7 +19,7 @@ from consensus.protocol.types import AccountId, Slot
 
 ACCOUNTS_REMEMBERED: Final = 16
 _ABSENT: Final = math.inf
-"""The lowest version of an account that a file or a block does not have."""
+"""The lowest version of an account that a file does not have."""
 _PAGE_BYTES: Final = 4_096
 _LENGTH_BYTES: Final = 4
 
@@ -69,7 +70,7 @@ class File:
         self.path, self.span, self.size = path, span, size
         self._places: list[_Place] = []
         self._lowest_in_file: dict[AccountId, float] = {}
-        self._lowest_by_block: dict[AccountId, dict[_Place, float]] = {}
+        self._versions_by_block: dict[AccountId, dict[int, range]] = {}
 
     @property
     def size_on_disk(self) -> int:
@@ -77,22 +78,22 @@ class File:
 
     def blocks_with(self, account: AccountId, high: int) -> Iterator[Block]:
         """The blocks that may have versions of ``account`` up to ``high``, newest first."""
-        if self._lowest_version(account) > high:
+        if (lowest := self._lowest_version(account)) > high:
             return
-        known = self._lowest_by_block.setdefault(account, {})
+        known, places = self._versions_by_block.setdefault(account, {}), self._places
         with self.path.open("rb") as stream:
             read = cache(partial(_read_block, stream))
 
-            def lowest_in(place: _Place) -> float:
-                if place not in known:
-                    accounts, versions = read(place).versions()
+            def versions_in(index: int) -> range:
+                if index not in known:
+                    accounts, versions = read(places[index]).versions()
                     own = versions[accounts == account]
-                    known[place] = int(own.min()) if len(own) else _ABSENT
-                return known[place]
+                    known[index] = range(own.min(), own.max() + 1) if len(own) else range(0)
+                return known[index]
 
-            for place in reversed(self._places[: _last_up_to(high, self._places, lowest_in) + 1]):
-                if known.get(place) != _ABSENT:
-                    yield read(place)
+            for index in range(_last_up_to(high, lowest, len(places), versions_in), -1, -1):
+                if known.get(index) != range(0):
+                    yield read(places[index])
 
     def block_of(self, slot: Slot) -> Sealed:
         with self.path.open("rb") as stream:
@@ -122,7 +123,7 @@ class File:
             head = self._read_head()
             lowest = min((head.versions[i] for i in head.accounts.find(account)), default=_ABSENT)
             if len(self._lowest_in_file) >= ACCOUNTS_REMEMBERED:
-                self._lowest_in_file, self._lowest_by_block = {}, {}
+                self._lowest_in_file, self._versions_by_block = {}, {}
             self._lowest_in_file[account] = lowest
         return lowest
 
@@ -145,19 +146,27 @@ class File:
         return head
 
 
-def _last_up_to(high: int, places: list[_Place], lowest_in: Callable[[_Place], float]) -> int:
-    """The index of the last block with a version up to ``high``, by bisection.
+def _last_up_to(high: int, lowest: float, count: int, versions_in: Callable[[int], range]) -> int:
+    """The index of the last of ``count`` blocks with a version up to ``high``. Their first is ``lowest``.
 
-    The newest block is tried first, since most queries want the newest versions.
+    The newest block is tried first, since most queries want the newest versions. Then the search
+    interpolates, which finds a steady account's block at once, and bisects at every third step.
     """
-    last, end, probe = 0, len(places), len(places) - 1
-    while end - last > 1:
-        found = next((i for i in range(probe, end) if lowest_in(places[i]) != _ABSENT), None)
-        if found is not None and lowest_in(places[found]) <= high:
-            last = found
-        else:
+    last, end, probe, above = 0, count, count - 1, _ABSENT
+    for step in itertools.count(1):
+        if end - last <= 1:
+            break
+        found = next((i for i in range(probe, end) if versions_in(i)), None)
+        if found is None:
             end = probe
-        probe = (last + end + 1) // 2
+        elif high in (versions := versions_in(found)):
+            return found
+        elif versions.start > high:
+            end, above = probe, versions.start
+        else:
+            last, lowest = found, versions.start
+        share = (high - lowest) / (above - lowest) if above != _ABSENT and step % 3 else 1 / 2
+        probe = last + max(1, int(share * (end - last)))
     return last
 
 
