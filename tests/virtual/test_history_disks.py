@@ -76,9 +76,8 @@ async def pay_bulks(client, count):
         assert paid.committed == 4_000
 
 
-def set_bound(bank, history_bytes):
-    limits = replace_fields(bank.topology.limits, history_bytes=history_bytes)
-    bank.topology = replace_fields(bank.topology, limits=limits)
+def set_limits(bank, **limits):
+    bank.topology = replace_fields(bank.topology, limits=replace_fields(bank.topology.limits, **limits))
 
 
 # --- a full disk -----------------------------------------------------------------------------------
@@ -135,9 +134,11 @@ async def test_a_lower_bound_is_applied_at_the_start_before_anything_needs_room(
         await pay_bulks(client, 60)
         await bank.stop(1)
         if is_full:
+            for unused_segment in bank.folder.glob("node-1/*/journal/0*.new"):
+                unused_segment.unlink()
             disk.fill()
             (files_of(bank, 1)[0].parents[1] / f"history.floor-{size_of(bank)}").touch()  # it has given all
-        set_bound(bank, 512 * KIB)
+        set_limits(bank, history_bytes=512 * KIB, checkpoint_bytes=1_024 * KIB)  # so that none is due
         bank.start(1)
         await bank.healthy()
         assert 300 * KIB < size_of(bank) <= 512 * KIB
@@ -200,7 +201,7 @@ async def test_what_is_set_aside_counts_toward_the_bound_and_displaces_nothing_t
         as_of_release_0_7(bank)
         await while_stopped(bank, lambda: shutil.copytree(bank.folder, tmp_path, dirs_exist_ok=True))
         await pay(client, 100, 1, 3)
-    set_bound(bank, 6 * 4_096)
+    set_limits(bank, history_bytes=6 * 4_096)
     await while_stopped(bank, lambda: shutil.copytree(tmp_path, bank.folder, dirs_exist_ok=True))
     async with bank.client() as client:
         await pay(client, 1)
