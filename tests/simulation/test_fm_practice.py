@@ -63,7 +63,7 @@ def check_against_the_planner(graph, planned):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("first", range(0, 200, 25))
+@pytest.mark.parametrize("first", [0, *(pytest.param(n, marks=pytest.mark.deep) for n in range(25, 200, 25))])
 def test_the_planners_pass_is_accepted_and_every_move_of_a_lower_gain_is_not(first):
     graphs = [random_graph(seed) for seed in range(first, first + 25)]
     verdicts = set()
