@@ -29,7 +29,8 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 * A client's transaction that is held up at one account *gives up* its places at the free ones, so that others
   can use them. It takes them back when it is no longer held up, or it would need them all free by chance.
 * After ``patience_us`` a waiter is *overdue*. It keeps all its places, overtakes those of others, and gets
-  one last wait. Only a transfer that claims a receiver may wait on, for those who came before it.
+  one last wait. Only a transfer that claims a receiver may wait on, for those who came before it, and
+  meanwhile gives up its payer while that is free.
 * A prepare gives way to "pending" only if it was already waiting when the question was sent.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
 * A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
@@ -540,12 +541,15 @@ class Scheduler:
         waiter.deadline_us = ctx.now_us + self._wait_us
         self.waiters[request.tx] = self.waiters.pop(request.tx)
         self._changed += waiter.accounts
-        if not ctx.has_convoys or type(request) is TurnRequest or waiter.is_overdue:
+        if not ctx.has_convoys or type(request) is TurnRequest:
             return
-        if ctx.now_us - request.arrived_us >= ctx.patience_us:
+        if not waiter.is_overdue and ctx.now_us - request.arrived_us >= ctx.patience_us:
             waiter.is_overdue = True
-            self._take_places_back(waiter)
             self._let_overtake(waiter)
+        if waiter.is_overdue:
+            self._take_places_back(waiter)
+            if self._is_behind_others_for_a_receiver(waiter):
+                self._give_up_free_accounts(waiter)
         elif type(request) is Transaction and self._is_held_up(waiter):
             self._give_up_free_accounts(waiter)
         else:
@@ -559,6 +563,11 @@ class Scheduler:
             if is_in_a_line or self._was_held_throughout(obstacle):
                 return True
         return False
+
+    def _is_behind_others_for_a_receiver(self, waiter: Waiter) -> bool:
+        """That can last for seconds, and a prepare behind its place at the payer would be too late."""
+        claimed = (hold.account for hold in self.waits_for(waiter) if not self._is_own(hold.account))
+        return any(self._queues[receiver].waiters[0] is not waiter for receiver in claimed)
 
     def _give_up_free_accounts(self, waiter: Waiter) -> None:
         free = [each for each in waiter.accounts if each not in waiter.given_up and not self._holders(each)]

@@ -233,6 +233,37 @@ def test_a_transfer_in_a_moving_line_for_its_receiver_gives_up_its_payer():
     assert leader.started == "ABD"
 
 
+def in_a_long_line():
+    """B is overdue, and pays from account 13 behind C to Z. The line moves every 60 ms, and has reached V."""
+    leader, line = Leader(has_convoys=True), "CDEFGHIJKLMNOPQRSTUVWXYZ"
+    for number, letter in enumerate(line):
+        leader.cross(letter, 14 + number % 7, 1)
+    leader.cross("B", 13, 1)
+    for letter in line[: line.index("V")]:
+        leader.wait(60), leader.end(letter)
+    assert leader.scheduler.waiters[leader.requests["B"].tx].is_overdue and not leader.aborted
+    return leader
+
+
+def test_an_overdue_transfer_holds_nobody_back_at_its_payer_until_it_is_first_in_line():
+    leader = in_a_long_line()
+    leader.prepare("a", 13)
+    assert leader.started.endswith("Va")
+    for letter in "aVWXY":
+        leader.end(letter)
+    leader.wait(100)
+    leader.cross("b", 13), leader.end("Z")
+    assert leader.started.endswith("ZB") and not leader.aborted
+
+
+def test_an_overdue_transfer_times_out_behind_a_lock_on_the_payer_that_it_had_given_up():
+    leader = in_a_long_line()
+    leader.prepare("a", 13)
+    for letter in "VW":
+        leader.wait(100), leader.end(letter)
+    assert (leader.aborted, leader.blamed) == ({"B": TIMEOUT}, [13])
+
+
 def test_a_waiter_that_is_no_longer_held_up_takes_its_places_back():
     leader = Leader(has_convoys=True)
     leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12, 13)

@@ -50,3 +50,14 @@ async def test_a_transfer_to_a_hub_costs_no_more_work_in_a_longer_queue(bank):
     async with bank.client() as client:
         await until_convoys(bank)
         assert await reads_per_transfer(2_400) < 2.5 * await reads_per_transfer(300)
+
+
+@on_virtual_bank(Setup(clusters=3, nodes=1, balance=10**6, far_s=0.15))
+async def test_a_long_line_for_a_hub_does_not_fail_the_transfers_to_one_of_its_payers(bank):
+    with Waiters().watching():
+        async with bank.client() as client:
+            await until_convoys(bank)
+            line = asyncio.gather(*(pay(client, 1 + i // 50, 150) for i in range(2_000)))
+            await asyncio.sleep(1.2)
+            assert await pay(client, 250, 40) == "committed" and not line.done()
+            await line
