@@ -264,7 +264,7 @@ def test_learn_has_five_chapters_and_leads_on_to_the_map_and_to_real_processes(v
     for name, path in (
         ("Propose a value", "/lab/step/#one=3"),
         ("The map", "/shards/"),
-        ("The partitioner", "/shards/by-hand/"),
+        ("Watch every step", "/shards/by-hand/"),
         ("scenarios and lessons", "/lab/scenarios/"),
     ):
         page.goto("/lab/")
