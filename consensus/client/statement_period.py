@@ -43,7 +43,7 @@ class Period(NamedTuple):
         """A gap at either end is inside if it may have transfers of the period."""
         start = await self._top(changes, now, initial) if self.until_ms < math.inf else Start(now)
         floor = await self._floor(changes, now) if self.since_ms > -math.inf else 0
-        return start._replace(cursor=start.cursor._replace(floor=floor))
+        return start._replace(cursor=start.cursor._replace(floor=min(floor, start.cursor.version)))
 
     async def _top(self, changes: AccountChanges, now: Cursor, initial: int) -> Start:
         earlier, later = await _around(changes, now.version, self.until_ms)

@@ -76,6 +76,17 @@ async def test_a_period_before_a_reset_is_not_complete_and_says_which_time_its_b
             await restart(bank, *bank.nodes)
 
 
+@on_virtual_bank(replace(ALONE, limits=OFTEN | {"history_bytes": 3 * 4_096}))
+async def test_a_period_before_a_reset_stays_incomplete_when_the_first_new_versions_are_dropped(bank):
+    async with bank.client() as client, bank.admin() as admin:
+        since, end = await a_moment(bank), await a_moment(bank)
+        await client.wait_for_incarnation(await admin.reset())
+        await pay(client, 60)
+        assert [gap.cause for gap in (await client.statement(1)).gaps] == ["retention"]
+        past = await client.statement(1, since=since, until=end)
+        assert gaps_of(past) == [("restore", 0, 1, 0)] and ends_of(past) == (0, False, 0, False)
+
+
 @on_virtual_bank(PAIR)
 async def test_a_period_after_a_restore_is_complete_also_for_a_quiet_account_and_on_new_nodes(bank):
     async with bank.client() as client:
