@@ -12,12 +12,14 @@ from functools import cache
 from typing import Any, Final
 
 from django.conf import settings
+from django.dispatch import Signal
 from django.urls import reverse
 
 from bankweb.benchmarks import replays
 from bankweb.benchmarks.models import Benchmark, records
 from bankweb.orchestration.experiments import BENCHMARK, Experiment
 from bankweb.orchestration.node_connections import connections
+from bankweb.rest.problems import Problem
 from bankweb.runs.processes import Processes
 from consensus import project
 from consensus.benchmark import machine
@@ -30,6 +32,9 @@ INTERVAL_MIN_S: Final = 0.3
 """The shortest time between two progress reports from which a rate is computed."""
 SHOWN: Final = "shown"
 PRIVATE: Final = "private"
+
+placing_accounts: Final = Signal()
+"""Sent before a run that moves accounts of the live bank. A receiver returns why it must not, or ""."""
 
 
 class Benchmarks(Processes[Benchmark]):
@@ -58,6 +63,12 @@ class Benchmarks(Processes[Benchmark]):
         if row.bank != SHOWN:
             return None
         return Experiment(BENCHMARK, f"Benchmark {row.name}", reverse("benchmark", args=[row.pk]))
+
+    async def require_possible(self, row: Benchmark) -> None:
+        if places_accounts(row):
+            for _, refusal in await placing_accounts.asend(None):
+                if refusal:
+                    raise Problem("conflict", refusal)
 
     def on_start(self, row: Benchmark) -> None:
         self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts the finished operations
@@ -94,6 +105,11 @@ class Benchmarks(Processes[Benchmark]):
         elapsed_s = round(self._step_offset_s + progress["seconds"], 2)
         measurement = [elapsed_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]
         row.course = [*row.course[-MEASUREMENTS_MAX:], measurement]
+
+
+def places_accounts(row: Benchmark) -> bool:
+    """A replay in epochs moves accounts by itself, among all clusters."""
+    return row.bank == SHOWN and bool(row.parameters.get("epochs"))
 
 
 def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:

@@ -12,6 +12,9 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
+from django.dispatch import receiver
+
+from bankweb.benchmarks.service import benchmarks, places_accounts, placing_accounts
 from bankweb.decisions import carry_out_decision
 from bankweb.identity import action_log
 from bankweb.orchestration.bank import topology
@@ -75,6 +78,7 @@ async def drain(cluster: ClusterId, actor: str) -> Redistribution:
     _require_all_up()
     row, moves = await _planned(DRAIN, cluster, actor)
     _require_another_active(cluster)
+    _require_no_replay()
     return await _carry_out(row, moves, {"cluster": cluster})
 
 
@@ -128,6 +132,27 @@ def _require_another_active(cluster: ClusterId) -> None:
         raise Problem(
             "conflict", f"cluster {cluster} is the last active one, so its accounts have nowhere to go"
         )
+
+
+def _require_no_replay() -> None:
+    benchmark = benchmarks().running
+    if benchmark is not None and places_accounts(benchmark):
+        detail = f"benchmark {benchmark.pk} moves accounts among all clusters"
+        raise Problem("conflict", f"{detail}; wait until it is over, or cancel it")
+
+
+@receiver(placing_accounts)
+async def _why_no_replay(**_: Any) -> str:
+    await drains().read()
+    closed, active = drains().closed, redistributions().active
+    if active is not None and active.drained_cluster is not None:  # it may not be stored yet
+        closed.add(active.drained_cluster)
+    if not closed:
+        return ""
+    return (
+        f"a replay in epochs moves accounts among all clusters, and cluster {min(closed)} takes none; "
+        "rejoin it, or use a private bank"
+    )
 
 
 def _require_all_up() -> None:

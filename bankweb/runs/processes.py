@@ -83,6 +83,9 @@ class Processes(Generic[Row]):
         """Called when the command has printed a line of progress."""
         raise NotImplementedError
 
+    async def require_possible(self, row: Row) -> None:
+        """Called when the run has its turn. If this raises a Problem, the run fails without a process."""
+
     def on_start(self, row: Row) -> None:
         """Called just before the process starts."""
 
@@ -177,6 +180,7 @@ class Processes(Generic[Row]):
             self.waiting.remove(row)
             self.running, self._cancelled = row, False
             try:
+                await self.require_possible(row)
                 await self._run(row)
             finally:
                 self.running = self._process = None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 
 from consensus.protocol import topology_file
@@ -304,6 +306,25 @@ async def test_paused_redistribution_keeps_a_drain_out_even_before_a_new_site_ha
     service.redistributions.cache_clear()
     await nodes.post("clusters/1/drain", status=409)
     assert (await nodes.standings())[0] == (60, "active")
+
+
+async def test_replay_in_epochs_and_a_drain_keep_each_other_out(nodes, monkeypatch):
+    from bankweb.benchmarks.service import Benchmarks, benchmarks
+
+    endless = [sys.executable, "-c", "import signal; signal.pause()"]
+    monkeypatch.setattr(Benchmarks, "command", lambda *_: endless)
+    replay = {"replay": "sender,receiver\n" + "a,b\nb,c\n" * 5, "epochs": 2, "bank": "live"}
+    first = await nodes.post("benchmarks", replay)
+    await until(lambda: benchmarks().running is not None and benchmarks().running.status == "running")
+    assert f"benchmark {first['id']} moves" in (await nodes.post("clusters/1/drain", status=409))["detail"]
+    await nodes.site.request("DELETE", f"/api/benchmarks/{first['id']}/")
+    await until(lambda: benchmarks().running is None)
+
+    await nodes.run("clusters/1/drain")
+    second = await nodes.post("benchmarks", replay)
+    await until(lambda: not benchmarks()._jobs)
+    row = (await nodes.site.get(f"/api/benchmarks/{second['id']}/")).json
+    assert row["status"] == "failed" and "cluster 1 takes none" in row["error"]
 
 
 async def test_drain_goes_on_after_a_restart(nodes):
