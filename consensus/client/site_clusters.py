@@ -21,6 +21,8 @@ T = TypeVar("T")
 TIMEOUT_S: Final = 600.0
 """Adding a cluster restarts every node in turn."""
 POLL_S: Final = 0.2
+MAYBE_DONE: Final = (500, 504)
+"""These statuses are no refusals: the site has failed, or cannot confirm what it has begun."""
 
 
 class ClusterState(msgspec.Struct, frozen=True):
@@ -132,4 +134,4 @@ class Clusters:
             detail = json.loads(data)["detail"]
         except (ValueError, msgspec.DecodeError, LookupError, TypeError) as error:
             raise UnreachableError(f"{address} is not the site of a bank of release 0.8 or later") from error
-        raise ClientError(detail)
+        raise UnreachableError(detail) if status in MAYBE_DONE else ClientError(detail)

@@ -88,12 +88,14 @@ def test_client_takes_any_integers_and_names_what_went_wrong(site):
     for answer, error in (
         ((401, {}), SecretError),
         ((403, {"detail": "this needs an admin"}), ClientError),
+        ((504, {"detail": "cluster 4 may be half added"}), UnreachableError),
         ((502, b"<html>"), UnreachableError),
         ((200, {"results": [{"id": 1}]}), UnreachableError),  # a site of release 0.7
     ):
         site.answers["/api/clusters/"] = answer
-        with pytest.raises(error):
+        with pytest.raises(ClientError) as raised:
             clusters.states()
+        assert raised.type is error
 
 
 @pytest.mark.process
