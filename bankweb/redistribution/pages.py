@@ -14,6 +14,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
+from bankweb.identity.roles import is_admin
 from bankweb.observatory.context import place_of
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, epochs, records
@@ -272,7 +273,7 @@ async def command(request: HttpRequest, redistribution: str, command: str) -> Ht
     row = await _get_or_404(redistribution)
     try:
         if command == "rollback":
-            row = await service().rollback(row, actor_of(request))
+            row = await service().rollback(row, actor_of(request), is_admin=is_admin(request))
         else:
             await service().run_command(row, command, actor_of(request))
     except Problem as problem:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from django.urls import path
 
-from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.redistribution import by_hand, epochs, map_picture, pages, partition_pages
+from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
+from bankweb.redistribution import by_hand, epochs, map_picture, pages, partition_pages, steering_pages
 from bankweb.redistribution.api_urls import COMMANDS
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
+CLUSTER_PATH = "shards/clusters/<int:cluster>/"
 
 urlpatterns = [
     path("shards/", open_to_viewers(pages.shards), name="shards"),
@@ -16,6 +17,14 @@ urlpatterns = [
     path("shards/by-hand/", open_to_viewers(by_hand.page), name="by-hand"),
     path("shards/recorded/<str:recording>/tales", open_to_viewers(map_picture.recorded), name="map-recorded"),
     path("shards/traded/", open_to_viewers(map_picture.traded), name="map-traded"),
+    path("shards/move/", open_to_operators(steering_pages.move), name="move"),
+    path("shards/move/effect/", open_to_operators(steering_pages.move_effect), name="move-effect"),
+    path("shards/clusters/", open_to_viewers(steering_pages.new_cluster), name="cluster-new"),
+    path("shards/clusters/add/", changed_by_admins(steering_pages.add), name="cluster-add"),
+    path(CLUSTER_PATH, open_to_viewers(steering_pages.cluster_menu), name="cluster-menu"),
+    path(f"{CLUSTER_PATH}drain/", changed_by_admins(steering_pages.drain), name="cluster-drain"),
+    path(f"{CLUSTER_PATH}rejoin/", changed_by_admins(steering_pages.rejoin), name="cluster-rejoin"),
+    path(f"{CLUSTER_PATH}fill/", open_to_operators(steering_pages.fill), name="cluster-fill"),
     path("redistributions/", open_to_viewers(pages.redistributions), name="redistributions"),
     path("partitions/", open_to_viewers(partition_pages.start), name="partitions"),
     path("partitions/<int:partition>/", open_to_viewers(partition_pages.result), name="partition"),

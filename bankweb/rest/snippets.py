@@ -9,13 +9,15 @@ from django.http import HttpRequest
 from django.urls import reverse
 
 
-def post_snippets(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, str]:
+def post_snippets(
+    request: HttpRequest, view: str, body: dict[str, Any], *view_args: object
+) -> dict[str, str]:
     """Two snippets that POST ``body`` to the URL named ``view``, under the keys ``curl`` and ``python``.
 
     The URL has the host of ``request``. The snippets do not contain the API token, because users paste them
     elsewhere. They read it from an environment variable.
     """
-    url = request.build_absolute_uri(reverse(view))
+    url = request.build_absolute_uri(reverse(view, args=view_args))
     # Escape each single quote for the shell: close the quoted string, add an escaped quote, and reopen it.
     escaped_json = json.dumps(body).replace("'", "'\\''")
     curl_command = (

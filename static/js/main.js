@@ -13,6 +13,7 @@ import { RECORDED_MARKS_MAX } from "./feed/landmarks.js";
 import { PlaybackControls, numberParam } from "./feed/playback.js";
 import { withNodeNames, narrator, notability } from "./feed/narrate.js";
 import { startDrafts } from "./shell/drafts.js";
+import { isDrained, watchDrained } from "./shell/drained.js";
 import { closeDrawer } from "./shell/drawer.js";
 import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startFrame } from "./shell/frame.js";
 import { FreshParts } from "./shell/fresh.js";
@@ -193,13 +194,15 @@ async function start() {
     timeBar?.update();
     if (!view.run) return;
     showFaults(view, store.live);
-    showChecks(view);
+    showChecks(view, (cluster) => isDrained(store, cluster));
     showDisks(view);
     showExperiments(view, store.live);
   });
   if (livePath) {
     live = connection.startLive(livePath, { store, playback, narrate: narrateBriefly, openingQuery });
-    freshParts.start(store, () => live.status() === "live");
+    const isConnected = () => live.status() === "live";
+    freshParts.start(store, isConnected);
+    watchDrained(store, isConnected);
     await connection.firstDrawing(store);
     return;
   }

@@ -27,7 +27,11 @@ SELF_SERVICE_URLS: Final = {"/sign-out/", "/tokens/", "/tokens/1/revoke/"}
 """Viewers may use all methods here, because they change only their own session and tokens."""
 ADMIN_PREFIXES: Final = ("/admin/", "/people/")
 """URLs with these prefixes are for admins only."""
-CHANGED_BY_ADMINS: Final = {"/api/clusters/", "/api/clusters/1/drain/", "/api/clusters/1/rejoin/"}
+CHANGED_BY_ADMINS: Final = {
+    "/api/clusters/",
+    "/shards/clusters/add/",
+    *(f"/{root}/clusters/1/{command}/" for root in ("api", "shards") for command in ("drain", "rejoin")),
+}
 """Here the other methods need an admin."""
 OPEN_SOCKETS: Final = {"ws/worker/", ""}
 """These need no role. The nodes' socket checks their secret itself, and "" is the route for unknown paths."""

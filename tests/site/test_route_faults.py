@@ -243,10 +243,15 @@ SCENARIOS = {
             "rollback": store_done_redistribution,
         }.items()
     },
-    "move": Scenario((MOVE,), "redistribution-move"),
-    "drain": Scenario((DRAIN,), "cluster-drain"),
-    "rejoin": Scenario((RequestSpec("api-cluster-rejoin", None, (2,)),), "cluster-rejoin", store_drain),
+    "move": Scenario((MOVE, RequestSpec("move", {"accounts": "1", "to": "2"})), "redistribution-move"),
+    "drain": Scenario((DRAIN, RequestSpec("cluster-drain", None, (2,))), "cluster-drain"),
+    "rejoin": Scenario(
+        (RequestSpec("api-cluster-rejoin", None, (2,)), RequestSpec("cluster-rejoin", None, (2,))),
+        "cluster-rejoin",
+        store_drain,
+    ),
     "fill": Scenario((RequestSpec("api-cluster-fill", None, (2,)),), "cluster-fill", empty_cluster_2),
+    "plan to fill": Scenario((RequestSpec("cluster-fill", None, (2,)),), "", empty_cluster_2),
     "benchmark": Scenario(
         (BENCH, RequestSpec("benchmarks", {"bank": "shown"}), RequestSpec("redistributions", {"do": "load"})),
         "benchmark",
@@ -301,7 +306,7 @@ EXEMPT_ROUTES = {
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
-    "people", "person", "api-clusters",
+    "people", "person", "api-clusters", "cluster-add", "move-effect",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 

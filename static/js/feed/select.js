@@ -198,7 +198,8 @@ export function rangeWords(state, { id, first, last }) {
     else movedIn += isHere;
   }
   if (movedOut + movedIn === 0) return first <= last ? `accounts ${first}–${last}` : "began without accounts";
-  return `${count(Math.max(0, last - first + 1) - movedOut + movedIn)} accounts, ${count(movedIn)} moved in`;
+  const owned = Math.max(0, last - first + 1) - movedOut + movedIn;
+  return owned ? `${count(owned)} accounts, ${count(movedIn)} moved in` : "no accounts";
 }
 
 /**

@@ -19,8 +19,9 @@ function whereabouts(picture, dot, owner) {
   return `${where}.${mates ? ` Its group has ${count(mates)} ${picture.per_dot > 1 ? "dots" : "accounts"}.` : ""}`;
 }
 
-export class AccountCard {
+export class AccountCard extends EventTarget {
   /**
+   * Dispatches "choice" after each choice, and "range", with the other end as its detail, for one with Shift.
    * @param {import("./motion.js").MapPicture} picture
    * @param {object} [sources]
    * @param {(account: number) => Promise<object>} [sources.partners] all of them, as from /api/map/accounts/N/
@@ -28,17 +29,20 @@ export class AccountCard {
    * @param {(account: number | "") => void} [sources.onChoice]
    */
   constructor(root, picture, sources = {}) {
+    super();
     Object.assign(this, { picture, sources, account: 0, zooms: false, told: null });
     this.parts = { title: make("strong"), where: make("p"), partners: make("p", { class: "map-partners" }), links: make("p", { class: "map-links" }) };
     const close = make("button", { type: "button", class: "button button-s", "data-card": "close" }, "Show all");
-    this.element = make("div", { class: "map-card", role: "status", hidden: "" }, make("p", { class: "map-card-head" }, this.parts.title, close), this.parts.where, this.parts.partners, this.parts.links);
+    this.element = make("div", { class: "map-card", hidden: "" }, make("div", { role: "status" }, make("p", { class: "map-card-head" }, this.parts.title, close), this.parts.where, this.parts.partners, this.parts.links));
     root.append(this.element);
     close.addEventListener("click", () => {
       this.choose(0);
       picture.surface.focus({ preventScroll: true });
     });
-    picture.surface.addEventListener("click", ({ offsetX, offsetY }) => {
-      this.choose(picture.scene?.picture.dots[picture.dotAt(offsetX, offsetY)] ?? 0, true);
+    picture.surface.addEventListener("click", ({ offsetX, offsetY, shiftKey }) => {
+      const account = picture.scene?.picture.dots[picture.dotAt(offsetX, offsetY)] ?? 0;
+      if (shiftKey && account && this.account) this.#reach(account);
+      else this.choose(account, true);
     });
     picture.surface.addEventListener("keydown", (event) => picture.scene && this.#onKey(event));
   }
@@ -47,9 +51,10 @@ export class AccountCard {
   async choose(wanted, zooms = false) {
     const picture = this.picture.scene?.picture;
     const account = wanted && picture.dots[dotNear(picture, wanted)];
-    Object.assign(this, { account, zooms, told: null, failure: "", shown: null });
+    Object.assign(this, { account, end: account, zooms, told: null, failure: "", shown: null });
     this.sources.onChoice?.(account || "");
     show(this.element, account > 0);
+    this.dispatchEvent(new Event("choice"));
     if (!account) {
       this.picture.setFocus(null);
       return;
@@ -57,6 +62,11 @@ export class AccountCard {
     this.parts.links.replaceChildren(...this.sources.links?.(account) ?? []);
     this.update();
     await this.reload();
+  }
+
+  #reach(end) {
+    this.end = end;
+    this.dispatchEvent(new CustomEvent("range", { detail: end }));
   }
 
   /** Ask for the partners again. */
@@ -109,13 +119,16 @@ export class AccountCard {
     return `${count(partners.reduce((sum, { transactions }) => sum + transactions, 0))} transfers; ${away}`;
   }
 
-  /** Left and right go by number, up and down to a partner. */
+  /** Left and right go by number, and with Shift span a range. Up and down go to a partner. */
   #onKey(event) {
     const { picture } = this.picture.scene;
     const dot = this.account ? dotNear(picture, this.account) : -1;
     const others = this.account ? this.partners : [];
     const next = { ArrowLeft: dot - 1, ArrowRight: dot + 1, ArrowUp: others.at(-1) ?? dot, ArrowDown: others[0] ?? dot }[event.key];
-    if (next !== undefined) this.choose(picture.dots[Math.max(0, Math.min(picture.dots.length - 1, next))], this.zooms);
+    const accountAt = (index) => picture.dots[Math.max(0, Math.min(picture.dots.length - 1, index))];
+    const step = event.shiftKey && this.account && { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+    if (step) this.#reach(accountAt(dotNear(picture, this.end) + step));
+    else if (next !== undefined) this.choose(accountAt(next), this.zooms);
     else if (event.key === "Enter" && this.account) this.choose(this.account, !this.zooms);
     else if (event.key === "Escape" && this.account) this.choose(0);
     else return;

@@ -10,16 +10,17 @@ import { AccountCard } from "./card.js";
 import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, ownersAfter, sizesAfter, tiesAfter } from "./dots.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./motion.js";
-import { beatsOf, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
+import { beatsOf, drainedIn, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
 
 const REPLAY_TICK_MS = 50;
 const SLIDER_STEPS = 200;
 
 /** The picture with its figures, the names of its clusters and the card of an account. */
 export class MapView {
-  /** @param {object} [sources] see `AccountCard` */
+  /** @param {object} [sources] see `AccountCard`; `nameOf(cluster)` can give an element in place of a cluster's name */
   constructor(root, sources) {
     this.root = root;
+    this.nameOf = sources?.nameOf ?? ((cluster) => `Cluster ${cluster}`);
     root.classList.add("map-picture");
     this.picture = new MapPicture(root);
     this.names = make("div", { class: "map-names" });
@@ -38,14 +39,14 @@ export class MapView {
     attribute(this.root, "data-layout", scene.layout);
     const isWhole = picture.dots.length === picture.accounts;
     const sizes = isWhole ? picture.clusters.map((cluster) => owners.reduce((sum, owner) => sum + (owner === cluster), 0)) : scene.sizes;
-    if (this.names.children.length !== sizes.length) {
-      this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-hue": hueOf(cluster) }, make("strong", {}, `Cluster ${cluster}`), " ", make("span"))));
+    if (this.names.children.length !== picture.clusters.length) {
+      this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-hue": hueOf(cluster) }, make("strong", {}, this.nameOf(cluster)), " ", make("span"))));
     }
-    sizes.forEach((size, index) => text(this.names.children[index].lastChild, scene.labels?.[index] ?? count(size)));
+    picture.clusters.forEach((_, index) => text(this.names.children[index].lastChild, scene.labels?.[index] ?? count(sizes[index])));
     [share, rate].forEach((figure, index) => this.#showFigure(this.figures[index], figure, meters[index]));
     this.picture.show(scene);
     this.card.update();
-    const owned = picture.clusters.map((cluster, index) => `cluster ${cluster} owns ${count(sizes[index])}`).join(", ");
+    const owned = picture.clusters.map((cluster, index) => `cluster ${cluster} ${scene.small?.includes(cluster) ? "is drained" : `owns ${count(sizes[index])}`}`).join(", ");
     const crossed = ties.length ? ` Of ${count(ties.length)} transfers, ${count(crossing(ties, owners))} cross clusters.` : "";
     attribute(this.picture.surface, "aria-label", `Map of ${count(picture.accounts)} accounts: ${owned}.${crossed} Arrow keys choose an account, Enter zooms.`);
   }
@@ -64,9 +65,9 @@ export class MapView {
   }
 
   #placeNames() {
-    const { layout, scene } = this.picture;
+    const { layout, lands, scene } = this.picture;
     scene.picture.clusters.forEach((cluster, index) => {
-      const land = layout.lands.get(cluster);
+      const land = lands.get(cluster);
       const at = land && this.picture.onScreen({ x: land.x, y: land.y + land.r });
       const name = this.names.children[index];
       Object.assign(name.style, { left: at ? `${at.x}px` : "", top: at ? `${at.y}px` : "" });
@@ -204,7 +205,9 @@ export class BankMap {
     const planned = hasArrows ? flowsBetween(picture.owners, picture.targets) : [];
     const left = planned.length <= FLOWS_MAX && planned.length > 0 ? flowsBetween(state === "move" ? owners : picture.owners, picture.targets) : [];
     const flows = left.length > 0 ? left.map((flow) => ({ ...flow, most: planned[0].count, isUnderWay: state === "move" })) : undefined;
-    this.view.show({ picture, flows, seating, state, layout, owners, frozen, sizes, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
+    const small = drainedIn(tale, state, owners);
+    const labels = picture.clusters.map((cluster) => (small.includes(cluster) ? "drained" : null));
+    this.view.show({ picture, flows, seating, state, layout, owners, frozen, sizes, small, labels, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
     text(this.facts, factsOf(tale, state, flipped.batches.reduce((sum, batch) => sum + batch.count, 0)));
   }
 }

@@ -10,6 +10,7 @@
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
  * @property {object[]} [flows] arrows between the clusters, in place of the ties
+ * @property {number[]} [small] the clusters that are drawn small
  * @property {object} [seating] the picture to lay out, if it is another: a rollback leaves the homes of its original
  */
 
@@ -39,6 +40,7 @@ const NUMBERED_MAX = 24;
 /** In square pixels. A smaller picture has numbers only while an account is in focus. */
 const NUMBERED_AREA = 130_000;
 const DIMMED = 0.45;
+const UNPICKED = 0.25;
 /** So many of an account's partners are drawn large, and tied to it. */
 const PARTNERS_MAX = 60;
 /** Each named hub needs so many squares of the labels' size. */
@@ -68,6 +70,8 @@ export class MapPicture extends EventTarget {
     this.airborne = [];
     /** `{dot, partners}`: these stand out. */
     this.focus = null;
+    /** The dots that the visitor has picked to move, or null. They stand out in place of the partners. */
+    this.picked = null;
     this.surface = make("canvas", { class: "map-surface", "data-dots": "", role: "img", "aria-label": "Map", tabindex: "0", width: "1", height: "1" });
     this.paint.canvases.at(-1).after(this.surface);
     const refresh = () => this.#refresh();
@@ -84,7 +88,7 @@ export class MapPicture extends EventTarget {
     if (!this.box) return this.#refresh();
     if (scene.picture !== before?.picture) this.#takePicture(before?.picture);
     else if (scene.ties !== before.ties) this.resetTies();
-    if (scene.picture !== before?.picture || scene.layout !== before.layout) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
+    if (scene.picture !== before?.picture || scene.layout !== before.layout || String(scene.small) !== String(before.small)) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
     else if (scene.owners !== before.owners) this.#fly();
     return this.#wake();
   }
@@ -106,6 +110,13 @@ export class MapPicture extends EventTarget {
   setFocus(focus, zooms = false) {
     const tied = focus?.partners.filter((_, index) => index % Math.ceil(focus.partners.length / PARTNERS_MAX) === 0);
     this.focus = focus && { ...focus, tied, zooms };
+    this.#aim();
+    this.#wake(true);
+  }
+
+  /** The camera leaves the account in focus if a picked dot would be out of sight. */
+  setPicked(dots) {
+    this.picked = dots;
     this.#aim();
     this.#wake(true);
   }
@@ -156,18 +167,18 @@ export class MapPicture extends EventTarget {
     const hubs = picture.hubs ?? hubsOf(picture);
     const sizeOf = (dot) => (picture.hubs ? 0 : Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]]));
     this.hubSizes = new Map(hubs.map((dot) => [dot, sizeOf(dot)]));
-    const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : []);
+    const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : picture.order);
     this.numbered = trading.size <= NUMBERED_MAX ? trading : new Set();
     if (picture.ties.length || picture.dots.length !== before?.dots.length || picture.per_dot > 1) this.resetTies();
-    this.focus = null;
+    Object.assign(this, { focus: null, picked: null });
   }
 
   #lay(isAnimated, keepsTies = false) {
-    const { picture, layout, owners, arrange, seating = picture } = this.scene;
+    const { picture, layout, owners, arrange, small, seating = picture } = this.scene;
     const now = performance.now();
     clearTimeout(this.settling);
     const before = this.layout;
-    this.layout = arrange?.(this.box) ?? layoutOf(layout, seating, this.box, owners);
+    this.layout = arrange?.(this.box) ?? layoutOf(layout, seating, { ...this.box, small }, owners);
     // From "plan" to "result" the same discs grow, and their dots must keep pace.
     const isRescaled = before?.discs.length > 0 && before.discs.length === this.layout.discs.length && before.lands.size === this.layout.lands.size;
     this.change = isAnimated ? { before, isRescaled, keepsTies: keepsTies || isRescaled, began: now } : null;
@@ -221,7 +232,8 @@ export class MapPicture extends EventTarget {
       const largest = (this.hubSizes.get(focus.dot) === 0 ? 3 : 1.15) * box.unit;
       const width = box.width * Math.max((2.7 * r) / Math.min(box.width, box.height), seat.r / largest, 1 / ZOOM_MAX);
       // The account's card takes the right side, or on a phone the bottom.
-      if (width < box.width) to = box.width > box.height ? { x: x + 0.08 * width, y, r: width } : { x, y: y + 0.25 * width, r: width };
+      const isNear = (dot) => Math.hypot(this.marks[dot].seat.x - x, this.marks[dot].seat.y - y) <= r + 1;
+      if (width < box.width && (this.picked ?? []).every(isNear)) to = box.width > box.height ? { x: x + 0.08 * width, y, r: width } : { x, y: y + 0.25 * width, r: width };
     }
     this.zoom = { from: this.camera, to, began: performance.now() };
     this.root.toggleAttribute("data-zoomed", to.r < box.width);
@@ -260,7 +272,10 @@ export class MapPicture extends EventTarget {
     const { before = layout, isRescaled = false } = this.change ?? {};
     const ground = paint.clear(paint.ground);
     const landShare = (layout.lands.size ? changed : 0) + (before.lands.size ? 1 - changed : 0);
-    for (const [cluster, land] of layout.lands.size ? layout.lands : before.lands) {
+    const landOf = (cluster, land) => mix(before.lands.get(cluster) ?? { ...land, r: before.lands.size ? 0 : land.r }, land, changed);
+    /** The territories where they are drawn. They glide when the bank gains a cluster, or one is drained. */
+    this.lands = new Map([...layout.lands].map(([cluster, land]) => [cluster, landOf(cluster, land)]));
+    for (const [cluster, land] of layout.lands.size ? this.lands : before.lands) {
       paint.circle(ground, this.onScreen({ ...land, r: land.r + 3 }), { fill: paint.hue(cluster), alpha: 0.1 * landShare });
     }
     const drawDisc = (disc, cluster, alpha) => {
@@ -309,11 +324,12 @@ export class MapPicture extends EventTarget {
   #drawDots(now) {
     const { paint, box, camera, focus } = this;
     const scale = box.width / camera.r;
-    const lit = focus && new Set([focus.dot, ...focus.partners]);
+    const lit = focus && new Set(this.picked ?? [focus.dot, ...focus.partners]);
+    const dimmed = this.picked ? UNPICKED : DIMMED;
     Object.assign(this, { airborne: [], dotsDrawnAt: now });
     paint.beginDots();
     this.marks.forEach((mark, dot) => {
-      const alpha = lit && !lit.has(dot) ? DIMMED * mark.alpha : mark.alpha;
+      const alpha = lit && !lit.has(dot) ? dimmed * mark.alpha : Math.max(mark.alpha, this.picked ? 1 : 0);
       if (mark.trip?.flies) this.airborne.push(mark);
       else if (mark.r > 0) paint.dot(box.width / 2 + (mark.x - camera.x) * scale, box.height / 2 + (mark.y - camera.y) * scale, mark.r * scale, mark.owner, alpha);
     });
@@ -392,14 +408,15 @@ export class MapPicture extends EventTarget {
   #drawLargeDots() {
     const { paint, focus, box } = this;
     const least = (NUMBERED_PX * this.camera.r) / box.width;
-    const isLit = (dot) => dot === focus?.dot || focus?.tied.includes(dot);
+    const lit = new Set(this.picked?.length <= PARTNERS_MAX ? this.picked : !this.picked && focus ? focus.tied : []);
+    const isLit = (dot) => dot === focus?.dot || lit.has(dot);
     const areAllAlike = !focus && this.hubSizes.size === 0 && this.numbered.size === 0;
     this.marks.forEach((mark, dot) => {
       if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
       const at = this.onScreen(mark);
       at.r = Math.max(this.#radius(dot, at.r), isLit(dot) ? 4.5 : 0);
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
-      if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(mark.owner), stroke: paint.colours.surface, width: 1.5, alpha: mark.alpha });
+      if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(mark.owner), stroke: paint.colours.surface, width: 1.5, alpha: this.picked ? 1 : mark.alpha });
       if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });
       if (at.r >= NUMBERED_PX && this.#hasNumbers) paint.number(this.scene.picture.dots[dot], at);
     });

@@ -7,6 +7,7 @@
  * @property {object[]} [batches] its batches so far
  * @property {(number | null)[][]} [series] its measurements
  * @property {object | null} [now] the body of /api/map/now/, while the tale is of the present
+ * @property {number[]} [drained] the clusters that are drained now; `down` are those without a majority
  */
 
 import { count } from "../base/format.js";
@@ -41,10 +42,25 @@ const accounts = (number) => `${count(number)} account${number === 1 ? "" : "s"}
 const unbroken = (words) => words.replaceAll(" ", "\u00a0");
 const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
 export const isOver = (run) => run?.step === "over";
+/** Whether a user has decided what moves, and not the planner. */
+const isSteered = (run) => ["move", "drain", "fill"].includes(run?.purpose);
+
+/** The active clusters that own less than half of their share, by the body of /api/map/now/. */
+export function clustersToFill({ clusters, sizes, states }) {
+  const share = sizes.reduce((sum, size) => sum + size, 0) / states.filter((state) => state === "active").length;
+  return clusters.filter((_, index) => states[index] === "active" && sizes[index] < share / 2);
+}
+
+/** The drained clusters that are empty in the picture too. Before its result, a drain keeps its territory. */
+export function drainedIn({ picture, drained = [] }, state, owners) {
+  const isEmpty = (cluster) => ![owners, picture.targets, state === "result" ? null : picture.owners].some((some) => some?.includes(cluster));
+  return drained.filter(isEmpty);
+}
 
 /** Whether the plan moves accounts only to even out the load of the clusters. */
-function isForBalance({ before, predicted, method }) {
-  if (!before || !predicted || ["uploaded", "rollback", "exact"].includes(method)) return false;
+function isForBalance(run) {
+  const { before, predicted, method } = run;
+  if (!before || !predicted || isSteered(run) || ["uploaded", "rollback", "exact"].includes(method)) return false;
   return before.cross_shard_pct - predicted.cross_shard_pct < SAVED_MIN && before.load_imbalance_pct - predicted.load_imbalance_pct >= SAVED_MIN;
 }
 
@@ -70,9 +86,20 @@ function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
 }
 
 /** Its shares are 0 %, but of no transfer. */
-const sawNothing = (run) => run?.status === "refused" && run.before?.window === 0;
+const sawNothing = (run) => (run?.before ?? run?.predicted)?.window === 0;
 
-function trafficCaption({ picture, run, now }) {
+/** What there is to say of the clusters, before the traffic; "" if nothing. */
+function clustersCaption({ now, drained = [], down = [] }) {
+  if (now.adding) return `A cluster is being added: ${now.adding}.`;
+  if (down.length > 0 && down.every((cluster) => drained.includes(cluster))) return `Cluster ${down[0]} is down. It is drained, so no account is affected.`;
+  const [needy] = clustersToFill(now);
+  const size = now.sizes[now.clusters.indexOf(needy)];
+  return needy ? `Cluster ${needy} owns ${size ? `only ${accounts(size)}` : "no account"}. A plan can fill it with accounts that pay each other.` : "";
+}
+
+function trafficCaption(tale) {
+  const { picture, run, now } = tale;
+  if (!run && now?.states && clustersCaption(tale)) return clustersCaption(tale);
   const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
   if (picture.clusters.length === 1) return `${dots} The bank has one cluster, so no transfer crosses clusters.`;
   if (run?.own_traffic && run.step === "observing") {
@@ -102,6 +129,11 @@ function groupsCaption({ picture }) {
 function planCaption({ picture, run }) {
   const { total } = run.progress;
   const waiting = `${accounts(total)} will move, from the outer rings along the arrows.`;
+  if (isSteered(run)) {
+    const from = `${run.purpose === "drain" ? "leave" : "move to"} cluster ${run.cluster}`;
+    const how = { move: "", drain: picture.transactions ? ", each for the cluster of its partners" : "", fill: picture.group_count ? ", in whole groups. No other account moves" : "" }[run.purpose];
+    return `${accounts(total)} will ${from}${how}.`;
+  }
   const yours = run.remarks?.length ? "Your partition is not balanced, so it is no win." : "Under your partition,";
   if (run.method === "uploaded") return `${yours} ${waiting}`;
   if (run.status === "planned" && !run.continues && wouldSlow(run)) {
@@ -115,17 +147,20 @@ function moveCaption({ run }) {
   if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch is committed. The bank measures what it has gained.";
+  if (isSteered(run)) return `${run.purpose === "drain" ? `Cluster ${run.cluster} hands its accounts over` : `Cluster ${run.cluster} takes over ${accounts(run.progress.total)}`}, while the bank keeps serving.`;
   return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "The accounts at the rim move in batches, while the bank keeps serving.";
 }
 
-function resultCaption({ picture, run, batches }) {
+function resultCaption({ picture, run, batches, drained = [] }) {
   const { moved, total } = run.progress;
   if (run.status === "refused") return REFUSALS[run.cause] ?? sentence(run.reason);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
-  const isMeasured = run.before && run.observed && picture.verdict !== "few";
+  const isMeasured = run.before && !sawNothing(run) && run.observed && picture.verdict !== "few";
   const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
+  if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) ? "is drained" : `has handed over ${accounts(moved)}`}${change}`;
+  if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
   if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;
   return byWholeness(picture, ownersAfter(picture, flippedBy(batches)), ["Each group now lives in one cluster", "The groups have come together", `${accounts(moved)} moved`]) + change;
 }
@@ -149,8 +184,8 @@ function statesOf({ picture, run }) {
   if (!run) return hasGroups ? ["traffic", "groups"] : ["traffic"];
   const isPlanned = Boolean(picture.targets) && run.progress.total > 0;
   const has = {
-    traffic: run.origin !== "rollback",
-    groups: run.origin !== "rollback" && hasGroups && run.state !== "traffic",
+    traffic: run.origin !== "rollback" && !isSteered(run),
+    groups: run.origin !== "rollback" && !isSteered(run) && hasGroups && run.state !== "traffic",
     plan: run.origin !== "rollback" && isPlanned,
     move: isPlanned && Boolean(run.started),
     result: isOver(run),
@@ -165,8 +200,10 @@ export function beatsOf(tale) {
   const moveMs = isOver(run) && batches.length ? replayOf(batches).ms + LANDING_MS : LANDING_MS;
   const isHomeless = !picture.targets || !run?.progress.moved || originalOf(tale);
   const layouts = { move: "plan", result: isHomeless ? "traffic" : run.progress.moved < run.progress.total ? "plan" : "result" };
+  // Without groups there are no homes to show, and the dots leave from where they stand.
+  const isPlain = !picture.group_count && (isSteered(run) || run?.origin === "rollback");
   return statesOf(tale).map((state) => ({
-    kind: state, phase: PHASES[state], caption: captions[state]({ batches, ...tale }), layout: layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs,
+    kind: state, phase: PHASES[state], caption: captions[state]({ batches, ...tale }), layout: isPlain ? "traffic" : layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs,
   }));
 }
 
@@ -222,7 +259,7 @@ export function figuresOf(tale, state, owners, time) {
     const guess = run?.status === "refused" ? "would cross clusters with the best plan" : predictionLabel(after ?? {});
     figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
     figures.meters = [{ was: shares[0], value: shares.at(-1) }];
-  } else if (run ? sawNothing(run) : now) figures.share = { values: [count(picture.accounts)], label: "accounts, and no recent transfer" };
+  } else if (run ? sawNothing(run) : now) figures.share = { values: [count(picture.accounts)], label: run && run.status !== "refused" ? "accounts" : "accounts, and no recent transfer" };
   if (run?.ours && state === "plan") {
     // Two good partitions differ by less than a percentage point.
     const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);

@@ -25,11 +25,13 @@ const FILL = 0.66;
 const SMALL_PX = 1.7;
 /** The distance between the centres of territories, in radii. */
 const APART = 2.36;
+/** The radius of a drained cluster, as a share of the others'. */
+const SMALL_LAND = 0.22;
 /** The width of a territory's name without its figures, and that of a figure, in units (css/map.css). */
 const NAME_WIDTH = 5.9;
 const LETTER_WIDTH = 0.62;
-/** The page's link in the lower right corner, in units. */
-const LINK = { width: 8, height: 1.6 };
+/** The page's link and button in the lower corners, in units. */
+const LINK = { width: 8.5, height: 1.6 };
 /** The room around a group's dots, and between groups, in pitches. */
 const MARGIN = 0.6;
 const GAP = 0.5;
@@ -87,7 +89,7 @@ function areNamesClear(centres, r, name) {
 export function territories(count, { width, height, unit, top = (width > height ? 5 : 4.6) * unit, letters = 0 }) {
   const name = { width: (NAME_WIDTH + LETTER_WIDTH * (letters + String(count).length)) * unit, height: 2 * unit };
   const aboveLink = height - LINK.height * unit;
-  const isOnLink = ({ x, y, r }) => x + name.width / 2 > width - LINK.width * unit && y + r + name.height > aboveLink;
+  const isOnLink = ({ x, y, r }) => Math.max(x, width - x) + name.width / 2 > width - LINK.width * unit && y + r + name.height > aboveLink;
   const circles = arranged(count, { width, height, unit, top }, name);
   return circles.some(isOnLink) ? arranged(count, { width, height: aboveLink, unit, top }, name) : circles;
 }
@@ -138,8 +140,8 @@ function passOf(from, to, lands, spread) {
 
 export function landsOf({ accounts, clusters, verdict }, box) {
   const circles = territories(clusters.length, { letters: written(accounts).length, ...box });
-  const lands = new Map(clusters.map((cluster, index) => [cluster, circles[index]]));
-  const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), circles, verdict === "few" ? 1 : 0.5)]))]));
+  const lands = new Map(clusters.map((cluster, index) => [cluster, { ...circles[index], r: circles[index].r * (box.small?.includes(cluster) ? SMALL_LAND : 1) }]));
+  const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), [...lands.values()], verdict === "few" ? 1 : 0.5)]))]));
   const bend = (from, to, a, b) => {
     const half = middle(a, b);
     if (from === to) return half;
@@ -346,7 +348,7 @@ function homesLayout(picture, box, hubs, hasRim) {
 
 /**
  * @param {"traffic" | "groups" | "plan" | "result"} name
- * @param {{width: number, height: number, unit: number}} box `unit` is the size of the labels
+ * @param {{width: number, height: number, unit: number, small?: number[]}} box `unit` is the size of the labels, and `small` lists clusters
  * @param {number[]} owners those that the layout "traffic" is made for
  * @returns {Layout}
  */

@@ -38,6 +38,9 @@ export function start(shell) {
   const charts = startCharts(shell.moves.marks, (error) => toast(`No charts: ${error.message}`, "bad"));
   const feed = new Feed(narrate);
   const updates = [startNodes(), hosts?.startHosts(), (view) => picker?.update(view)];
+  document.addEventListener("refreshed", () => {
+    updates[0] = startNodes();
+  });
   const nodes = new Paced((view) => updates.forEach((update) => update?.(view)), NODES_MS);
   startDrawers();
   onLevel(() => feed.redrawText());

@@ -16,6 +16,7 @@ import { clockOf } from "../stage/player.js";
 import { instantScene, restScene } from "../stage/scene.js";
 import { Stage } from "../stage/stage.js";
 import { followWordOf } from "../stage/address.js";
+import { isDrained } from "../shell/drained.js";
 import { placeBeside, toggleDrawer } from "../shell/drawer.js";
 import { fallbackText, markSlowMotion } from "../shell/frame.js";
 import { replayActions } from "./replay.js";
@@ -143,7 +144,7 @@ export class BankStage {
 
   #captionOf(told) {
     const { store } = this;
-    return told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(store.view, this.calmCaption);
+    return told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(store, this.calmCaption);
   }
 
   #begin(caption, stop = () => {}) {
@@ -234,10 +235,13 @@ export class BankStage {
 /** Traffic above this many transactions a second is a load, not the site's own background. */
 const LOAD_PER_S = 50;
 
-function restCaption(view, calmCaption) {
+function restCaption(store, calmCaption) {
+  const { view } = store;
   const clusters = Object.values(view.clusters);
   if (view.src === "judged") return "The nodes of the program under test.";
-  const stalled = clusters.find(({ id }) => !hasMajority(view, id));
+  const down = clusters.filter(({ id }) => !hasMajority(view, id));
+  const stalled = down.find(({ id }) => !isDrained(store, id));
+  if (down.length > 0 && !stalled) return `Cluster ${down[0].id} is down. It is drained, so no account is affected.`;
   if (stalled) {
     const isCut = 2 * stalled.nodes.filter((id) => view.nodes[id].up === "up").length > stalled.nodes.length;
     return `Cluster ${stalled.id} has no majority. It decides nothing until ${isCut ? "its links work again" : "a node is back"}.`;

@@ -10,14 +10,18 @@ import { dotNear, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, ties
 import { BankMap } from "../map/map.js";
 import { Sightings } from "../map/sightings.js";
 import { isOver } from "../map/story.js";
-import { post, read, repeat } from "../base/rest.js";
+import { fetchJson, post, read, repeat } from "../base/rest.js";
+import { hasMajority } from "../feed/select.js";
 import { followWordOfMove, isTracedMove } from "../stage/address.js";
 import { markSlowMotion } from "../shell/frame.js";
 import { toast } from "../shell/toasts.js";
+import { ClusterControls, MoveForm } from "./steering.js";
 
 const POLL_MS = 500;
 /** Each poll asks every node for its traffic, so there are fewer while no redistribution is shown. */
 const REST_POLL_MS = 1_000;
+/** Beside a result, only the clusters' states are kept up to date. */
+const RESULT_POLL_MS = 2_000;
 const NEW_TIES_MAX = 70;
 const PARTNERS_MAX = 100_000;
 /** The picture of the present traffic costs the site much more than its figures do. */
@@ -40,18 +44,26 @@ export class LiveMap extends EventTarget {
     super();
     this.store = store;
     this.root = find("#stage");
-    this.form = find(".stage-actions form:not(#map-drop)", this.root);
+    this.form = find("#map-commands");
     const run = JSON.parse(find("#redistribution").textContent);
     this.key = run?.id ?? "";
     this.isPlanPage = this.key !== "";
     this.tale = { picture: null, run, batches: [], series: [], now: null };
     this.next = 0;
     this.wanted = { state: queryParameter("state"), account: Number(queryParameter("account")) };
+    if (queryParameter("play")) this.wanted.plays = true;
+    writeToUrl({ play: "" });
+    this.clusterControls = new ClusterControls();
     this.map = new BankMap(this.root, {
+      nameOf: (cluster) => this.clusterControls.nameOf(cluster),
       partners: (account) => read(`map/accounts/${account}/?limit=${PARTNERS_MAX}`),
       links: (account) => this.#linksOf(account),
       onChoice: (account) => writeToUrl({ account }),
     });
+    const { card, picture } = this.map.view;
+    if (find("[data-move]")) this.moveForm = new MoveForm(card);
+    picture.addEventListener("layout", () => this.clusterControls.place(picture));
+    this.root.addEventListener("submit", (event) => event.target.matches("[data-steers]") && this.#onSteer(event));
     this.map.player.addEventListener("beat", () => {
       writeToUrl({ state: this.map.player.isPlaying || this.map.player.index === this.#home() ? "" : this.map.state });
       markSlowMotion(isOver(this.tale.run) && this.map.player.index < this.#home() ? "" : null, "an earlier step");
@@ -64,11 +76,18 @@ export class LiveMap extends EventTarget {
     store.onEvents((events) => this.sightings.note(events, store.head));
     store.subscribe(() => this.#onView());
     const showError = (error) => text(this.map.player.parts.note, `The map is not up to date: ${error.message}`);
-    repeat(() => this.#poll(), () => this.#pollMs(), showError);
+    this.polling = Promise.resolve();
+    /** Polls never overlap. */
+    this.pollInTurn = () => {
+      this.polling = this.polling.then(() => this.#poll()).catch(showError);
+      return this.polling;
+    };
+    repeat(this.pollInTurn, () => this.#pollMs(), showError);
   }
 
   #pollMs() {
-    return this.tale.run && !isOver(this.tale.run) ? POLL_MS : REST_POLL_MS;
+    if (isOver(this.tale.run)) return RESULT_POLL_MS;
+    return this.tale.run ? POLL_MS : REST_POLL_MS;
   }
 
   /** The index of the beat at which the page opens. */
@@ -78,12 +97,21 @@ export class LiveMap extends EventTarget {
 
   async #poll() {
     const now = await read("map/now/");
+    if (this.isSending) return;
     if (!this.isPlanPage) this.#keepUp(now);
     const before = this.tale.run;
-    if (isOver(before) && this.hasPolled && !this.isPlanPage) return true;
+    this.now = now;
+    const clusters = this.#clustersOf(now);
+    if (isOver(before) && this.hasPolled) {
+      const isSame = String(clusters.drained) === String(this.tale.drained);
+      Object.assign(this.tale, clusters);
+      if (isSame) this.#showButtons();
+      else this.#show(false);
+      return;
+    }
     const { run = null, batches = [] } = this.key ? await this.#readRun(now) : {};
     const hasStepped = !this.hasPolled || run?.step !== before?.step || run?.status !== before?.status || run?.state !== before?.state;
-    const tale = { ...this.tale, run, batches, now: isOver(run) ? null : now };
+    const tale = { ...this.tale, ...clusters, run, batches, now: isOver(run) ? null : now };
     if (isOver(run) && run.started) tale.series = (await read(`redistributions/${this.key}/`)).series;
     tale.picture = await this.#readPicture(tale) || this.tale.picture;
     // The picture stays the same object, so that nothing is laid out again.
@@ -91,18 +119,32 @@ export class LiveMap extends EventTarget {
     Object.assign(this, { tale, hasPolled: true });
     if (tale.picture) this.#show((run?.id ?? "") !== (this.map.tale?.run?.id ?? ""));
     if (hasStepped) this.dispatchEvent(new Event("step"));
-    return !isOver(run) || !this.isPlanPage;
   }
 
-  /** The Shards page follows each new redistribution, and shows its result until an account moves again. */
-  #keepUp({ redistribution, epoch }) {
-    const isShown = isOver(this.tale.run);
-    if (redistribution && redistribution.id !== this.key) this.#turnTo(redistribution.id);
-    else if (isShown && epoch !== (this.endedEpoch ??= epoch)) this.#turnTo("");
+  #clustersOf({ clusters, states }) {
+    const { head } = this.store;
+    return {
+      drained: clusters.filter((_, index) => states[index] === "drained"),
+      down: clusters.filter((cluster) => cluster in head.clusters && !hasMajority(head, cluster)),
+    };
+  }
+
+  /** The Shards page follows each new redistribution. It shows a plan or a result until the bank changes again. */
+  #keepUp({ redistribution, states, adding }) {
+    const { run } = this.tale;
+    const active = redistribution?.id;
+    if (this.begun) this.#turnTo(this.begun);
+    else if (active && active !== this.key) this.#turnTo(active);
+    else if (!active && (isOver(run) || run?.status === "planned")) {
+      const { inc, moves } = this.store.head;
+      const bank = JSON.stringify([inc, states.map((state) => state === "active"), Boolean(adding)]);
+      const haveOthersMoved = moves.some(({ plan, ts }) => plan !== this.key && ts > 1_000 * Date.parse(run.ended ?? run.created));
+      if (haveOthersMoved || bank !== (this.restingBank ??= bank)) this.#turnTo("");
+    }
   }
 
   #turnTo(key) {
-    Object.assign(this, { key, next: 0, endedEpoch: null, pictureOf: "", tale: { ...this.tale, run: null, batches: [], series: [] } });
+    Object.assign(this, { key, begun: "", next: 0, restingBank: null, pictureOf: "", tale: { ...this.tale, run: null, batches: [], series: [] } });
   }
 
   async #readRun(now) {
@@ -129,7 +171,8 @@ export class LiveMap extends EventTarget {
     const isOld = !this.pictureOf || performance.now() - this.picturedAt > (wanted === this.pictureOf ? PICTURE_MS : PICTURE_MS / 5);
     // A picture that is being looked into stays.
     const isInUse = !run && this.pictureOf && (this.map.view.card.account || this.store.held || (this.map.state === "groups" && wanted === this.pictureOf));
-    if (picture && (isInUse || (run ? wanted === this.pictureOf : !isOld))) return picture;
+    const hasGrown = !run && picture?.clusters.length < now.clusters.length;
+    if (picture && !hasGrown && (isInUse || (run ? wanted === this.pictureOf : !isOld))) return picture;
     const fresh = await read(run ? `redistributions/${run.id}/picture/` : "map/");
     Object.assign(this, { pictureOf: wanted, picturedAt: performance.now() });
     return fresh;
@@ -144,9 +187,9 @@ export class LiveMap extends EventTarget {
     attribute(this.root, "data-resting", run ? null : "");
     map.player.hasKeys = Boolean(run) || "presenting" in document.documentElement.dataset;
     this.#readPresent(tale);
-    if (!map.player.isOpen || isNewRun || (this.hasPolled && wanted.state)) {
-      const { state } = wanted;
-      map.open(tale, { state: state || (run ? "" : "traffic"), plays: Boolean(run) && !isOver(run) && !state });
+    if (!map.player.isOpen || isNewRun || (this.hasPolled && (wanted.state || wanted.plays))) {
+      const { state, plays } = wanted;
+      map.open(tale, { state: plays ? "plan" : state || (run ? "" : "traffic"), plays: Boolean(run) && (plays || (!isOver(run) && !state)) });
     } else map.update(tale);
     if (this.hasPolled) {
       if (wanted.account > 0 && wanted.account <= tale.picture.accounts) map.view.card.choose(wanted.account, true);
@@ -160,9 +203,12 @@ export class LiveMap extends EventTarget {
   /** The traffic and figures of the present say nothing about an earlier moment. */
   #shownTale() {
     const { store, tale } = this;
-    if (!store.held) return tale;
+    if (!store.held) {
+      this.heldPicture = null;
+      return tale;
+    }
     this.heldPicture ??= plainPicture(store.view);
-    return { ...tale, now: null, picture: tale.run ? tale.picture : this.heldPicture };
+    return { ...tale, now: null, drained: [], picture: tale.run ? tale.picture : this.heldPicture };
   }
 
   /** A poll has the transfers of the last seconds, so it repeats those of the polls before. */
@@ -180,7 +226,8 @@ export class LiveMap extends EventTarget {
     attribute(this.root, "data-held", store.held && !this.isPlanPage ? "" : null);
     // The dots need not wait for the site's answer.
     if (!this.tale.picture && (!this.tale.run || this.tale.run.step === "observing")) this.tale.picture = plainPicture(store.view);
-    if (!this.tale.picture) return;
+    // The dots of a move wait for its plan, so that they fly once.
+    if (!this.tale.picture || this.isSending || this.wanted.plays) return;
     if (!map.player.isOpen || store.held !== this.wasHeld) {
       this.wasHeld = store.held;
       this.#show(false);
@@ -198,7 +245,9 @@ export class LiveMap extends EventTarget {
     this.inputs = inputs;
     // The trace lacks the flip of a leader that died, until the site has read the shard map.
     const flipped = held || !run ? [] : flippedBy(batches);
-    const owners = ownersAfter({ owners: ownersIn(view, picture, picture.owners) }, flipped);
+    // A picture lacks the clusters that were added after it.
+    const drawable = (owner, dot) => (picture.clusters.includes(owner) ? owner : picture.owners[dot]);
+    const owners = ownersAfter({ owners: ownersIn(view, picture, picture.owners).map(drawable) }, flipped);
     this.map.present = { owners, frozen: isOver(run) ? [] : frozenIn(view, picture) };
     return true;
   }
@@ -217,6 +266,8 @@ export class LiveMap extends EventTarget {
       && (seen ? `/?follow=${followWordOfMove(seen)}` : this.#stageAddress(isTracedMove) || this.#stageAddress(() => true));
     if (followed) names.push("follow");
     if (this.map.state === "groups") names.push("by-hand");
+    const isAtHome = !this.store.held && !this.isSending && this.map.player.index === this.#home() && (!run || isOver(run));
+    this.clusterControls.update(this.map.view.picture, isAtHome ? this.now : null);
     for (const button of findAll("[data-command]", this.root)) {
       const { command } = button.dataset;
       show(button, names.includes(command));
@@ -260,8 +311,38 @@ export class LiveMap extends EventTarget {
     }
   }
 
+  /** The Shards page stays too. The page of another redistribution gives way to the result. */
+  async #onSteer(event) {
+    if (this.isPlanPage) return;
+    event.preventDefault();
+    event.stopPropagation();
+    const { target: form, submitter } = event;
+    form.closest("[popover]")?.hidePopover();
+    // The polls report on a form that takes long.
+    this.isSending = form.dataset.steers !== "slowly";
+    attribute(this.form, "data-under-way", "");
+    this.#showButtons();
+    this.map.player.say("The site is working on it…");
+    try {
+      const address = submitter?.getAttribute("formaction") ?? form.action;
+      const { redistribution } = await fetchJson(address, { method: "POST", body: new FormData(form), headers: { accept: "application/json" } });
+      await this.polling;
+      this.store.resume();
+      if (redistribution) {
+        if (form.closest(".map-card")) this.map.view.picture.surface.focus({ preventScroll: true });
+        this.map.view.card.choose(0);
+        Object.assign(this, { begun: redistribution, wanted: { plays: true } });
+      }
+    } catch (error) {
+      toast(error.message, "bad");
+    }
+    this.isSending = false;
+    if (!this.begun) this.#show(false);
+    await this.pollInTurn();
+  }
+
   async #save() {
     const { save } = await import("bank/stage/save.js");
-    await save(this.root, [{ caption: "Redistribution", tale: { ...this.tale, now: null } }], "../map/savedmap.js", ["map"]);
+    await save(this.root, [{ caption: "Redistribution", tale: { ...this.tale, now: null, down: [] } }], "../map/savedmap.js", ["map"]);
   }
 }

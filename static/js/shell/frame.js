@@ -16,6 +16,7 @@ const MEANINGS = {
 
 const REPLICAS_CHECK = "replicas agree";
 const NO_MAJORITY = "Transfers on its accounts wait or are refused until a majority is back. Nothing that was decided is lost.";
+const DRAINED_DOWN = "It is drained, so payments, reads and moves among the others go on. Audits and backups wait for it.";
 const ICONS = { holds: "check", unchecked: "unknown", stalled: "warn", broken: "failed" };
 /** The length of the faults' texts that fits into the bar. */
 const FAULT_LETTERS_MAX = 36;
@@ -150,7 +151,7 @@ export function showDisks(view) {
 }
 
 /** One row for each invariant, and one more if a cluster has no majority. */
-function checkRows(view) {
+function checkRows(view, isDrained) {
   const inactive = Object.values(view.nodes).filter(({ up }) => OUT_STATES.has(up)).map(({ id }) => `n${id}`);
   const rows = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
     const without = name === REPLICAS_CHECK && inactive.length ? `, without ${inactive.join(", ")}` : "";
@@ -159,14 +160,16 @@ function checkRows(view) {
   for (const [name, meaning] of Object.entries(MEANINGS)) {
     if (!(name in view.checks)) rows.push({ name, state: "unchecked", label: name, meaning, detail: "not checked yet" });
   }
-  const stalled = Object.values(view.clusters).filter(({ id }) => !hasMajority(view, id)).map(({ id }) => id).join(", ");
+  const down = Object.values(view.clusters).map(({ id }) => id).filter((id) => !hasMajority(view, id));
+  const [idle, stalled] = [down.filter(isDrained), down.filter((id) => !isDrained(id))].map((ids) => ids.join(", "));
+  if (idle) rows.unshift({ name: "drained", state: "stalled", label: `cluster ${idle} down, no account affected`, meaning: DRAINED_DOWN });
   if (stalled) rows.unshift({ name: "majority", state: "stalled", label: `no majority in cluster ${stalled}`, meaning: NO_MAJORITY });
   return rows;
 }
 
 /** The chip names the first check that does not hold, and opens the list of all. */
-export function showChecks(view) {
-  const rows = checkRows(view);
+export function showChecks(view, isDrained = () => false) {
+  const rows = checkRows(view, isDrained);
   const list = find("[data-checks]");
   const key = JSON.stringify(rows);
   if (list.dataset.shown === key) return;

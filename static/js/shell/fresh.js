@@ -1,7 +1,7 @@
 /**
  * Keeps the server-rendered parts of a live page up to date. A part has an id and the attribute `data-fresh`. The page is
  * fetched again while a part is in sight, and when a node comes or goes; the parts that differ get their new content.
- * A part with `data-fresh="nodes"` is fetched only for the second reason.
+ * A part with `data-fresh="topology"` changes only when the bank has gained a cluster.
  */
 
 import { find, findAll } from "../base/dom.js";
@@ -14,17 +14,18 @@ const CONTROLS = "a[href], button, input, select, summary";
 
 /** Django masks the CSRF token anew in each response. */
 const contentOf = (part) => part.innerHTML.replaceAll(/name="csrfmiddlewaretoken" value="\w+"/g, "");
+const addressNow = () => location.pathname + location.search;
 const wordsOf = (control) => `${control.id} ${control.getAttribute("href")} ${control.textContent}`;
 
 function isInSight(part) {
   const { top, bottom, height } = part.getBoundingClientRect();
-  return part.dataset.fresh !== "nodes" && part.checkVisibility() && height > 0 && bottom > 0 && top < innerHeight;
+  return part.checkVisibility() && height > 0 && bottom > 0 && top < innerHeight;
 }
 
 /** Dispatches "refreshed" on the part. The focus stays on its control, if that is still there. */
 function fill(part, fresh) {
   const focused = part.contains(document.activeElement) && wordsOf(document.activeElement);
-  part.replaceChildren(...fresh.childNodes);
+  part.replaceChildren(...fresh.cloneNode(true).childNodes);
   globalThis.htmx?.process(part);
   if (focused)
     findAll(CONTROLS, part)
@@ -38,45 +39,42 @@ export class FreshParts {
   constructor() {
     this.contents = new Map(findAll("[data-fresh]").map((part) => [part.id, contentOf(part)]));
     this.tookMs = 0;
+    /** What the parts show: the number of clusters, and the states of the nodes. */
+    this.shown = { clusters: Number(document.body.dataset.clusters), nodes: "" };
   }
 
   /** @param {() => boolean} isConnected the header says when the site cannot be reached, so nothing is asked then */
   start(store, isConnected) {
-    store.subscribe(() => {
-      const { run, nodes } = store.head;
-      const key =
-        run &&
-        Object.values(nodes)
-          .map(({ id, up }) => `${id} ${up}`)
-          .join();
-      this.isDue ||= Boolean(this.nodesKey) && key !== this.nodesKey;
-      this.nodesKey = key;
-    });
-    const isWanted = () => isConnected() && findAll("[data-fresh]").some((part) => this.isDue || isInSight(part));
-    const showError = (error) => console.info(`the page is not up to date: ${error.message}`);
     repeat(
       async () => {
-        if (isWanted()) await this.#refresh();
+        if (isConnected()) await this.#refresh(store.head);
       },
       () => Math.max(PAUSE_MS, PAUSE_FACTOR * this.tookMs),
-      showError,
+      (error) => console.info(`the page is not up to date: ${error.message}`),
     );
   }
 
-  async #refresh() {
-    const [address, began, nodesKey] = [location.pathname + location.search, performance.now(), this.nodesKey];
+  async #refresh(head) {
+    const nodes = Object.values(head.nodes)
+      .map(({ up }) => up)
+      .join();
+    const bank = { clusters: Object.keys(head.clusters).length, nodes };
+    this.shown.nodes ||= nodes;
+    const hasGrown = bank.clusters > this.shown.clusters;
+    const parts = () => findAll(hasGrown ? "[data-fresh]" : '[data-fresh=""]');
+    if (!parts().some((part) => hasGrown || nodes !== this.shown.nodes || isInSight(part))) return;
+    const [address, began] = [addressNow(), performance.now()];
     const response = await fetch(address, { headers: { "X-Refresh": "parts" } });
     if (!response.ok) throw new Error(`the site answered ${response.status}`);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     this.tookMs = performance.now() - began;
     // Replacing a control between press and release would swallow the click.
-    if (address !== location.pathname + location.search || find("[data-fresh] :active")) return;
-    this.isDue = nodesKey !== this.nodesKey;
-    for (const part of findAll("[data-fresh]")) {
-      const fresh = page.getElementById(part.id);
-      if (!fresh || contentOf(fresh) === this.contents.get(part.id)) continue;
-      this.contents.set(part.id, contentOf(fresh));
-      fill(part, fresh);
+    if (address !== addressNow() || find("[data-fresh] :active")) return;
+    this.shown = bank;
+    for (const fresh of parts().flatMap(({ id }) => page.getElementById(id) ?? [])) {
+      const content = contentOf(fresh);
+      if (content !== this.contents.get(fresh.id)) fill(document.getElementById(fresh.id), fresh);
+      this.contents.set(fresh.id, content);
     }
   }
 }

@@ -1,6 +1,6 @@
 /** Keyboard shortcuts, listed in templates/partials/key_rows.html. */
 
-import { find } from "../base/dom.js";
+import { find, findAll } from "../base/dom.js";
 import { shortcutOf } from "../base/keys.js";
 
 /** Pressing `g` and then a letter goes to a page. The letter must follow within this time. */
@@ -40,7 +40,7 @@ export function startKeyboard(actions) {
       l: actions.live,
       p: actions.present,
       "?": actions.keys,
-      "/": () => find("main input:not([type=hidden])")?.focus(),
+      "/": () => findAll("main input").find((field) => field.checkVisibility())?.focus(),
       g: () => { secondKeyDeadline = event.timeStamp + SECOND_KEY_MS; },
     }[key];
     if (!action) return;

@@ -1,0 +1,199 @@
+"""The forms with which a user moves accounts, and adds, drains, rejoins or fills a cluster.
+
+The map loads them as fragments, and sends them with ``Accept: application/json`` so that its dots stay where
+they are. Without scripts, each is a page that redirects to its result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable
+from functools import wraps
+from typing import Any, Final, NamedTuple
+
+from django.contrib import messages
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import reverse
+from django.views.decorators.http import require_POST, require_safe
+
+from bankweb.identity.action_log import actor_of
+from bankweb.identity.request_keys import idempotency_key, owner_of
+from bankweb.orchestration import growth, processes
+from bankweb.orchestration.bank import topology
+from bankweb.redistribution import clusters, records, steering
+from bankweb.redistribution.forms import MoveForm
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.traffic import gatherer
+from bankweb.rest.problems import Problem, to_response
+from bankweb.rest.snippets import post_snippets
+from bankweb.rest.views import answer
+from consensus.protocol.types import AccountId, ClusterId
+
+_JSON: Final = "application/json"
+
+
+def _form_view(
+    act: Callable[..., Awaitable[Redistribution | None]],
+) -> Callable[..., Awaitable[HttpResponse]]:
+    """Answers with the redistribution that ``act`` has begun, if any."""
+
+    @require_POST
+    @wraps(act)
+    async def view(request: HttpRequest, **arguments: Any) -> HttpResponse:
+        is_from_script = request.headers.get("Accept") == _JSON
+        try:
+            row = await act(request, **arguments)
+        except Problem as problem:
+            if is_from_script:
+                return to_response(problem)
+            messages.error(request, problem.detail)
+            return redirect("shards")
+        if is_from_script:
+            return answer({"redistribution": row.key if row else None})
+        return redirect(f"{reverse('redistribution', args=[row.key])}?play=1" if row else "shards")
+
+    return view
+
+
+@_form_view
+async def move(request: HttpRequest) -> Redistribution:
+    form = MoveForm(request.POST)
+    if not form.is_valid():
+        raise Problem("invalid", form.first_error())
+    if form.cleaned_data["to"] is None:
+        raise Problem("invalid", "Choose the cluster that gets these accounts.")
+    return await steering.move(
+        (), form.cleaned_data["to"], actor_of(request), ranges=form.cleaned_data["accounts"]
+    )
+
+
+@_form_view
+async def add(request: HttpRequest) -> None:
+    key = idempotency_key(request.POST.get("key"))
+    await growth.add_cluster(actor_of(request), key, owner_of(request))
+
+
+@_form_view
+async def drain(request: HttpRequest, cluster: ClusterId) -> Redistribution:
+    return await steering.drain(cluster, actor_of(request))
+
+
+@_form_view
+async def rejoin(request: HttpRequest, cluster: ClusterId) -> None:
+    await steering.rejoin(cluster, actor_of(request))
+
+
+@_form_view
+async def fill(request: HttpRequest, cluster: ClusterId) -> Redistribution:
+    return await steering.fill(cluster, actor_of(request), dry_run=True)
+
+
+class Effect(NamedTuple):
+    """What moving the picked accounts to a cluster would do."""
+
+    cluster: ClusterId
+    moves: int
+    cross_shard_pct: float
+
+
+@require_POST
+async def move_effect(request: HttpRequest) -> HttpResponse:
+    """Where the accounts of the form can go, and what that does to the share across. It changes nothing.
+
+    It is a POST because the accounts of a large group do not fit into a URL.
+    """
+    form = MoveForm(request.POST)
+    if not form.is_valid():
+        return render(request, "partials/move_effect.html", {"error": form.first_error()})
+    ranges, wanted = form.cleaned_data["accounts"], form.cleaned_data["to"]
+    transactions, before_pct, effects = await _effects(ranges)
+    context = {"transactions": transactions, "before_pct": before_pct, "effects": effects}
+    if effects:
+        # A cluster that the user has not chosen is the one that leaves the fewest transfers across.
+        chosen = min(effects, key=lambda effect: (effect.cluster != wanted, effect.cross_shard_pct))
+        body = {
+            "accounts": [first for first, last in ranges if first == last],
+            "ranges": [[first, last] for first, last in ranges if first < last],
+            "to": chosen.cluster,
+        }
+        context |= {
+            "chosen": chosen,
+            "is_automatic": (await records.trigger()).on,
+            "snippets": post_snippets(
+                request, "api-move", {name: part for name, part in body.items() if part}
+            ),
+        }
+    return render(request, "partials/move_effect.html", context)
+
+
+async def _effects(ranges: list[tuple[AccountId, AccountId]]) -> tuple[int, float, list[Effect]]:
+    """The transactions of the plan's window, their share across, and each active cluster that would gain."""
+    standings = await clusters.standings()
+    await gatherer().gather()
+    sample, placement = await gatherer().window(), gatherer().placement.without(())
+    if not sample.count:
+        sample = await gatherer().window(with_ambient=True)
+
+    def effect_on(cluster: ClusterId) -> Effect:
+        blocks = placement.blocks.copy()
+        for first, last in ranges:
+            blocks[first - 1 : last] = placement.block_of[cluster]
+        return Effect(cluster, int((blocks != placement.blocks).sum()), sample.cross_shard_pct(blocks))
+
+    def compare() -> tuple[int, float, list[Effect]]:
+        effects = [
+            effect_on(cluster) for cluster, standing in standings.items() if standing.state == "active"
+        ]
+        return (
+            sample.count,
+            sample.cross_shard_pct(placement.blocks),
+            [each for each in effects if each.moves],
+        )
+
+    return await asyncio.to_thread(compare)
+
+
+@require_safe
+async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse:
+    """``/shards/clusters/<id>/``: a cluster's state, and what can be done with it."""
+    standings = await clusters.standings()
+    if cluster not in standings:
+        raise Http404(f"There is no cluster {cluster}.")
+    standing = standings[cluster]
+    active_count = sum(each.state == "active" for each in standings.values())
+    command = "drain" if standing.state == "active" else "rejoin"
+    context = {
+        "title": f"Cluster {cluster}",
+        "cluster": cluster,
+        "standing": standing,
+        "is_last": standing.state == "active" and active_count == 1,
+        "is_below_share": standing.state == "active"
+        and standing.accounts < topology().accounts // active_count,
+        "busy": redistributions().active,
+        "snippets": post_snippets(request, f"api-cluster-{command}", {}, cluster),
+    }
+    return _render(request, "partials/cluster_menu.html", context)
+
+
+@require_safe
+async def new_cluster(request: HttpRequest) -> HttpResponse:
+    """``/shards/clusters/``: what adding a cluster does, or why this bank cannot have another."""
+    await processes.refresh()
+    context = {
+        "title": "Add a cluster",
+        "size": len(topology().clusters[-1].members),
+        "refusal_parts": growth.refusal().split("`") if growth.refusal() else [],
+        "progress": growth.progress(),
+        "key": secrets.token_hex(16),
+        "snippets": post_snippets(request, "api-clusters", {}),
+    }
+    return _render(request, "partials/cluster_new.html", context)
+
+
+def _render(request: HttpRequest, partial: str, context: dict[str, Any]) -> HttpResponse:
+    if request.headers.get("HX-Request"):
+        return render(request, partial, context)
+    return render(request, "steer.html", {**context, "partial": partial})

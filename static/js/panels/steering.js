@@ -1,0 +1,130 @@
+/**
+ * The controls on the live map with which a visitor moves accounts, and adds, drains, rejoins or fills a cluster. The
+ * site renders their forms (bankweb/redistribution/steering_pages.py), so they say what is true of the bank now.
+ */
+
+import { attribute, find, findAll, make, show, text } from "../base/dom.js";
+import { count } from "../base/format.js";
+import { queryParameter, writeToUrl } from "../base/query.js";
+import { dotNear } from "../map/dots.js";
+import { dotsIn, groupOf, textOf } from "../map/pick.js";
+import { clustersToFill } from "../map/story.js";
+
+const GAP_PX = 8;
+
+/** Put a popover above or below its opener, where it has more room to grow. */
+function placeAt(menu, opener) {
+  const { left, top, bottom } = opener.getBoundingClientRect();
+  const x = Math.max(GAP_PX, Math.min(left, innerWidth - menu.offsetWidth - GAP_PX));
+  const isAbove = top > innerHeight - bottom;
+  menu.style.inset = `${isAbove ? `auto auto ${innerHeight - top + GAP_PX}px` : `${bottom + GAP_PX}px auto auto`} ${x}px`;
+  menu.style.maxHeight = `${(isAbove ? top : innerHeight - bottom) - 2 * GAP_PX}px`;
+}
+
+/** The form in an account's card. */
+export class MoveForm {
+  /** @param {import("../map/card.js").AccountCard} card */
+  constructor(card) {
+    this.card = card;
+    this.details = find("[data-move]");
+    this.form = find("form", this.details);
+    this.field = this.form.elements.accounts;
+    this.groupButton = find("[data-pick-group]", this.details);
+    card.element.append(this.details);
+    this.details.addEventListener("toggle", () => this.#onPick());
+    this.field.addEventListener("input", () => this.#mark());
+    this.groupButton.addEventListener("click", () => this.#pick(textOf(this.group)));
+    card.addEventListener("choice", () => this.#onChoice());
+    card.addEventListener("range", ({ detail: account }) => {
+      const ends = [card.account, account].sort((a, b) => a - b);
+      this.details.open = true;
+      this.#pick([...new Set(ends)].join("-"));
+    });
+  }
+
+  #onChoice() {
+    const { account, picture } = this.card;
+    if (!account) this.details.open = false;
+    this.group = account ? groupOf(picture.scene.picture, dotNear(picture.scene.picture, account)) : [];
+    show(this.groupButton, this.group.length > 1);
+    text(this.groupButton, `Its group of ${count(this.group.length)}`);
+    this.#pick(String(account));
+  }
+
+  #pick(accounts) {
+    this.field.value = accounts;
+    this.#onPick();
+  }
+
+  #onPick() {
+    this.#mark();
+    if (this.details.open) this.form.dispatchEvent(new Event("picked"));
+  }
+
+  #mark() {
+    const { picture } = this.card;
+    picture.setPicked(this.details.open ? dotsIn(picture.scene.picture, this.field.value) : null);
+  }
+}
+
+/** A cluster's name opens its menu, and a territory that lacks accounts offers to fill it. */
+export class ClusterControls {
+  constructor() {
+    this.menu = find("#cluster-menu");
+    this.addButton = find("[data-add-cluster]");
+    this.offers = find("[data-offers]");
+    this.addButton?.addEventListener("click", (event) => {
+      // The page of a redistribution shows the clusters of its time, so there the link leads to the map of now.
+      if (this.addButton.pathname !== location.pathname) return;
+      event.preventDefault();
+      this.#openMenu("", this.addButton);
+    });
+    this.menu.addEventListener("toggle", ({ newState }) => {
+      if (newState === "closed" && document.activeElement === document.body) this.opener.focus({ preventScroll: true });
+    });
+    if (this.addButton && queryParameter("add")) this.addButton.click();
+    writeToUrl({ add: "" });
+  }
+
+  nameOf(cluster) {
+    const button = make("button", { type: "button", "aria-haspopup": "dialog" }, `Cluster ${cluster}`);
+    button.addEventListener("click", () => this.#openMenu(`${cluster}/`, button));
+    return button;
+  }
+
+  async #openMenu(path, opener) {
+    const { menu } = this;
+    this.opener = opener;
+    await globalThis.htmx.ajax("GET", menu.dataset.url + path, { source: menu, target: menu });
+    menu.showPopover();
+    placeAt(menu, opener);
+    menu.focus({ preventScroll: true });
+  }
+
+  /** @param {object | null} now the body of /api/map/now/; null while the map shows something else */
+  update(picture, now) {
+    const isIdle = Boolean(now) && !now.redistribution && !now.adding;
+    attribute(picture.root, "data-idle", isIdle && "");
+    const needy = isIdle ? clustersToFill(now).filter((cluster) => picture.layout?.lands.has(cluster)) : [];
+    if (needy.join() !== this.needy?.join()) {
+      const offer = find("template", this.offers).content.firstElementChild;
+      for (const button of findAll("button", this.offers)) button.remove();
+      for (const cluster of needy) {
+        const button = this.offers.appendChild(offer.cloneNode(true));
+        button.setAttribute("formaction", `${this.menu.dataset.url}${cluster}/fill/`);
+        button.setAttribute("aria-label", `${button.textContent}: cluster ${cluster}`);
+      }
+    }
+    this.needy = needy;
+    this.place(picture);
+  }
+
+  place(picture) {
+    findAll("button", this.offers).forEach((button, index) => {
+      const land = picture.lands?.get(this.needy[index]);
+      if (!land) return;
+      const { x, y } = picture.onScreen(land);
+      Object.assign(button.style, { left: `${x}px`, top: `${y}px` });
+    });
+  }
+}

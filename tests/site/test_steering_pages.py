@@ -1,0 +1,62 @@
+"""The forms that move accounts, and drain, rejoin or fill a cluster."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import quote
+
+import pytest
+
+from tests.site.test_steering import nodes, topology_path  # noqa: F401
+
+
+@pytest.fixture
+async def site_of(nodes):  # noqa: F811
+    await nodes.site.sign_in()
+    return nodes.site
+
+
+async def effect(site, accounts, to=""):
+    return (await site.form("/shards/move/effect/", accounts=quote(accounts), to=to)).text
+
+
+@pytest.mark.parametrize("accounts", ["", ",", "x", "3-", "1-2-3", "0", "181", "5-999", "9" * 30, "\u0663"])
+async def test_accounts_that_cannot_be_read_are_refused_and_nothing_moves(site_of, nodes, accounts):  # noqa: F811
+    assert 'class="errors"' in await effect(site_of, accounts)
+    answer = await site_of.form(
+        "/shards/move/", {"accept": "application/json"}, accounts=quote(accounts), to=2
+    )
+    assert (answer.status, nodes.moved) == (400, {})
+
+
+async def test_typed_ranges_move_and_lead_to_their_flight(site_of, nodes):  # noqa: F811
+    answer = await site_of.form("/shards/move/", accounts=quote(" 7,9 \u2013 11 63-62, "), to=3)
+    await nodes.ended(re.fullmatch(r"/redistributions/(\w+)/\?play=1", answer.headers["location"])[1])
+    assert sorted(nodes.moved) == [7, 9, 10, 11, 62, 63]
+
+
+async def test_a_drained_cluster_is_offered_no_account_until_it_rejoins(site_of, nodes):  # noqa: F811
+    async def offered():
+        return re.findall(r'<option value="(\d)"', await effect(site_of, "1"))
+
+    assert await offered() == ["2", "3"]
+    answer = await site_of.form("/shards/clusters/3/drain/", {"accept": "application/json"})
+    await nodes.ended(answer.json["redistribution"])
+    assert await offered() == ["2"]
+    assert "/shards/clusters/3/rejoin/" in (await site_of.get("/shards/clusters/3/")).text
+    assert (await site_of.form("/shards/clusters/3/rejoin/")).headers["location"] == "/shards/"
+    assert await offered() == ["2", "3"]
+    assert (await site_of.get("/shards/clusters/9/")).status == 404
+
+
+async def test_a_bank_that_the_site_cannot_grow_gets_the_commands_instead_of_a_button(site_of):
+    page = (await site_of.get("/shards/clusters/")).text
+    assert "<code>paxos-bank" in page and "Add it" not in page
+
+
+async def test_refreshing_the_parts_of_a_page_leaves_its_messages(site_of):
+    await site_of.form("/shards/clusters/9/rejoin/")
+    assert (
+        "no cluster 9" not in (await site_of.request("GET", "/shards/", headers={"x-refresh": "parts"})).text
+    )
+    assert "no cluster 9" in (await site_of.get("/shards/")).text
