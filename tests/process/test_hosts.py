@@ -27,13 +27,13 @@ pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
 
 HOSTS_GUIDE, OPERATIONS_GUIDE = ROOT / "docs" / "howto" / "hosts.md", ROOT / "docs" / "operations.md"
 UPGRADE_GUIDE = ROOT / "docs" / "upgrading.md"
-FIRST, SECOND, THIRD, SPARE, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 9)]
-"""The four hosts that the guides use, and the operator's computer (``DESK``)."""
+FIRST, SECOND, THIRD, SPARE, ADDED, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 5, 9)]
+"""The five hosts that the guides use, and the operator's computer (``DESK``)."""
 INSTALL_COMMANDS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
 """Prefixes of the commands that the tests skip, because :meth:`Hosts.install` installs the program."""
 FIRST_RELEASE_COMMIT = "18038bd"
 CREATE_FOLDERS_WITHOUT_TLS = (
-    "for to in client 10.20.0.{1,2,3,4}; do mkdir -p hosts/$to; cp nodes.yaml secret hosts/$to; done"
+    "for to in client 10.20.0.{1,2,3,4,5}; do mkdir -p hosts/$to; cp nodes.yaml secret hosts/$to; done"
 )
 """Replaces the command ``paxos-bank certificates`` for a bank without TLS."""
 # The line of a systemd unit that starts a node with the options of the first release.
@@ -161,6 +161,19 @@ class Operator:
         until_blocking(
             lambda: self.rest(f"redistributions/{plan['id']}/")["status"] == "done", "the moves", 300
         )
+        assert self.rest("clusters/")["results"][3]["accounts"] > 1_500
+
+    def free_a_host(self) -> None:
+        """Cluster 4 is drained, its node on the added host moves away, and that host is unplugged."""
+        self.begin_step("a drain")
+        assert "id" in (drain := self.rest("clusters/4/drain/", {})), drain
+        until_blocking(lambda: self.rest("clusters/")["results"][3]["state"] == "drained", "the drain", 300)
+        self.follow(OPERATIONS_GUIDE, "Free a host")
+        self.hosts.cut(ADDED)
+        self.wait_for_voters(12)
+        cluster = self.rest("clusters/")["results"][3]
+        assert (cluster["state"], cluster["accounts"]) == ("drained", 0)
+        assert {node["host"] for node in cluster["nodes"]} == {FIRST, SECOND, SPARE}
 
     def back_up_and_pay(self) -> list[Any]:
         """Make a backup, then commit one more transfer. Returns the balances at the time of the backup."""
@@ -179,7 +192,7 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
         pytest.skip(reason)
     with Hosts(ADDRESSES, tmp_path) as hosts:
         operator = Operator(hosts)
-        operator.follow(HOSTS_GUIDE, "1. Install on each host", on=(FIRST, SECOND, THIRD, SPARE))
+        operator.follow(HOSTS_GUIDE, "1. Install on each host", on=(FIRST, SECOND, THIRD, SPARE, ADDED))
         yield operator
 
 
@@ -198,7 +211,8 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
         operator.follow(OPERATIONS_GUIDE, "Back up")
         operator.follow(UPGRADE_GUIDE, "On several hosts")
         operator.add_a_cluster()
-    assert result["accounts"]["4"] > 1_500, "the new cluster 4 must have received accounts"
+        operator.free_a_host()
+    assert "4" not in result["accounts"], "the client must have followed the accounts out of cluster 4"
 
     # Cluster 1 loses its majority, and regains it.
     hosts.kill(FIRST, "paxos-bank-node@1")
@@ -245,14 +259,14 @@ def test_first_release_is_upgraded_downgraded_and_upgraded_again(operator: Opera
     with operator.load() as result:
         for checkout, name in ((ROOT, "from 0.1"), (released_checkout, "back to 0.1")):
             operator.begin_step(name)
-            for address in (FIRST, SECOND, THIRD, SPARE):
+            for address in (FIRST, SECOND, THIRD, SPARE, ADDED):
                 hosts.run(address, f"echo {RELEASED_EXEC_START} >{unit_path}")
                 # One host keeps the first release, because a finished upgrade is final.
                 hosts.install(address, released_checkout if address == THIRD else checkout)
             hosts.run(DESK, "paxos-bank rollout --topology nodes.yaml")
         backup_output = hosts.run(DESK, "! paxos-bank backup early.zip --topology nodes.yaml")
         assert "there is no command 'snapshot'" in backup_output
-        for address in (FIRST, SECOND, THIRD, SPARE):
+        for address in (FIRST, SECOND, THIRD, SPARE, ADDED):
             hosts.install(address, ROOT)
         operator.follow(UPGRADE_GUIDE, "On several hosts")
         operator.wait_for_voters(9)
