@@ -67,8 +67,9 @@ def _require_same_sizes(folder: DataFolder, stored_topology: Topology, sizes: Si
         accounts=stored_topology.accounts,
         balance=stored_topology.initial_balance,
     )
-    # The command that created the bank must still start it after clusters were added.
-    if sizes.clusters == len(stored_topology.clusters) - len(added_clusters.load(folder, stored_topology)):
+    # Every command that has started the bank must still start it after clusters were added.
+    count = len(stored_topology.clusters)
+    if sizes.clusters in range(count - len(added_clusters.load(folder, stored_topology)), count):
         sizes = sizes._replace(clusters=None)
     for name, given_size, stored_size in zip(Sizes._fields, sizes, stored_sizes, strict=True):
         if given_size is not None and given_size != stored_size:

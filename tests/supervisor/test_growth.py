@@ -58,6 +58,13 @@ def test_the_first_and_the_present_number_of_clusters_start_a_grown_bank(tmp_pat
         choice.choose(folder, None, choice.Sizes(clusters=1))
 
 
+def test_a_number_of_clusters_from_between_two_addings_starts_the_bank(tmp_path: Path) -> None:
+    folder = folder_of_grown_bank(tmp_path)
+    added_clusters.store(folder, [AddedCluster(cluster, is_complete=True) for cluster in (3, 4)])
+    folder.store_topology(with_new_cluster(folder.stored_topology(), ["127.0.0.1"]))
+    assert len(choice.choose(folder, None, choice.Sizes(clusters=3)).clusters) == 4
+
+
 def test_a_grown_bank_does_not_start_with_its_earlier_topology(tmp_path: Path) -> None:
     with pytest.raises(FolderError, match="3 clusters"):
         folder_of_grown_bank(tmp_path).store_topology(small_topology(2, 1, 10, 10))
