@@ -776,7 +776,8 @@ class BankClient:
             since: a date or a datetime, in UTC unless it has a zone.
             until: likewise. The range includes the whole day of a date, but not the moment of a datetime.
             limit: the number of lines on a page; None for all.
-            cursor: the ``next`` of the page before. It remembers the range.
+            cursor: the ``next`` of the page before. It remembers which lines are in the range. Pass
+                ``since`` again, so that the last page can tell whether its opening balance is known.
             deadline_s: how long to wait for the account's balance; None for the topology's deadline.
 
         Raises:

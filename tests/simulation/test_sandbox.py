@@ -91,11 +91,19 @@ def assert_node_shows(node, slots, replica):
         assert [deed["tx"] for deed in cell["deeds"] if deed["word"] == "transfer" and deed["tx"]] == paying
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("hundred", range(5))
-def test_random_moves_keep_the_invariants_and_are_drawn_and_told_as_they_are(hundred):
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param((*range(49), 83), marks=pytest.mark.long, id="sample"),  # 83 is the first to end at rest
+        *(
+            pytest.param(range(first, first + 100), marks=pytest.mark.deep, id=f"from {first}")
+            for first in range(0, 500, 100)
+        ),
+    ],
+)
+def test_random_moves_keep_the_invariants_and_are_drawn_and_told_as_they_are(seeds):
     ends = set()
-    for seed in range(100 * hundred, 100 * hundred + 100):
+    for seed in seeds:
         request = random_request(seed)
         run = Run(request)
         beats = []
