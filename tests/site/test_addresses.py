@@ -19,6 +19,12 @@ Request = tuple[str, str, dict[str, str], str | None]
 """Method, URL, headers and API token."""
 
 
+@pytest.fixture(autouse=True)
+def _own_builds_of_the_manual(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A build that an earlier test has left unfinished belongs to that test's event loop."""
+    monkeypatch.setattr("bankweb.manual.views._builds", {})
+
+
 async def test_unsafe_requests_without_trailing_slash_reach_their_view(site: Site) -> None:
     unsafe_routes = [
         route for route in routes() if route.unsafe_methods and route.path.endswith("/") and route.path != "/"
@@ -70,7 +76,7 @@ async def test_pages_vary_on_the_htmx_request_header(site: Site, monkeypatch: py
             paths_with_fragment.add(route.path)
     assert {
         "/",
-        "/shards/",
+        "/shards/clusters/1/",
         "/transactions/",
         "/benchmarks/",
         "/lab/scenarios/",
