@@ -19,6 +19,7 @@ from consensus.client.exclusive import Claim
 from consensus.client.operator import CALL_TIMEOUT_S, Operator
 from consensus.client.outage import SECRET_REFUSED
 from consensus.protocol.faults import ENDING
+from consensus.protocol.naming import numbered
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
@@ -218,7 +219,9 @@ class AdminClient:
         statuses = await self.statuses(nodes, timeout_s)
         unreachable_nodes = sorted(set(nodes) - statuses.keys())
         if unreachable_nodes:
-            raise OperatorError(f"nodes {unreachable_nodes} do not reply; start them before a reset")
+            raise OperatorError(
+                f"a reset needs every node; no reply came from {numbered('node', unreachable_nodes)}"
+            )
         if not incarnation:
             incarnation = 1 + max(status["incarnation"] for status in statuses.values())
         # ``heal`` clears a node's link faults, and the others end its simulated outages.

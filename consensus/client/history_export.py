@@ -20,6 +20,7 @@ from consensus.client.outage import SECRET_REFUSED
 from consensus.client.statement import time_of
 from consensus.history.blocks import Block, Transfer
 from consensus.history.holdings import CAUSES, Cause, Span
+from consensus.protocol.naming import numbered
 from consensus.protocol.types import ClusterId, Slot
 
 HEADER: Final = b"time,sender,receiver,amount,id\n"
@@ -227,8 +228,8 @@ def _open_end(replicas: Replicas) -> Gap | None:
     if replicas.has_leader:
         return None
     if replicas.outdated:
-        nodes = sorted(replicas.outdated)
-        return Gap(cluster, "upgrade", f"nodes {nodes} run an earlier release, which keeps no history")
+        nodes = numbered("node", replicas.outdated)
+        return Gap(cluster, "upgrade", f"an earlier release, which keeps no history, runs on {nodes}")
     return Gap(
         cluster, "unreachable", "it has no leader" if replicas.holdings else "none of its nodes answers"
     )
