@@ -136,6 +136,9 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
     before["scenarios"] = [{name: row[name] for name in ("name", "title")} for row in before["scenarios"]]
     for transaction in before["transactions"].values():
         del transaction["text"]
+    for plan in before["redistributions"]:
+        if "remarks" in plan:
+            plan["remarks"] = [each.replace("have paid after", "pay off after") for each in plan["remarks"]]
     before["shard-map"].pop("heat", None)  # recent traffic, which nodes keep in memory only
     assert find_losses(before, after) == []
     assert _try_passwords(data_dir, "teacher", [PASSWORD, "another"]) == [True, False]
