@@ -123,6 +123,7 @@ def test_a_cluster_is_added_filled_drained_and_rejoined(visitor: Visitor, axe: s
     assert "/api/clusters/ " in copied(menu)
     click(menu, "Add it")
     expect_caption(page, "Cluster 3 owns no account")
+    expect(stage.locator("#node-3")).to_be_attached()  # the drawer is fetched after the node is drawn
     stage.locator("[data-node='3']").click()
     expect(stage.locator("#node-3")).to_be_visible()
     stage.keyboard.press("Escape")

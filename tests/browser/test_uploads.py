@@ -60,7 +60,7 @@ def test_server_rejects_an_oversized_file_without_javascript(visit: Visit, overs
 
 
 def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit) -> None:
-    address = "/shards/"
+    address = "/transactions/"
     page = visit().open_live_page(address)
     fragment = page.evaluate(
         "address => fetch(address, { headers: { 'HX-Request': 'true' } }).then((answer) => answer.text())",
